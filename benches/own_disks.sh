@@ -2,17 +2,23 @@
 
 cgroup=''
 
-# make_disks GIB NODE...: each gets a file system of its own, mounted at $data/NODE, on a loop device over a file in memory.
-make_disks() {
-    local gib=$1 node
-    shift
+# make_cgroup: the cgroup that limit_disk and on_disk use.
+make_cgroup() {
     cgroup=/sys/fs/cgroup/hutong-bench-$$
     if [[ -d /sys/fs/cgroup/blkio ]]; then
         cgroup=/sys/fs/cgroup/blkio/hutong-bench-$$
     else
         echo +io >/sys/fs/cgroup/cgroup.subtree_control
     fi
-    mkdir "$cgroup" "$data/memory"
+    mkdir "$cgroup"
+}
+
+# make_disks GIB NODE...: each gets a file system of its own, mounted at $data/NODE, on a loop device over a file in memory.
+make_disks() {
+    local gib=$1 node
+    shift
+    make_cgroup
+    mkdir "$data/memory"
     mount -t tmpfs -o size=100% memory "$data/memory"
     for node in "$@"; do
         mkdir "$data/$node"

@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
 # The tail of requests beside that of the disk alone. The broker on CPU 0 gets an open loop of small requests from CPU 1. Then a program that
 # only answers gets the same load on CPU 0, while as many durable writes of the same size are made there as the broker made.
-# Usage: benches/tail.sh [PAIRS [RATE]]
+# Usage: benches/tail.sh [PAIRS [RATE [WRITES MB]]]
 #   PAIRS  of both in turn, default 7; half a minute each
 #   RATE   requests a second, default half of what the broker takes
+#   WRITES MB  what a cgroup lets the disk do in a second, like a cloud's disk: takes root, and a file system on a whole disk
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 pairs=${1:-7}
 rate=${2:-}
 # shellcheck source=benches/built.sh
 source benches/built.sh
+# shellcheck source=benches/own_disks.sh
+source benches/own_disks.sh
 data=$(mktemp -d)
 pids=()
 stop_all() {
@@ -20,7 +23,7 @@ stop_all() {
     done
     pids=()
 }
-trap 'stop_all; rm -rf "$data"' EXIT
+trap 'stop_all; remove_disks; rm -rf "$data"' EXIT
 trap 'exit 130' INT TERM
 
 # start LOG COMMAND...: in the background. $at is then where it listens.
@@ -56,8 +59,15 @@ for of in ("count", "sum"):
 PYTHON
 }
 
-start "$data/log" "$hutong" serve --data-dir "$data/broker" --listen 127.0.0.1:0 --shards 1 --cpus 0 --metrics 127.0.0.1:0 --segment-bytes 1GiB
+[[ -z ${3:-} ]] || make_cgroup
+start "$data/log" on_disk "$hutong" serve --data-dir "$data/broker" --listen 127.0.0.1:0 --shards 1 --cpus 0 --metrics 127.0.0.1:0 --segment-bytes 1GiB
 broker=$at
+if [[ -n ${3:-} ]]; then
+    # The first segments are still being filled with zeros.
+    sleep 10
+    limit_disk . wiops "$3"
+    limit_disk . wbps $((${4:?MB is missing} * 1000000))
+fi
 metrics=$(sed -n 's/.*metrics at \(http[^ ]*\).*/\1/p' "$data/log")
 if [[ -z $rate ]]; then
     highest=$(load "$broker" | number 'round(it["produced"]["requests_per_second"])')
@@ -80,7 +90,7 @@ print(round(count / seconds), min(-(-size // count // 4096) * 4096, 1 << 20))")
     load "$sink" --rate "$rate" >"$data/beside" &
     pids+=($!)
     sleep 1
-    disk=$(taskset -c 0 "$hutong" doctor "$data" --writes "$writes" --write-bytes "$bytes" --seconds 8 --json |
+    disk=$(on_disk taskset -c 0 "$hutong" doctor "$data" --writes "$writes" --write-bytes "$bytes" --seconds 8 --json |
         number '*(it["checks"][1]["data"][p] / 1e3 for p in ("p50_us", "p90_us", "p99_us"))')
     wait "${pids[-1]}"
     unset 'pids[-1]'
