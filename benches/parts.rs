@@ -36,6 +36,7 @@ use support::page::BenchPage;
 use support::rig::{Load, Rig};
 
 mod support {
+    pub mod acls;
     pub mod frames;
     pub mod page;
     pub mod rig;
@@ -264,7 +265,7 @@ fn shard_loop(c: &mut Criterion) {
     for (connections, partitions, per_read) in
         [(1, 1, 1), (1, 1, REQUESTS), (8, 10_000, REQUESTS), (1000, 10, 4)]
     {
-        let load = Load { connections, partitions, per_read };
+        let load = Load { connections, partitions, per_read, acls: 0 };
         let mut rig = Rig::new(load, JOURNAL_CACHE_BYTES_DEFAULT);
         group.throughput(Throughput::Elements(load.per_round() as u64));
         let name = format!("{connections}_connections_{partitions}_partitions_{per_read}_a_read");

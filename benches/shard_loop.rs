@@ -12,6 +12,7 @@ use hutong::limits::JOURNAL_CACHE_BYTES_DEFAULT;
 use support::rig::{Load, Rig};
 
 mod support {
+    pub mod acls;
     pub mod frames;
     pub mod page;
     pub mod rig;
@@ -38,7 +39,7 @@ fn main() {
     for (connections, partitions, per_read) in
         [(1, 1, 1), (1, 1, 512), (8, 1, 512), (8, 100, 512), (8, 10_000, 512), (1000, 10, 4)]
     {
-        let load = Load { connections, partitions, per_read };
+        let load = Load { connections, partitions, per_read, acls: 0 };
         let rounds = (size / load.per_round() / if per_read == 1 { 4 } else { 1 }).max(2);
         let mut rates: Vec<f64> = (0..repeats).map(|_| run(load, rounds)).collect();
         rates.sort_by(f64::total_cmp);

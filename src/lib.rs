@@ -1,9 +1,9 @@
 //! Hutong, a message broker for Linux.
 //!
 //! Read the modules in this order: `model` (types that all others share), `kafka` and `duplex` (the
-//! two protocols), `journal`, `replica` (consensus), `partition`, `coordinator` and `metadata`,
-//! `shard` (the core, which joins them), and `runtime`, which does the I/O. `docs/ARCHITECTURE.md`
-//! is the map.
+//! two protocols), `journal`, `replica` (consensus), `partition`, `coordinator`, `security` and
+//! `metadata`, `shard` (the core, which joins them), and `runtime`, which does the I/O.
+//! `docs/ARCHITECTURE.md` is the map.
 
 pub mod cli;
 pub mod config;
@@ -17,4 +17,5 @@ pub mod model;
 pub mod partition;
 pub mod replica;
 pub mod runtime;
+pub mod security;
 pub mod shard;

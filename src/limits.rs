@@ -300,6 +300,77 @@ pub const CONSUMER_GROUP_RECORDS_MAX: usize = 4 * CONSUMER_GROUP_MEMBERS_MAX + 6
 /// The most bytes of those records. They must fit into a journal entry beside others.
 pub const CONSUMER_GROUP_BATCH_BYTES_MAX: usize = 2 * CONSUMER_GROUP_BYTES_MAX;
 
+/// The longest name of a user. The subject of a certificate is such a name.
+pub const USER_NAME_BYTES_MAX: usize = 1024;
+
+/// The longest principal: `User:` and a name.
+pub const PRINCIPAL_BYTES_MAX: usize = USER_NAME_BYTES_MAX + 5;
+
+/// How many users a cluster may have.
+pub const USERS_MAX: usize = 20_000;
+
+/// The longest list of super users. It must fit into a string of Kafka's protocol.
+pub const SUPER_USERS_BYTES_MAX: usize = 16 << 10;
+
+/// The longest salt of a user's credential.
+pub const SALT_BYTES_MAX: usize = 256;
+
+/// The longest message of a SCRAM exchange.
+pub const SCRAM_MESSAGE_BYTES_MAX: usize = 8 << 10;
+
+/// How many ACLs a cluster may have. Every shard has all of them in memory.
+pub const ACLS_MAX: usize = 200_000;
+/// How many bytes their principals, names and hosts may have together.
+pub const ACLS_BYTES_MAX: usize = 32 << 20;
+/// The longest name of a resource in an ACL.
+pub const ACL_NAME_BYTES_MAX: usize = 1024;
+/// How many ACLs one request may create or delete, as in Kafka.
+pub const ACLS_PER_CHANGE_MAX: usize = 10_000;
+/// How many bytes these may have.
+pub const ACL_CHANGE_BYTES_MAX: usize = SMALL_FRAME_BYTES_MAX;
+/// After this many comparisons with ACLs, the further filters of a request are refused.
+pub const ACL_COMPARISONS_MAX: usize = 2_000_000;
+
+/// For how many topics a connection remembers that it may write to them. Each takes one bit.
+pub const WRITABLE_TOPICS_REMEMBERED: u32 = 1 << 16;
+
+/// How many users, client ids and addresses may have quotas.
+pub const QUOTAS_MAX: usize = 20_000;
+/// For how many of them a shard counts at the same time. A default quota counts for each name.
+pub const QUOTA_BUDGETS_MAX: usize = 100_000;
+
+/// How many credentials or quotas one request may change.
+pub const ACCESS_CHANGES_PER_REQUEST_MAX: usize = 1000;
+
+/// How many denials of one turn are reported.
+pub const DENIALS_PER_TURN_MAX: usize = 1024;
+/// For how many different failures a shard counts repetitions for the audit log.
+pub const AUDIT_FAILURES_REMEMBERED: usize = 1024;
+/// The size of the table in which a shard counts failed logins by address.
+pub const FAILING_ADDRESSES_MAX: u64 = 4093;
+
+/// How often a client may ask for the API versions before it logs in.
+pub const STRANGER_REQUESTS_MAX: u8 = 8;
+
+/// The largest frame of a client that hasn't logged in yet. Tokens of OAuth are long.
+pub const STRANGER_FRAME_BYTES_MAX: usize = 64 << 10;
+
+/// How many connections of a shard may be in their TLS handshake or their first login.
+pub const STRANGERS_MAX: usize = 1000;
+
+/// How many TLS handshakes a shard works on between two turns.
+pub const HANDSHAKES_PER_TURN_MAX: usize = 4;
+
+/// How many passwords and tokens of a shard are with the thread that checks them.
+pub const LOGIN_CHECKS_MAX: usize = 4;
+
+/// How many events may wait for the audit log's file. Further ones are only counted.
+pub const AUDIT_EVENTS_MAX: usize = 16_384;
+
+/// The largest file with certificates, keys, a password or client properties, and the largest key
+/// set of an identity provider.
+pub const SECURITY_FILE_BYTES_MAX: usize = 1 << 20;
+
 const _: () = {
     assert!(2 * CONSUMER_GROUP_BYTES_MAX + 2 * ENTRY_BYTES_TARGET <= ENTRY_BYTES_MAX);
     assert!(RECORD_BATCH_BYTES_DEFAULT <= RECORD_BATCH_BYTES_MAX);

@@ -48,7 +48,15 @@ fn each_command_has_help_with_examples() {
         &["topic", "alter"],
         &["topic", "delete"],
     ];
-    for command in commands {
+    let security = [
+        ("user", "create password super list describe delete"),
+        ("acl", "allow deny produce consume list remove explain enable disable"),
+        ("quota", "set list remove"),
+        ("cert", "create-ca create-node create-client show"),
+    ];
+    let security = security.iter().flat_map(|(of, all)| all.split(' ').map(|it| [*of, it]));
+    let security: Vec<[&str; 2]> = security.collect();
+    for command in commands.into_iter().chain(security.iter().map(|it| &it[..])) {
         let output = hutong(&[command, &["--help"]].concat());
         assert_eq!(output.status.code(), Some(0), "{command:?}");
         let help = stdout(&output);
@@ -87,6 +95,36 @@ fn bad_usage_is_a_sentence_and_code_2() {
     assert_sentence(&["top", "nowhere"], 2, &["HOST:PORT"]);
     assert_sentence(&["top", "--interval", "0"], 2, &["--interval", "0.1"]);
     assert_sentence(&["doctor", "/does/not/exist"], 2, &["/does/not/exist"]);
+}
+
+#[test]
+fn mistakes_in_security_commands_are_found_before_connecting() {
+    for (line, said) in [
+        ("topic list --user ann", "--password-file"),
+        ("topic list --command-config /does/not/exist", "/does/not/exist"),
+        ("group list --ssl-key ann.key", "--ssl-certificate"),
+        ("cluster status --sasl-mechanism GSSAPI", "SCRAM-SHA-256"),
+        ("user create ANONYMOUS", "neither"),
+        ("user create ann --iterations 1", "4096"),
+        ("acl allow ann read", "--topic"),
+        ("acl allow ann reed --topic t", "READ, WRITE"),
+        ("acl deny ann write --group g", "no operation WRITE"),
+        ("acl deny ann all --topic shop*", "--prefixed"),
+        ("acl deny ann all --topic t --from gateway", "IP address"),
+        ("acl remove ann", "--all"),
+        ("quota set --user ann --producer-byte-rate 1MiB", "--for-user"),
+        ("quota set --for-user ann", "--producer-byte-rate"),
+        ("quota set --default-ip --connection-creation-rate NaN", "above 0"),
+        ("cert create-node /does/not/exist --host localhost:9093", "without a port"),
+        ("cert create-client /does/not/exist ../ann", "no /"),
+        ("cert create-client /does/not/exist ca --force", "isn't 'ca'"),
+    ] {
+        // If a command connected all the same, it would find no broker here.
+        let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let bootstrap = format!("--bootstrap={}", silent.local_addr().unwrap());
+        let bootstrap = Some(&*bootstrap).filter(|_| !line.starts_with("cert"));
+        assert_sentence(&line.split(' ').chain(bootstrap).collect::<Vec<_>>(), 2, &[said]);
+    }
 }
 
 #[test]

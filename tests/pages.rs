@@ -23,6 +23,7 @@ use hutong::replica::Members;
 use hutong::replica::vote::{VOTE_FILE_BYTES, Vote, VoteFile};
 use hutong::runtime::data_dir::{DataDir, DirFacts, segment_of_name, segment_path};
 use hutong::runtime::{group_dirs, known_nodes};
+use hutong::shard::clients::access::needs::NEEDS;
 use hutong::shard::log::checkpoint::{Checkpoint, decode};
 use hutong::shard::log::marker::{given_up, marker};
 use hutong::shard::peers::kinds::RequestKind;
@@ -307,6 +308,19 @@ fn each_api_has_its_versions_in_the_table() {
         (api.name.to_string(), versions)
     });
     assert_eq!(drawn, offered.collect::<Vec<_>>());
+}
+
+#[test]
+fn the_rights_of_each_api_are_those_of_the_code() {
+    let page = read("acls.md");
+    for needs in &NEEDS {
+        let on = [needs.topic, needs.group, needs.transactional_id, needs.cluster];
+        let mut row = vec![needs.api.to_owned()];
+        row.extend(on.map(|operation| operation.map_or(String::new(), |it| it.to_string())));
+        row[4].extend(needs.or_cluster.map(|operation| format!("or {operation}")));
+        let row = format!("\n| {} |\n", row.join(" | ")).replace("  ", " ");
+        assert!(page.contains(&row), "docs/acls.md lacks {row}");
+    }
 }
 
 #[test]

@@ -22,7 +22,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("replica", &["journal", "limits", "model"]),
     ("partition", &["limits", "model"]),
     ("coordinator", &["limits", "model"]),
-    ("metadata", &["limits", "model"]),
+    ("security", &["limits", "model"]),
+    ("metadata", &["limits", "model", "security"]),
     (
         "shard",
         &[
@@ -35,6 +36,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "model",
             "partition",
             "replica",
+            "security",
         ],
     ),
     // `limits` and `model` have the common types, `journal` has pages and sources, and `shard` its
@@ -55,10 +57,11 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "model",
             "replica::members",
             "replica::vote",
+            "security",
             "shard",
         ],
     ),
-    ("config", &["limits", "model"]),
+    ("config", &["limits", "model", "security"]),
     // It reads the files of a stopped node, so it must know their contents and recover them like a
     // start.
     (
@@ -80,7 +83,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // It sends requests to nodes that Kafka clients can't send.
     ("cli/cluster_cmd", &["config", "metadata::layout", "model", "runtime", "shard::peers"]),
     // These tools are clients like any other. They only know how to start the broker.
-    ("cli", &["config", "limits", "model", "runtime"]),
+    ("cli", &["config", "limits", "model", "runtime", "security"]),
     ("lib", &[]),
     ("main", &[]),
 ];
@@ -124,6 +127,7 @@ const CORE: &[&str] = &[
     "replica",
     "partition",
     "coordinator",
+    "security",
     "metadata",
     "shard",
 ];
@@ -184,7 +188,7 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// line here.
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[
     ("tests/api_versions.rs", "body", "a list: one short arm for each API"),
-    ("src/shard/turn/requests.rs", "dispatch", "a list: one short arm for each API"),
+    ("src/shard/turn/dispatch.rs", "dispatch", "a list: one short arm for each API"),
 ];
 
 /// Files of the core that may have test code outside of a test module, with the reason.
@@ -545,15 +549,9 @@ fn filled_in(source: &str) -> String {
 
 #[test]
 fn the_docs_have_every_option_of_serve() {
-    let config = read("src/config/mod.rs");
-    let raw = config.split("pub struct RawConfig {").nth(1).expect("RawConfig is there");
-    let raw = raw.split("\n}").next().expect("it ends");
-    let options: BTreeSet<String> = raw
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("pub "))
-        .filter_map(|field| field.split(':').next())
-        .map(|field| format!("`{}`", field.replace('_', "-")))
-        .collect();
+    let serve = <hutong::config::RawConfig as clap::Args>::augment_args(clap::Command::new(""));
+    let options = serve.get_arguments().filter_map(clap::Arg::get_long);
+    let options: BTreeSet<String> = options.map(|name| format!("`{name}`")).collect();
     assert!(options.len() > 10, "the options could be read");
     let page = read("docs/configuration.md");
     let named: BTreeSet<String> = page

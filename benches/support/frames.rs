@@ -35,11 +35,7 @@ pub fn produce(correlation_id: i32, partition: i32, batch: &[u8]) -> Vec<u8> {
 
 /// CreateTopics version 2, for `TOPIC`.
 pub fn create_topic(partitions: i32) -> Vec<u8> {
-    let mut body = Vec::new();
-    body.extend(19i16.to_be_bytes());
-    body.extend(2i16.to_be_bytes());
-    body.extend(0i32.to_be_bytes());
-    body.extend((-1i16).to_be_bytes());
+    let mut body = header(19, 2);
     body.extend(1i32.to_be_bytes());
     put_string(&mut body, TOPIC);
     body.extend(partitions.to_be_bytes());
@@ -51,12 +47,19 @@ pub fn create_topic(partitions: i32) -> Vec<u8> {
     frame(&body)
 }
 
-fn put_string(body: &mut Vec<u8>, text: &str) {
+/// The header of a request without a client id.
+pub fn header(key: i16, version: i16) -> Vec<u8> {
+    [key, version, 0, 0, -1].into_iter().flat_map(i16::to_be_bytes).collect()
+}
+
+/// Appends a string with its length.
+pub fn put_string(body: &mut Vec<u8>, text: &str) {
     body.extend((text.len() as i16).to_be_bytes());
     body.extend(text.as_bytes());
 }
 
-fn frame(body: &[u8]) -> Vec<u8> {
+/// Puts the length in front of a request.
+pub fn frame(body: &[u8]) -> Vec<u8> {
     let mut frame = (body.len() as i32).to_be_bytes().to_vec();
     frame.extend(body);
     frame

@@ -9,12 +9,14 @@ use hutong::limits::CHECKPOINT_JOURNAL_BYTES;
 use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
 use hutong::model::release::{Level, Release};
 use hutong::model::time::{Now, Time, Wallclock};
+use hutong::security::names::principal_of;
+use hutong::shard::boundary::access::{AccessConfig, TlsPeer};
 use hutong::shard::input::Input;
 use hutong::shard::output::Output;
 use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 
-use super::frames;
 use super::page::BenchPage;
+use super::{acls, frames};
 
 /// A request is answered one turn later, so no deadline ever comes near.
 const TURN_NANOS: u64 = 100_000;
@@ -26,6 +28,8 @@ pub struct Load {
     pub partitions: i32,
     /// Requests that one read of one connection gives.
     pub per_read: usize,
+    /// How many ACLs the cluster has. With 0, they are off.
+    pub acls: usize,
 }
 
 impl Load {
@@ -92,9 +96,13 @@ impl Rig {
                 },
             );
         }
-        let frames = Bytes::from(frames::create_topic(load.partitions));
-        rig.shard.handle(at(rig.time), Input::Frames { connection: ConnectionId(0), frames });
-        rig.turns(10);
+        let (connection, peer) = (ConnectionId(0), TlsPeer::User(acls::ADMIN.into()));
+        rig.shard.handle(at(rig.time), Input::Secured { connection, peer });
+        for frame in acls::requests(load.acls).chain([frames::create_topic(load.partitions)]) {
+            rig.shard.handle(at(rig.time), Input::Frames { connection, frames: frame.into() });
+            rig.turns(10);
+        }
+        assert_eq!(rig.shard.catalog().access().acls.len(), load.acls, "the ACLs are there");
         assert!(rig.response_bytes > 0, "the topic is there");
         rig.response_bytes = 0;
         rig
@@ -122,6 +130,7 @@ impl Rig {
         self.turns(20);
         let expected = self.requests * frames::PRODUCE_RESPONSE_BYTES as u64;
         assert_eq!(self.response_bytes, expected, "every request is answered");
+        assert_eq!(self.shard.released(), self.requests, "no request is refused");
         self.requests
     }
 
@@ -201,6 +210,7 @@ fn config(journal_cache_bytes: usize) -> ShardConfig {
         release: Release::this(),
         formed_level: Level::NEWEST,
         marked_level: Level::NEWEST,
+        access: AccessConfig { super_users: vec![principal_of(acls::ADMIN)], ..Default::default() },
     }
 }
 

@@ -9,6 +9,7 @@ use clap::Args;
 use super::UsageError;
 use super::client::Endpoint;
 use super::cluster_cmd::look::look;
+use super::login::{Login, LoginArgs};
 use super::output::{human_bytes, plural, print};
 use crate::config::ByteSize;
 use crate::model::ids::GroupId;
@@ -56,6 +57,8 @@ pub struct BackupArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 5,
           value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 /// `hutong backup`.
@@ -66,11 +69,12 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     if args.per_second == Some(ByteSize(0)) {
         return Err(UsageError("--per-second is 0: nothing would ever be copied".into()).into());
     }
+    let login = args.login.login()?;
     let backup = Backup::prepare(&args.from, &args.to)?;
     let (is_alone, cluster_id) = (backup.is_alone(), backup.cluster_id().to_owned());
     let mut committed = || match is_alone {
         true => Ok(Committed::new()),
-        false => committed(args, &cluster_id),
+        false => committed(args, &login, &cluster_id),
     };
     let is_watched = std::io::stderr().is_terminal();
     let mut told = Instant::now();
@@ -86,13 +90,14 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
 }
 
 /// Asks the leaders for the last committed entry of each group.
-fn committed(args: &BackupArgs, cluster_id: &str) -> anyhow::Result<Committed> {
-    let found = look(&args.bootstrap, Duration::from_secs(args.timeout)).map_err(|error| {
-        let dir = args.from.display();
-        error.context(format!(
-            "the node of {dir} has others, which must be asked what is committed (--bootstrap)"
-        ))
-    })?;
+fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Result<Committed> {
+    let found =
+        look(&args.bootstrap, Duration::from_secs(args.timeout), login).map_err(|error| {
+            let dir = args.from.display();
+            error.context(format!(
+                "the node of {dir} has others, which must be asked what is committed (--bootstrap)"
+            ))
+        })?;
     if found.cluster_id != cluster_id {
         let (asked, dir) = (&args.bootstrap[0], args.from.display());
         let message = format!(

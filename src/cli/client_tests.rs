@@ -18,7 +18,7 @@ use kafka_protocol::protocol::{
     Encodable, HeaderVersion, Request, StrBytes, decode_request_header_from_buffer,
 };
 
-use super::client::{ClientError, Connection, Endpoint, error_name};
+use super::client::{ClientError, Connection, Endpoint, error_name, server_error};
 use super::cluster::{Cluster, NOT_CONTROLLER};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -253,4 +253,14 @@ fn errors_are_named_as_kafka_names_them() {
     assert_eq!(error_name(-1), "UNKNOWN_SERVER_ERROR");
     assert_eq!(error_name(0), "NONE");
     assert_eq!(error_name(999), "error code 999");
+}
+
+#[test]
+fn errors_carry_name_and_message() {
+    let said = StrBytes::from_static_str("It is there.");
+    assert_eq!(server_error(36, Some(&said)), "TOPIC_ALREADY_EXISTS: It is there.");
+    assert_eq!(server_error(36, None), "TOPIC_ALREADY_EXISTS");
+    assert_eq!(server_error(9999, None), "error code 9999");
+    let denied = server_error(29, Some(&said));
+    assert!(denied.starts_with("TOPIC_AUTHORIZATION_FAILED: It is there; the user"), "{denied}");
 }

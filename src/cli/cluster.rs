@@ -14,6 +14,7 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::client::{Connection, Endpoint, error_name};
+use super::login::{Login, LoginArgs};
 
 /// Kafka's error code of a broker that isn't the controller.
 pub const NOT_CONTROLLER: i16 = 41;
@@ -41,18 +42,25 @@ pub struct ConnectArgs {
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 15,
           value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 impl ConnectArgs {
-    /// Connects.
+    /// Connects and logs in.
     pub fn connect(&self) -> anyhow::Result<Cluster> {
-        Cluster::connect(&self.bootstrap, Duration::from_secs(self.timeout))
+        Cluster::connect_as(
+            &self.bootstrap,
+            Duration::from_secs(self.timeout),
+            &self.login.login()?,
+        )
     }
 }
 
 /// Connections to a cluster, made when first needed.
 pub struct Cluster {
     timeout: Duration,
+    login: Login,
     seed: Connection,
     connections: BTreeMap<i32, Connection>,
     brokers: BTreeMap<i32, Endpoint>,
@@ -62,9 +70,18 @@ pub struct Cluster {
 impl Cluster {
     /// Connects to the first of these brokers that answers.
     pub fn connect(bootstrap: &[Endpoint], timeout: Duration) -> anyhow::Result<Cluster> {
-        let seed = Connection::open_first(bootstrap, timeout)?;
+        Cluster::connect_as(bootstrap, timeout, &Login::default())
+    }
+
+    /// Like [`connect`](Cluster::connect), with TLS and SASL as `login` has them.
+    pub fn connect_as(
+        bootstrap: &[Endpoint],
+        timeout: Duration,
+        login: &Login,
+    ) -> anyhow::Result<Cluster> {
+        let seed = Connection::open_first_as(bootstrap, timeout, login)?;
         let (connections, brokers) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Cluster { timeout, seed, connections, brokers, controller: None })
+        Ok(Cluster { timeout, login: login.clone(), seed, connections, brokers, controller: None })
     }
 
     /// Asks for these topics, or for all, and remembers the brokers that the answer names.
@@ -98,7 +115,7 @@ impl Cluster {
                 .brokers
                 .get(&id)
                 .ok_or_else(|| anyhow!("the cluster names broker {id} but not its address"))?;
-            let connection = Connection::open(at, self.timeout)
+            let connection = Connection::open_as(at, self.timeout, &self.login)
                 .with_context(|| format!("the cluster says that broker {id} is at {at}"))?;
             self.connections.insert(id, connection);
         }
@@ -108,6 +125,12 @@ impl Cluster {
     /// The connection to the controller that the cluster last named. If there is none, as during an
     /// election, it waits for one.
     pub fn controller(&mut self) -> anyhow::Result<&mut Connection> {
+        let id = self.controller_id()?;
+        self.broker(id)
+    }
+
+    /// The broker id of [that controller](Cluster::controller).
+    pub fn controller_id(&mut self) -> anyhow::Result<i32> {
         for tried in 1..=CONTROLLER_TRIES {
             if self.controller.is_none() {
                 self.metadata(Some(&[]))?;
@@ -117,8 +140,7 @@ impl Cluster {
             }
             std::thread::sleep(CONTROLLER_PAUSE * tried);
         }
-        let id = self.controller.ok_or_else(|| anyhow!("the cluster has no controller now"))?;
-        self.broker(id)
+        self.controller.ok_or_else(|| anyhow!("the cluster has no controller now"))
     }
 
     /// Sends an admin request to the controller. If the broker responds that it isn't the
@@ -155,5 +177,10 @@ impl Cluster {
 
 /// A topic's name in the type that the protocol uses.
 pub fn topic(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_owned()))
+    TopicName(text(name))
+}
+
+/// A text in the type that the protocol uses.
+pub(super) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
 }

@@ -5,8 +5,11 @@
 //! and an exit code. The code is 2 if the command was used wrongly, and 1 if it was used correctly
 //! but failed.
 
+mod access_settings;
+mod acl;
 mod backup;
 pub mod bootstrap;
+mod cert;
 pub mod client;
 #[cfg(test)]
 mod client_tests;
@@ -15,10 +18,13 @@ mod cluster_cmd;
 mod doctor;
 mod group;
 mod journal;
+pub mod login;
 mod output;
+mod quota;
 mod serve;
 mod top;
 mod topic;
+mod user;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -28,7 +34,7 @@ use clap_complete::Shell;
 
 use crate::config::{ConfigError, ServeArgs};
 use crate::model::release;
-use output::{StdoutClosed, print};
+use output::{StdoutClosed, print, printable};
 
 /// The command can't do what it was asked for. A flag or a setting must change.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +58,9 @@ struct FoundBad;
                   hutong doctor\n  \
                   hutong serve\n  \
                   hutong topic create orders --partitions 8",
-    after_long_help = "HUTONG_BOOTSTRAP=HOST:PORT in the environment stands for --bootstrap.\n\n\
+    after_long_help = "HUTONG_BOOTSTRAP=HOST:PORT in the environment stands for --bootstrap. \
+                       HUTONG_USER, HUTONG_PASSWORD and HUTONG_SSL_CA hold a login, or \
+                       HUTONG_COMMAND_CONFIG names a file with one.\n\n\
                        Exit codes: 0 done, 1 failed, 2 asked wrongly."
 )]
 struct Cli {
@@ -68,6 +76,10 @@ enum Command {
     Topic(topic::TopicArgs),
     Group(group::GroupArgs),
     Cluster(cluster_cmd::ClusterArgs),
+    User(user::UserArgs),
+    Acl(acl::AclArgs),
+    Quota(quota::QuotaArgs),
+    Cert(cert::CertArgs),
     Backup(backup::BackupArgs),
     Top(top::TopArgs),
     Journal(journal::JournalArgs),
@@ -114,6 +126,10 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
         Command::Cluster(args) => cluster_cmd::run(&args),
+        Command::User(args) => user::run(&args),
+        Command::Acl(args) => acl::run(&args),
+        Command::Quota(args) => quota::run(&args),
+        Command::Cert(args) => cert::run(&args),
         Command::Backup(args) => backup::run(&args),
         Command::Top(args) => top::run(&args),
         Command::Journal(args) => journal::run(&args),
@@ -140,7 +156,7 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
 
 /// Prints the message as one line, whatever it holds, because scripts read standard error by lines.
 fn complain(message: &str) {
-    let line = message.split_whitespace().collect::<Vec<_>>().join(" ");
+    let line = printable(&message.split_whitespace().collect::<Vec<_>>().join(" "));
     // If standard error is closed, too, nothing more can be done.
     let _ = writeln!(std::io::stderr(), "hutong: {line}");
 }

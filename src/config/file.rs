@@ -4,12 +4,45 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::Args;
+use serde::de::DeserializeOwned;
+use toml::de::DeTable;
+use toml::{Table, Value};
 
+use super::security::{LoginOptions, SecurityOptions};
 use super::text_file::{self, line_at};
 use super::{ConfigError, RawConfig};
 
+/// What stands before the name of a listener and one of its own settings, as in Kafka.
+const LISTENER_PREFIX: &str = "listener.name.";
+
+/// Settings that may be written as an array, each with the divider of its text.
+const LISTS: [(&str, &str); 4] = [
+    ("sasl-enabled-mechanisms", ","),
+    ("sasl-oauthbearer-expected-audience", ","),
+    ("ssl-principal-mapping-rules", ","),
+    ("super-users", ";"),
+];
+
+/// Parts of the names of Kafka's settings, each with what to do here instead.
+const INSTEAD: [(&str, &str); 5] = [
+    ("ssl-keystore-", "name PEM files with ssl-certificate and ssl-key"),
+    ("ssl-truststore-", "name a PEM file with ssl-ca"),
+    ("sasl-jaas-config", "make users with bootstrap-user and 'hutong user create'"),
+    ("authorizer-class-name", "turn ACLs on with 'hutong acl enable'"),
+    ("inter-broker-", "secure nodes with peer-certificate, peer-key and peer-ca"),
+];
+
+/// The settings of a file, sorted by the type that reads them.
+#[derive(Default)]
+struct Sorted {
+    general: Table,
+    security: Table,
+    all_listeners: Table,
+    by_listener: BTreeMap<String, Table>,
+}
+
 impl RawConfig {
-    /// Reads a TOML file. Names may have dashes or underscores.
+    /// Reads a TOML file. Names may have dashes, underscores or dots.
     ///
     /// # Errors
     /// One sentence that names the file, the line and, if possible, the setting.
@@ -22,43 +55,117 @@ impl RawConfig {
     }
 
     /// Reads the settings in a text. An error has the place in the text and the reason.
-    fn from_text(text: &str) -> Result<RawConfig, (usize, String)> {
-        let table: BTreeMap<toml::Spanned<String>, toml::Value> =
-            toml::from_str(text).map_err(|error| {
-                let why = format!("this is not valid TOML: {}", one_line(error.message()));
-                (error.span().map_or(0, |span| span.start), why)
-            })?;
-        let mut typed: Vec<_> = table.into_iter().collect();
-        typed.sort_by_key(|(key, _)| key.span().start);
-        let known = RawConfig::names();
-        let mut settings = toml::Table::new();
-        for (key, value) in typed {
-            let (at, key) = (key.span().start, key.into_inner());
-            let name = key.replace('_', "-");
-            if !known.contains(&name) {
-                let known = known.join(", ");
-                return Err((at, format!("there is no setting {key:?}; there are: {known}")));
-            }
-            // Each setting is read alone, so that an error can name it.
-            let mut alone = toml::Table::new();
-            alone.insert(name.clone(), value.clone());
-            if let Err(error) = alone.try_into::<RawConfig>() {
-                return Err((at, format!("{key} can't be used: {}", one_line(error.message()))));
-            }
-            if settings.insert(name, value).is_some() {
-                let why = "is there twice, with a dash and with an underscore: remove one";
-                return Err((at, format!("{key} {why}")));
-            }
+    pub(super) fn from_text(text: &str) -> Result<RawConfig, (usize, String)> {
+        let invalid = |error: toml::de::Error| {
+            let why = format!("this is not valid TOML: {}", one_line(error.message()));
+            (error.span().map_or(0, |span| span.start), why)
+        };
+        let places = DeTable::parse(text).map_err(invalid)?;
+        let mut typed = flatten("", places.get_ref(), &toml::from_str(text).map_err(invalid)?);
+        typed.sort_by_key(|(at, ..)| *at);
+        let mut sorted = Sorted::default();
+        for (at, key, value) in typed {
+            sorted.add(&key, value).map_err(|why| (at, why))?;
         }
-        settings.try_into().map_err(|error: toml::de::Error| (0, one_line(error.message())))
+        sorted.read().map_err(|error| (0, one_line(error.message())))
+    }
+}
+
+/// Each setting with its place and its whole name. TOML makes nested tables of a name with dots.
+fn flatten(prefix: &str, places: &DeTable<'_>, values: &Table) -> Vec<(usize, String, Value)> {
+    let mut settings = Vec::new();
+    for (key, place) in places {
+        let name: &str = key.get_ref();
+        let whole = format!("{prefix}{name}");
+        match (place.get_ref().as_table(), &values[name]) {
+            (Some(places), Value::Table(values))
+                if !values.is_empty() || prefix == LISTENER_PREFIX =>
+            {
+                settings.extend(flatten(&format!("{whole}."), places, values));
+            }
+            (_, value) => settings.push((key.span().start, whole, value.clone())),
+        }
+    }
+    settings
+}
+
+impl Sorted {
+    fn add(&mut self, key: &str, value: Value) -> Result<(), String> {
+        let of_listener = names::<LoginOptions>();
+        if let Some(rest) = key.strip_prefix(LISTENER_PREFIX) {
+            // Both the listener's name and the setting's may have dots.
+            let mut splits = rest.match_indices('.').map(|(at, _)| (at, dashed(&rest[at + 1..])));
+            let (at, name) = splits
+                .find(|(_, name)| of_listener.contains(name))
+                .ok_or_else(|| unknown(key, "a single listener has only", &of_listener))?;
+            let table = self.by_listener.entry(rest[..at].to_ascii_uppercase()).or_default();
+            return insert::<LoginOptions>(table, key, name, value);
+        }
+        let (name, all) = (dashed(key), names::<RawConfig>());
+        if of_listener.contains(&name) {
+            insert::<LoginOptions>(&mut self.all_listeners, key, name, value)
+        } else if names::<SecurityOptions>().contains(&name) {
+            insert::<SecurityOptions>(&mut self.security, key, name, value)
+        } else if all.contains(&name) {
+            insert::<RawConfig>(&mut self.general, key, name, value)
+        } else {
+            Err(unknown(key, "there are", &all))
+        }
     }
 
-    /// The names of all settings, as they appear in the file.
-    fn names() -> Vec<String> {
-        let command = RawConfig::augment_args(clap::Command::new("serve"));
-        let options = command.get_arguments();
-        options.map(|argument| argument.get_id().as_str().replace('_', "-")).collect()
+    fn read(self) -> Result<RawConfig, toml::de::Error> {
+        let mut security: SecurityOptions = self.security.try_into()?;
+        security.all_listeners = self.all_listeners.try_into()?;
+        for (listener, table) in self.by_listener {
+            security.by_listener.insert(listener, table.try_into()?);
+        }
+        Ok(RawConfig { security, ..self.general.try_into()? })
     }
+}
+
+/// Adds a setting of `T` to its table. `key` is its name as it was written.
+fn insert<T: DeserializeOwned>(
+    table: &mut Table,
+    key: &str,
+    name: String,
+    value: Value,
+) -> Result<(), String> {
+    let (key, value) = (key.escape_debug(), joined(&name, &value).unwrap_or(value));
+    if value.as_str() == Some("") && name != "super-users" {
+        return Err(format!("{key} is empty: give it a value, or remove it"));
+    }
+    // Each setting is read alone, so that an error can name it.
+    if let Err(error) = Table::from_iter([(name.clone(), value.clone())]).try_into::<T>() {
+        return Err(format!("{key} can't be used: {}", one_line(error.message())));
+    }
+    match table.insert(name, value) {
+        Some(_) => Err(format!("{key} is there twice, in two spellings: remove one")),
+        None => Ok(()),
+    }
+}
+
+/// The text of a list that was written as an array.
+fn joined(name: &str, value: &Value) -> Option<Value> {
+    let (_, divider) = LISTS.iter().find(|(list, _)| *list == name)?;
+    let items: Vec<&str> = value.as_array()?.iter().map(Value::as_str).collect::<Option<_>>()?;
+    Some(items.join(divider).into())
+}
+
+fn unknown(key: &str, before_known: &str, known: &[String]) -> String {
+    match INSTEAD.iter().find(|(part, _)| dashed(key).contains(part)) {
+        Some((_, cure)) => format!("there is no setting {key:?}: {cure}"),
+        None => format!("there is no setting {key:?}; {before_known}: {}", known.join(", ")),
+    }
+}
+
+/// The names of the settings of `T`.
+fn names<T: Args>() -> Vec<String> {
+    let command = T::augment_args(clap::Command::new("serve"));
+    command.get_arguments().map(|argument| dashed(argument.get_id().as_str())).collect()
+}
+
+fn dashed(name: &str) -> String {
+    name.replace(['_', '.'], "-")
 }
 
 fn one_line(text: &str) -> String {
@@ -111,6 +218,11 @@ mod tests {
             ("journal-sync = \"maybe\"", ["journal-sync", "maybe"]),
             ("log_level =", ["TOML", "line 3"]),
             ("node_id = 3", ["node_id", "twice"]),
+            ("node.id = 3", ["node.id", "twice"]),
+            ("ssl.keystore.location = \"a.jks\"", ["ssl.keystore.location", "PEM"]),
+            ("listener.name.a.shards = 1", ["a single listener", "ssl-key"]),
+            ("listener.name.a.ssl.key = 1", ["listener.name.a.ssl.key", "can't be used"]),
+            ("ssl.key = ''", ["ssl.key", "is empty"]),
             ("[section]", ["section", "there is no setting"]),
         ] {
             std::fs::write(&path, format!("# settings\r\nnode-id = 1\r\n{line}\r\n")).unwrap();

@@ -7,11 +7,10 @@ use super::ConfigError;
 use super::peers::Peer;
 use super::reach::{Reach, Typed};
 use crate::limits::LISTENERS_MAX;
+use crate::security::names::Protocol;
 
 /// The name of the listener that `--listen` describes, as in Kafka.
 const NAME_DEFAULT: &str = "PLAINTEXT";
-/// Kafka's other security protocols, which aren't offered.
-const PROTOCOLS_MISSING: [&str; 3] = ["SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 const LISTENERS: &str = "--listeners";
 const ADVERTISED: &str = "--advertised-listeners";
@@ -22,7 +21,15 @@ const PROTOCOLS: &str = "--listener-security-protocol-map";
 pub struct Listener {
     /// In capital letters, as in Kafka.
     pub name: String,
+    pub protocol: Protocol,
     pub reach: Reach,
+}
+
+impl Listener {
+    /// Whether only this machine can connect to it.
+    pub fn is_loopback(&self) -> bool {
+        self.reach.listen.iter().all(|address| address.ip().to_canonical().is_loopback())
+    }
 }
 
 /// All options about listeners, as they were typed.
@@ -75,7 +82,7 @@ pub fn listeners(
         [] => vec![NAME_DEFAULT],
         typed => typed.iter().map(|(name, _)| name.as_str()).collect(),
     };
-    check_names(&names, &advertised, &protocols)?;
+    check_names(&names, &advertised)?;
     let told = |name: &str| {
         let (_, address) = advertised.iter().find(|(of, _)| of == name)?;
         Some(address.as_str())
@@ -83,10 +90,12 @@ pub fn listeners(
     if typed.is_empty() {
         let by = if options.advertise.is_some() { "--advertise" } else { ADVERTISED };
         let reach = Reach::new(options.listen, told(NAME_DEFAULT), by, own, shards)?;
-        return Ok(vec![Listener { name: NAME_DEFAULT.into(), reach }]);
+        let protocol = protocol_of(NAME_DEFAULT, &protocols)?;
+        return Ok(vec![Listener { name: NAME_DEFAULT.into(), protocol, reach }]);
     }
     let mut listeners = Vec::new();
     for (name, address) in &typed {
+        let protocol = protocol_of(name, &protocols)?;
         let (listen, advertise) =
             (format!("{LISTENERS} {name}://"), format!("{ADVERTISED} {name}://"));
         let typed = Typed { listen: &listen, advertise: &advertise };
@@ -96,7 +105,7 @@ pub fn listeners(
             None => address.clone(),
         };
         let reach = Reach::of_listener(typed, &address, told(name), shards)?;
-        listeners.push(Listener { name: name.clone(), reach });
+        listeners.push(Listener { name: name.clone(), protocol, reach });
     }
     check_ports(&listeners, shards)?;
     match own {
@@ -159,12 +168,8 @@ fn named(
     Ok(list)
 }
 
-/// Checks that each name belongs to a listener with a known protocol.
-fn check_names(
-    names: &[&str],
-    advertised: &[(String, String)],
-    protocols: &[(String, String)],
-) -> Result<(), ConfigError> {
+/// Checks that each name belongs to a listener.
+fn check_names(names: &[&str], advertised: &[(String, String)]) -> Result<(), ConfigError> {
     if names.len() > LISTENERS_MAX {
         return Err(ConfigError(format!(
             "{LISTENERS} has {} listeners, and a node may have {LISTENERS_MAX}.",
@@ -177,23 +182,34 @@ fn check_names(
             names.join(", ")
         )));
     }
-    for name in names {
-        let mapped = protocols.iter().find(|(of, _)| of == name);
-        let protocol = mapped.map_or((*name).to_string(), |(_, it)| it.to_ascii_uppercase());
-        if protocol == "PLAINTEXT" {
-            continue;
-        }
-        return Err(ConfigError(if PROTOCOLS_MISSING.contains(&protocol.as_str()) {
-            format!("the listener {name} asks for {protocol}, and only PLAINTEXT is offered yet.")
-        } else if mapped.is_some() {
-            format!("{PROTOCOLS} {name}:{protocol} is no protocol: write {name}:PLAINTEXT.")
-        } else {
-            format!(
-                "the listener {name} has no protocol: say it with {PROTOCOLS} {name}:PLAINTEXT."
-            )
-        }));
-    }
     Ok(())
+}
+
+/// The protocol of a listener: the one in the map, or else its name.
+fn protocol_of(name: &str, protocols: &[(String, String)]) -> Result<Protocol, ConfigError> {
+    let mapped = protocols.iter().find(|(of, _)| of == name).map(|(_, it)| it.as_str());
+    Protocol::from_name(mapped.unwrap_or(name)).ok_or_else(|| {
+        let choices = format!("{name}:PLAINTEXT, or SSL, SASL_PLAINTEXT or SASL_SSL");
+        ConfigError(match mapped {
+            Some(typed) => format!("{PROTOCOLS} {name}:{typed} is no protocol: write {choices}."),
+            None => {
+                format!("the listener {name} has no protocol: say it with {PROTOCOLS} {choices}.")
+            }
+        })
+    })
+}
+
+/// The option that gives the chosen listeners this protocol, and leaves the others as they are.
+pub(super) fn protocol_option(
+    listeners: &[Listener],
+    protocol: Protocol,
+    is_chosen: impl Fn(&Listener) -> bool,
+) -> String {
+    let entries = listeners.iter().map(|listener| {
+        let protocol = if is_chosen(listener) { protocol } else { listener.protocol };
+        format!("{}:{}", listener.name, protocol.name())
+    });
+    format!("{PROTOCOLS} {}", entries.collect::<Vec<_>>().join(","))
 }
 
 /// Checks that no two listeners need the same port.
@@ -291,8 +307,6 @@ mod tests {
     fn what_can_not_be_is_refused_with_the_reason() {
         for (listeners_, advertised, protocols, parts) in [
             ("A://127.0.0.1:1", "", "", ["A has no protocol", "A:PLAINTEXT"]),
-            ("SSL://127.0.0.1:1", "", "", ["SSL", "only PLAINTEXT"]),
-            ("A://127.0.0.1:1", "", "A:SASL_SSL", ["A asks for SASL_SSL", "only PLAINTEXT"]),
             ("A://127.0.0.1:1", "", "A:TLS", ["A:TLS", "no protocol"]),
             ("127.0.0.1:9092", "", "", ["127.0.0.1:9092", "no name"]),
             ("PLAINTEXT://127.0.0.1:1,plaintext://127.0.0.1:9", "", "", ["plaintext", "twice"]),

@@ -18,6 +18,7 @@ use serde::Deserialize;
 
 use crate::config::listeners::{Listener, ListenerOptions, listeners};
 use crate::config::peers::{Peer, PeerList};
+use crate::config::security::{PASSWORD_VARIABLE, Security, SecurityOptions};
 use crate::limits::{
     ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, NODE_ID_MAX,
     SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
@@ -25,11 +26,13 @@ use crate::limits::{
 };
 use crate::model::ids::NodeId;
 use crate::model::release::Level;
+use crate::security::secret::Secret;
 
 mod file;
 pub mod listeners;
 pub mod peers;
 mod reach;
+pub mod security;
 pub mod text_file;
 
 /// The default for the most clients of a shard.
@@ -105,8 +108,8 @@ pub struct RawConfig {
     #[arg(long, value_name = "LIST")]
     pub advertised_listeners: Option<String>,
 
-    /// Security protocol of each listener whose name isn't one: INSIDE:PLAINTEXT. Only PLAINTEXT is
-    /// offered yet
+    /// Security protocol of each listener whose name isn't one: INSIDE:PLAINTEXT,OUTSIDE:SASL_SSL.
+    /// There are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL
     #[arg(long, value_name = "LIST")]
     pub listener_security_protocol_map: Option<String>,
 
@@ -189,6 +192,10 @@ pub struct RawConfig {
     /// The least important log lines to print: error, warn, info, debug or trace [default: info]
     #[arg(long, value_name = "LEVEL", hide_possible_values = true)]
     pub log_level: Option<LogLevel>,
+
+    #[command(flatten)]
+    #[serde(skip)]
+    pub security: SecurityOptions,
 }
 
 /// How log lines look.
@@ -254,6 +261,7 @@ pub struct Config {
     /// Where the node listens, and which addresses clients are told. Other nodes use the first
     /// listener.
     pub listeners: Vec<Listener>,
+    pub security: Security,
     pub shards: u16,
     /// `None` means the number in the data directory or, if that is new, nodes times shards.
     pub groups: Option<u32>,
@@ -291,7 +299,10 @@ impl Config {
     /// One sentence that says what is wrong and what to do.
     pub fn from_args(args: &ServeArgs) -> Result<Config, ConfigError> {
         let file = args.config.as_deref().map(RawConfig::from_file).transpose()?;
-        let raw = args.settings.clone().over(file.unwrap_or_default());
+        let mut raw = args.settings.clone().over(file.unwrap_or_default());
+        if let Some(password) = std::env::var_os(PASSWORD_VARIABLE) {
+            raw.security.bootstrap_password = Some(Secret::new(password.into_encoded_bytes()));
+        }
         Config::new(raw, &allowed_cpus()?)
     }
 
@@ -324,6 +335,7 @@ impl Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
             join: joins(raw.join, &peers)?,
+            security: Security::new(&raw.security, &listeners, peers.len() < 2)?,
             peers,
             data_dir: raw.data_dir.unwrap_or_else(|| PathBuf::from("./hutong-data")),
             listeners,
@@ -422,6 +434,7 @@ impl RawConfig {
             metrics: self.metrics.or(below.metrics),
             log_format: self.log_format.or(below.log_format),
             log_level: self.log_level.or(below.log_level),
+            security: self.security.over(below.security),
         }
     }
 }

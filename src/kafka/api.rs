@@ -77,6 +77,7 @@ pub const APIS: &[ApiRange] = &[
     range(14, "SyncGroup", 0, 5, 4),
     range(15, "DescribeGroups", 0, 6, 5),
     range(16, "ListGroups", 0, 5, 3),
+    range(17, "SaslHandshake", 0, 1, i16::MAX),
     range(API_VERSIONS_KEY, "ApiVersions", 0, 4, 3),
     range(19, "CreateTopics", 2, 7, 5),
     range(20, "DeleteTopics", 1, 6, 4),
@@ -89,11 +90,16 @@ pub const APIS: &[ApiRange] = &[
     range(32, "DescribeConfigs", 1, 4, 4),
     range(33, "AlterConfigs", 0, 2, 2),
     range(35, "DescribeLogDirs", 1, 4, 2),
+    range(36, "SaslAuthenticate", 0, 2, 2),
     range(37, "CreatePartitions", 0, 3, 2),
     range(42, "DeleteGroups", 0, 2, 2),
     range(44, "IncrementalAlterConfigs", 0, 1, 1),
     range(46, "ListPartitionReassignments", 0, 0, 0),
     range(47, "OffsetDelete", 0, 0, i16::MAX),
+    range(48, "DescribeClientQuotas", 0, 1, 1),
+    range(49, "AlterClientQuotas", 0, 1, 1),
+    range(50, "DescribeUserScramCredentials", 0, 0, 0),
+    range(51, "AlterUserScramCredentials", 0, 0, 0),
     range(55, "DescribeQuorum", 0, 2, 0),
     range(57, "UpdateFeatures", 0, 2, 0),
     range(60, "DescribeCluster", 0, 2, 0),
@@ -133,6 +139,8 @@ pub fn api_index(key: i16) -> Option<usize> {
 pub const PRODUCE_INDEX: usize = INDEX_BY_KEY[PRODUCE_KEY as usize] as usize;
 /// The index of Fetch in [`APIS`].
 pub const FETCH_INDEX: usize = INDEX_BY_KEY[1] as usize;
+/// The index of SaslAuthenticate in [`APIS`].
+pub const SASL_AUTHENTICATE_INDEX: usize = INDEX_BY_KEY[36] as usize;
 
 /// Whether this version of this API is accepted.
 #[inline]
@@ -210,6 +218,7 @@ requests! {
     14 SyncGroup SyncGroupRequest,
     15 DescribeGroups DescribeGroupsRequest,
     16 ListGroups ListGroupsRequest,
+    17 SaslHandshake SaslHandshakeRequest,
     18 ApiVersions ApiVersionsRequest,
     19 CreateTopics CreateTopicsRequest,
     20 DeleteTopics DeleteTopicsRequest,
@@ -222,11 +231,16 @@ requests! {
     32 DescribeConfigs DescribeConfigsRequest,
     33 AlterConfigs AlterConfigsRequest,
     35 DescribeLogDirs DescribeLogDirsRequest,
+    36 SaslAuthenticate SaslAuthenticateRequest,
     37 CreatePartitions CreatePartitionsRequest,
     42 DeleteGroups DeleteGroupsRequest,
     44 IncrementalAlterConfigs IncrementalAlterConfigsRequest,
     46 ListPartitionReassignments ListPartitionReassignmentsRequest,
     47 OffsetDelete OffsetDeleteRequest,
+    48 DescribeClientQuotas DescribeClientQuotasRequest,
+    49 AlterClientQuotas AlterClientQuotasRequest,
+    50 DescribeUserScramCredentials DescribeUserScramCredentialsRequest,
+    51 AlterUserScramCredentials AlterUserScramCredentialsRequest,
     55 DescribeQuorum DescribeQuorumRequest,
     57 UpdateFeatures UpdateFeaturesRequest,
     60 DescribeCluster DescribeClusterRequest,

@@ -12,7 +12,7 @@ use super::wire::KafkaFields;
 pub use super::leader_hint::NodeEndpoint;
 pub use super::produce_response::{
     PartitionOutcome, ProduceResponseEncoder, ResponseTemplate, TopicOutcomes, encode_response,
-    encode_single_response,
+    encode_single_response, set_throttle_time,
 };
 
 /// The API key of Produce.

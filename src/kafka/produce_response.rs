@@ -149,7 +149,7 @@ impl<'a> ProduceResponseEncoder<'a> {
     #[inline]
     pub fn finish(self, endpoints: &[NodeEndpoint<'_>]) {
         assert!(self.partitions_left == 0 && self.topics_left == 0, "all that was announced");
-        // This broker never throttles.
+        // `set_throttle_time` fills this in for the few clients that are over a quota.
         self.out.extend_from_slice(&0i32.to_be_bytes());
         if self.leader_named {
             put_endpoints(self.out, endpoints);
@@ -158,6 +158,12 @@ impl<'a> ProduceResponseEncoder<'a> {
         }
         end_frame(self.out, self.frame_at, 0);
     }
+}
+
+/// Sets the throttle time of the response at the end of `out`, which must not name a leader.
+pub fn set_throttle_time(out: &mut [u8], version: i16, throttle_ms: i32) {
+    let end = out.len() - usize::from(version >= PRODUCE_FLEXIBLE_FROM);
+    out[end - 4..end].copy_from_slice(&throttle_ms.to_be_bytes());
 }
 
 /// The fields that every version has for a partition, followed by the one that is sent from version

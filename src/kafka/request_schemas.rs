@@ -69,6 +69,7 @@ const INT8: Field = Field::new(Kind::Fixed(1));
 const INT16: Field = Field::new(Kind::Fixed(2));
 const INT32: Field = Field::new(Kind::Fixed(4));
 const INT64: Field = Field::new(Kind::Fixed(8));
+const FLOAT64: Field = Field::new(Kind::Fixed(8));
 const UUID: Field = Field::new(Kind::Fixed(16));
 const STRING: Field = Field::new(Kind::String { nullable: false });
 const NULLABLE_STRING: Field = Field::new(Kind::String { nullable: true });
@@ -104,6 +105,7 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         14 => &SYNC_GROUP,
         15 => &DESCRIBE_GROUPS,
         16 => &LIST_GROUPS,
+        17 => &SASL_HANDSHAKE,
         18 => &API_VERSIONS,
         19 => &CREATE_TOPICS,
         20 => &DELETE_TOPICS,
@@ -116,11 +118,16 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         32 => &DESCRIBE_CONFIGS,
         33 => &ALTER_CONFIGS,
         35 => &DESCRIBE_LOG_DIRS,
+        36 => &SASL_AUTHENTICATE,
         37 => &CREATE_PARTITIONS,
         42 => &DELETE_GROUPS,
         44 => &INCREMENTAL_ALTER_CONFIGS,
         46 => &LIST_PARTITION_REASSIGNMENTS,
         47 => &OFFSET_DELETE,
+        48 => &DESCRIBE_QUOTAS,
+        49 => &ALTER_QUOTAS,
+        50 => &DESCRIBE_USERS,
+        51 => &ALTER_USERS,
         55 => &DESCRIBE_QUORUM,
         57 => &UPDATE_FEATURES,
         60 => &DESCRIBE_CLUSTER,
@@ -319,3 +326,21 @@ static DESCRIBE_TOPIC_PARTITIONS: Struct =
     fields(&[array(&DESCRIBED_TOPIC), INT32, Field::new(Kind::OptionalStruct(&DESCRIBE_CURSOR))]);
 static DESCRIBED_TOPIC: Struct = fields(&[STRING]);
 static DESCRIBE_CURSOR: Struct = fields(&[STRING, INT32]);
+
+static SASL_HANDSHAKE: Struct = fields(&[STRING]);
+static SASL_AUTHENTICATE: Struct = fields(&[BYTES]);
+
+static DESCRIBE_QUOTAS: Struct = fields(&[array(&QUOTA_FILTER), BOOL]);
+static QUOTA_FILTER: Struct = fields(&[STRING, INT8, NULLABLE_STRING]);
+
+static ALTER_QUOTAS: Struct = fields(&[array(&QUOTA_ENTRY), BOOL]);
+static QUOTA_ENTRY: Struct = fields(&[array(&QUOTA_ENTITY), array(&QUOTA_CHANGE)]);
+static QUOTA_ENTITY: Struct = fields(&[STRING, NULLABLE_STRING]);
+static QUOTA_CHANGE: Struct = fields(&[STRING, FLOAT64, BOOL]);
+
+static DESCRIBE_USERS: Struct = fields(&[nullable_array(&DESCRIBED_USER)]);
+static DESCRIBED_USER: Struct = fields(&[STRING]);
+
+static ALTER_USERS: Struct = fields(&[array(&DELETED_CREDENTIAL), array(&SET_CREDENTIAL)]);
+static DELETED_CREDENTIAL: Struct = fields(&[STRING, INT8]);
+static SET_CREDENTIAL: Struct = fields(&[STRING, INT8, INT32, BYTES, BYTES]);

@@ -2,16 +2,18 @@
 //! them.
 
 use kafka_protocol::messages::{
-    AlterConfigsResponse, ApiVersionsResponse, ConsumerGroupDescribeResponse,
-    ConsumerGroupHeartbeatResponse, CreateAclsResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DeleteAclsResponse, DeleteGroupsResponse, DeleteRecordsResponse,
-    DeleteTopicsResponse, DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse,
+    AlterClientQuotasResponse, AlterConfigsResponse, AlterUserScramCredentialsResponse,
+    ApiVersionsResponse, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse,
+    CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse,
+    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeAclsResponse,
+    DescribeClientQuotasResponse, DescribeClusterResponse, DescribeConfigsResponse,
     DescribeGroupsResponse, DescribeLogDirsResponse, DescribeQuorumResponse,
-    DescribeTopicPartitionsResponse, FindCoordinatorResponse, HeartbeatResponse,
-    IncrementalAlterConfigsResponse, InitProducerIdResponse, JoinGroupResponse, LeaveGroupResponse,
-    ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse, MetadataResponse,
-    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse,
-    SyncGroupResponse, UpdateFeaturesResponse,
+    DescribeTopicPartitionsResponse, DescribeUserScramCredentialsResponse, FindCoordinatorResponse,
+    HeartbeatResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse, JoinGroupResponse,
+    LeaveGroupResponse, ListGroupsResponse, ListOffsetsResponse,
+    ListPartitionReassignmentsResponse, MetadataResponse, OffsetCommitResponse,
+    OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse,
+    SaslAuthenticateResponse, SaslHandshakeResponse, SyncGroupResponse, UpdateFeaturesResponse,
 };
 
 /// A response with error codes, for the whole or for its parts.
@@ -40,7 +42,9 @@ macro_rules! error_codes {
 }
 
 error_codes! {
+    AlterClientQuotasResponse { ; entries => error_code }
     AlterConfigsResponse { ; responses => error_code }
+    AlterUserScramCredentialsResponse { ; results => error_code }
     ApiVersionsResponse { error_code }
     ConsumerGroupDescribeResponse { ; groups => error_code }
     ConsumerGroupHeartbeatResponse { error_code }
@@ -52,6 +56,7 @@ error_codes! {
     DeleteRecordsResponse { ; topics / partitions => error_code }
     DeleteTopicsResponse { ; responses => error_code }
     DescribeAclsResponse { error_code }
+    DescribeClientQuotasResponse { error_code }
     DescribeClusterResponse { error_code }
     DescribeConfigsResponse { ; results => error_code }
     DescribeGroupsResponse { ; groups => error_code }
@@ -61,6 +66,7 @@ error_codes! {
         ; topics => error_code
         ; topics / partitions => error_code
     }
+    DescribeUserScramCredentialsResponse { error_code; results => error_code }
     FindCoordinatorResponse { error_code; coordinators => error_code }
     HeartbeatResponse { error_code }
     IncrementalAlterConfigsResponse { ; responses => error_code }
@@ -79,6 +85,8 @@ error_codes! {
         ; groups => error_code
     }
     OffsetForLeaderEpochResponse { ; topics / partitions => error_code }
+    SaslAuthenticateResponse { error_code }
+    SaslHandshakeResponse { error_code }
     SyncGroupResponse { error_code }
     UpdateFeaturesResponse { error_code; results => error_code }
 }

@@ -48,6 +48,7 @@ impl Catalog {
             Command::AllocateProducerIds { count } => self.checked_producer_ids(*count).map(drop),
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
+            Command::Access(change) => self.access.check(change, self.level),
         }
     }
 
@@ -94,6 +95,11 @@ impl Catalog {
                 self.checked_level(*to, *epoch)?;
                 self.level = self.level.max(*to);
                 Ok(Applied::LevelRaised)
+            }
+            Command::Access(change) => {
+                self.access.check(change, self.level)?;
+                self.access.apply(change);
+                Ok(Applied::AccessChanged)
             }
         }
     }

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
 
+use super::access::Access;
 use super::broker_config::BrokerConfig;
 use super::layout::Layout;
 use super::name::collision_form;
@@ -60,6 +61,7 @@ pub struct Catalog {
     pub(super) next_key: u32,
     pub(super) next_producer_id: i64,
     pub(super) broker_config: BrokerConfig,
+    pub(super) access: Access,
     slots: Vec<Option<Topic>>,
     free_slots: Vec<u32>,
     /// Topics in the order of their names, for lists.
@@ -86,6 +88,7 @@ impl Catalog {
             next_key: FIRST_KEY,
             next_producer_id: 0,
             broker_config: BrokerConfig::default(),
+            access: Access::default(),
             slots: Vec::new(),
             free_slots: Vec::new(),
             by_name: BTreeMap::new(),
@@ -182,6 +185,11 @@ impl Catalog {
         &self.broker_config
     }
 
+    /// Users, ACLs and quotas.
+    pub fn access(&self) -> &Access {
+        &self.access
+    }
+
     /// The name of the last topic in the order of names.
     pub(super) fn topics_end(&self) -> Option<&str> {
         self.by_name.last_key_value().map(|(name, _)| &**name)
@@ -272,6 +280,7 @@ impl PartialEq for Catalog {
         facts(self) == facts(other)
             && self.layout == other.layout
             && self.broker_config == other.broker_config
+            && self.access == other.access
             && self.topics().eq(other.topics())
     }
 }

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::Layout;
+use super::access::AccessChange;
 use super::codec::put_settings;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
 use crate::limits::{NODES_MAX, TOPIC_NAME_BYTES_MAX};
@@ -97,6 +98,8 @@ pub enum Command {
         /// support the level.
         epoch: u64,
     },
+    /// Changes users, ACLs, quotas or their settings.
+    Access(AccessChange),
 }
 
 /// A change of one setting.
@@ -140,6 +143,7 @@ impl Command {
             }
             Command::AllocateProducerIds { count } => out.extend_from_slice(&count.to_le_bytes()),
             Command::SetLayout { layout } => layout.encode(out),
+            Command::Access(change) => change.encode(out),
             Command::RaiseLevel { to, epoch } => {
                 out.extend_from_slice(&to.0.to_le_bytes());
                 out.extend_from_slice(&epoch.to_le_bytes());
@@ -174,6 +178,7 @@ impl Command {
             Command::CreateTopic { .. } => 8,
             Command::CreatePartitions { .. } => 9,
             Command::RaiseLevel { .. } => 10,
+            Command::Access(_) => 11,
         }
     }
 
@@ -205,6 +210,7 @@ impl Command {
             6 => Command::AllocateProducerIds { count: reader.u32()? },
             7 => Command::SetLayout { layout: Box::new(Layout::decode(reader)?) },
             10 => Command::RaiseLevel { to: Level(reader.u16()?), epoch: reader.u64()? },
+            11 => Command::Access(AccessChange::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

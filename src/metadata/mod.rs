@@ -1,5 +1,5 @@
-//! The replicated catalog: topics, their partitions and settings, broker settings, and producer
-//! ids.
+//! The replicated catalog: topics, their partitions and settings, broker settings, producer ids,
+//! users, ACLs and quotas.
 //!
 //! The catalog is a deterministic state machine. [`Command`]s are entries of group 0's journal.
 //! Every shard applies them in order to its own [`Catalog`], so catalogs with an equal
@@ -12,6 +12,7 @@
 //! catalogs, and old snapshots would be unreadable. If a release accepts more than before, it must
 //! wait for the cluster's level ([`Catalog::level`]).
 
+pub mod access;
 mod apply;
 mod asked;
 pub mod broker_config;
@@ -26,6 +27,7 @@ mod snapshot;
 pub mod topic_config;
 mod topic_settings;
 mod without_effect;
+mod words;
 
 #[cfg(test)]
 mod tests;
@@ -89,6 +91,8 @@ pub enum Applied {
     LayoutChanged,
     /// The cluster is at the level that was asked for, or at a later one.
     LevelRaised,
+    /// Users, ACLs, quotas or their settings have changed.
+    AccessChanged,
 }
 
 /// Why a command was refused. The text is shown to users.
@@ -138,6 +142,12 @@ pub enum CatalogError {
     /// The number of producer ids is out of bounds, or there are none left.
     #[error("{0}")]
     InvalidProducerIds(String),
+    /// A change of users, ACLs or quotas can't be made.
+    #[error("{1}")]
+    Access(access::AccessFault, String),
+    /// The client is over its quota for partitions. Applying a command never returns this.
+    #[error("The client's controller_mutation_rate is used up. Try again later.")]
+    Throttled,
 }
 
 impl From<ConfigError> for CatalogError {

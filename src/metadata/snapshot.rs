@@ -6,6 +6,7 @@
 //! topics u32, in name order, each:
 //!     name string | id 16 bytes | replication factor i16 | settings map
 //!     partitions u32, each: key u32 | group u32
+//! users, ACLs and quotas, in format version 4
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
@@ -16,6 +17,7 @@
 
 use std::rc::Rc;
 
+use super::access::Access;
 use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, PartitionPlacement, Topic};
 use super::codec::put_settings;
@@ -31,6 +33,8 @@ use crate::model::release::Level;
 /// The format without a level, which stands for the first level.
 const WITHOUT_LEVEL: u8 = 2;
 const WITH_LEVEL: u8 = 3;
+/// The format of a catalog that has ever had users, ACLs or quotas.
+const WITH_ACCESS: u8 = 4;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -39,7 +43,12 @@ impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let has_level = self.level > Level::FIRST;
-        out.push(if has_level { WITH_LEVEL } else { WITHOUT_LEVEL });
+        let has_access = self.access.version > 0;
+        out.push(match (has_level, has_access) {
+            (false, _) => WITHOUT_LEVEL,
+            (true, false) => WITH_LEVEL,
+            (true, true) => WITH_ACCESS,
+        });
         out.extend_from_slice(&self.version.to_le_bytes());
         if has_level {
             out.extend_from_slice(&self.level.0.to_le_bytes());
@@ -50,6 +59,9 @@ impl Catalog {
         put_settings(out, &self.broker_config.raw);
         put_count(out, self.topic_count());
         self.topics().for_each(|topic| put_topic(out, topic));
+        if has_access {
+            self.access.encode(out);
+        }
     }
 
     /// Reads the catalog in `bytes`, which must contain nothing else.
@@ -58,13 +70,13 @@ impl Catalog {
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u8()?;
-        if !matches!(format, WITHOUT_LEVEL | WITH_LEVEL) {
+        if !matches!(format, WITHOUT_LEVEL | WITH_LEVEL | WITH_ACCESS) {
             return Err(DecodeError::UnknownVersion(format));
         }
         let version = reader.u64()?;
-        let level = if format == WITH_LEVEL { Level(reader.u16()?) } else { Level::FIRST };
+        let level = if format >= WITH_LEVEL { Level(reader.u16()?) } else { Level::FIRST };
         // Equal catalogs must have equal bytes, so the first level has only one form.
-        if format == WITH_LEVEL && level <= Level::FIRST {
+        if format >= WITH_LEVEL && level <= Level::FIRST {
             return inconsistent(format!("level {level} needs no place of its own"));
         }
         let mut catalog = Catalog::with_layout(Layout::decode(&mut reader)?);
@@ -79,6 +91,9 @@ impl Catalog {
         for _ in 0..reader.count("topics", PARTITIONS_MAX)? {
             let topic = read_topic(&mut reader, catalog.for_all_topics())?;
             catalog.insert_checked(topic)?;
+        }
+        if format == WITH_ACCESS {
+            catalog.access = Access::decode(&mut reader, level)?;
         }
         reader.end()?;
         Ok(catalog)

@@ -5,7 +5,8 @@
 //!
 //! It only tells who it is, and what its files have at a place that another node names. The other
 //! node checks itself whether that is what it has lost. All other connections are closed, since
-//! nothing is served here. Their clients will try again.
+//! nothing is served here. Their clients will try again. Users are in the catalog, which isn't
+//! open yet. So where nodes need a certificate, no login can stand in for one.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -21,7 +22,9 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::duplex::{self, Frames, Kind};
 use crate::limits::{JOURNAL_QUESTIONS_MAX, SMALL_FRAME_BYTES_MAX};
+use crate::model::ids::ListenerId;
 use crate::runtime::segment_source::DirSource;
+use crate::runtime::tls::NodeTls;
 use crate::shard::ShardConfig;
 use crate::shard::peers::handshake::own_hello;
 use crate::shard::peers::hello::{Hello, VISITOR, put_hello_answer};
@@ -45,6 +48,7 @@ pub struct Answers {
 /// The data that all threads share.
 struct Shared {
     hello: Hello,
+    tls: NodeTls,
     dir: PathBuf,
     segment_bytes: u64,
     is_over: AtomicBool,
@@ -53,21 +57,29 @@ struct Shared {
 
 impl Answers {
     /// Begins to accept connections on the shard's sockets.
-    pub fn begin(config: &ShardConfig, dir: &Path, sockets: &[Vec<OwnedFd>]) -> Answers {
+    pub fn begin(
+        config: &ShardConfig,
+        tls: &NodeTls,
+        dir: &Path,
+        sockets: &[Vec<OwnedFd>],
+    ) -> Answers {
         let shared = Arc::new(Shared {
             hello: own_hello(config),
+            tls: tls.clone(),
             dir: dir.to_path_buf(),
             segment_bytes: config.segment_bytes,
             is_over: AtomicBool::new(false),
             connections: AtomicUsize::new(0),
         });
-        let begin = |socket: &OwnedFd| {
+        let begin = |(id, socket): (ListenerId, &OwnedFd)| {
             let (listener, shared) = (TcpListener::from(socket.try_clone()?), shared.clone());
             let name = format!("mend-{}", config.shard);
-            std::thread::Builder::new().name(name).spawn(move || accept(&listener, &shared))
+            std::thread::Builder::new().name(name).spawn(move || accept(&listener, id, &shared))
         };
         let mut tellers = Vec::new();
-        for teller in sockets.iter().flatten().map(begin) {
+        let listeners = (0..).map(ListenerId).zip(sockets);
+        let sockets = listeners.flat_map(|(id, sockets)| sockets.iter().map(move |it| (id, it)));
+        for teller in sockets.map(begin) {
             match teller {
                 Ok(teller) => tellers.push(teller),
                 Err(error) => {
@@ -90,7 +102,7 @@ impl Drop for Answers {
 }
 
 /// Accepts connections. The socket is non-blocking, since it belongs to the shard.
-fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
+fn accept(listener: &TcpListener, id: ListenerId, shared: &Arc<Shared>) {
     while !shared.is_over.load(Ordering::Relaxed) {
         let mut waits = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
         if poll(&mut waits, PollTimeout::from(LOOK_PAUSE_MS)) != Ok(1) {
@@ -108,7 +120,7 @@ fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
         let of_thread = shared.clone();
         let begun = std::thread::Builder::new().name("mend-answers".into()).spawn(move || {
             // Whatever the error was, the other node will connect again.
-            let _ = answer_all(stream, &of_thread);
+            let _ = answer_all(stream, id, &of_thread);
             of_thread.connections.fetch_sub(1, Ordering::Relaxed);
         });
         if begun.is_err() {
@@ -118,10 +130,11 @@ fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
 }
 
 /// Answers the questions of one connection.
-fn answer_all(mut stream: TcpStream, shared: &Shared) -> Result<()> {
-    stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> {
+    socket.set_nonblocking(false)?;
+    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_write_timeout(Some(PATIENCE))?;
+    let mut stream = shared.tls.accept_node(socket, id)?;
     let mut source = DirSource::new(&shared.dir);
     let mut is_welcome = false;
     loop {
@@ -164,7 +177,7 @@ fn answer_all(mut stream: TcpStream, shared: &Shared) -> Result<()> {
 }
 
 /// Reads the next frame, including its length.
-fn read_frame(stream: &mut TcpStream) -> Result<Vec<u8>> {
+fn read_frame(stream: &mut impl Read) -> Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let bytes = u32::from_be_bytes(length) as usize;

@@ -6,28 +6,28 @@
 //! found by a regular check of all connections. Timers would have to be set and cleared for every
 //! frame.
 
+mod entrance;
+
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::IoSlice;
-use std::net::Shutdown;
-use std::os::fd::AsRawFd;
+use std::net::{IpAddr, Ipv4Addr, Shutdown};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use crate::journal::page::Page;
-use crate::kafka::frame::LENGTH_BYTES;
 use crate::model::ids::{ConnectionId, DIALED_CONNECTION, ListenerId};
 use crate::model::time::Time;
 use crate::runtime::executor::spawn_local;
 use crate::runtime::frames::{Cut, Partial};
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::shard_io::{Lack, ShardIo};
-use crate::runtime::socket::Stream;
+use crate::runtime::tls::mistakes::is_mistake;
+use crate::runtime::transport::Transport;
 use crate::shard::input::Input;
 use crate::shard::output::Part;
-use crate::shard::peers::wire;
 
 /// A client that has sent part of a frame and makes no progress for this long is considered dead.
 const HALF_FRAME_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 2 } else { 30 });
@@ -52,15 +52,21 @@ const QUIET_BYTES_MAX: usize = 64 << 10;
 /// A connection, which its two tasks and the driver share.
 pub struct Connection {
     id: ConnectionId,
+    listener: ListenerId,
+    /// The address of the other side.
+    address: IpAddr,
     /// Whether this node has opened the connection, to another node.
     dialed: bool,
     /// Whether it connects to another node. That is so if this node has opened it, or the other
-    /// side has said so.
+    /// side has shown a node's certificate. Where none is needed, a hello will do.
     to_node: Cell<bool>,
     /// Set for a connection over the client limit. Until this time it must prove that it comes from
     /// another node. `Lack` is the limit that was reached.
     on_trial: Cell<Option<(Time, Lack)>>,
-    stream: RefCell<Stream>,
+    /// Whether it is in its TLS handshake or its first login.
+    is_stranger: Cell<bool>,
+    handshake_by: Cell<Option<Time>>,
+    transport: RefCell<Transport>,
     reader: RefCell<Option<Waker>>,
     writer: RefCell<Option<Waker>>,
     queue: RefCell<VecDeque<Part<JournalPage>>>,
@@ -93,19 +99,25 @@ impl Connection {
     pub fn start(
         io: &Rc<ShardIo>,
         id: ConnectionId,
-        stream: Stream,
+        transport: impl Into<Transport>,
         listener: ListenerId,
         lack: Option<Lack>,
     ) {
         let dialed = id.0 & DIALED_CONNECTION != 0;
-        let host = stream.socket().peer_addr().map_or(String::new(), |peer| peer.ip().to_string());
+        let transport: Transport = transport.into();
+        let address = transport.stream.socket().peer_addr().ok().map(|peer| peer.ip());
+        let host = address.map_or(String::new(), |address| address.to_string());
         let on_trial = lack.map(|lack| (io.clock.time() + TRIAL_TIMEOUT, lack));
         let connection = Rc::new(Connection {
             id,
+            listener,
+            address: address.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             dialed,
             to_node: Cell::new(dialed),
             on_trial: Cell::new(on_trial),
-            stream: RefCell::new(stream),
+            is_stranger: Cell::new(false),
+            handshake_by: Cell::new(None),
+            transport: RefCell::new(transport),
             reader: RefCell::default(),
             writer: RefCell::default(),
             queue: RefCell::default(),
@@ -186,9 +198,9 @@ impl Connection {
             io.turned_away(lack);
             return self.kill();
         }
-        let closing_over = by(&self.close_by);
         if !self.dead.get()
-            && (closing_over
+            && (by(&self.close_by)
+                || by(&self.handshake_by)
                 || over(&self.half_frame_since, half_frame_timeout)
                 || (self.is_pressed(io) && over(&self.held_since, HELD_TIMEOUT_CONTENDED))
                 || over(&self.unread_since, UNREAD_TIMEOUT))
@@ -211,7 +223,7 @@ impl Connection {
         self.dead.set(true);
         // This wakes whatever waits for the socket in the kernel. An error means that the socket is
         // already closed.
-        let _ = self.stream.borrow().socket().shutdown(Shutdown::Both);
+        let _ = self.transport.borrow().stream.socket().shutdown(Shutdown::Both);
         wake(&self.reader);
         wake(&self.writer);
     }
@@ -220,8 +232,12 @@ impl Connection {
     fn end_task(&self, io: &ShardIo) {
         self.tasks.set(self.tasks.get() - 1);
         if self.tasks.get() > 0 {
+            self.transport.borrow_mut().say_goodbye();
             self.kill();
             return;
+        }
+        if self.is_stranger.get() {
+            io.strangers.borrow_mut().remove(self.address, self.id);
         }
         self.queue.borrow_mut().clear();
         io.connections.borrow_mut().remove(&self.id);
@@ -233,6 +249,9 @@ impl Connection {
     }
 
     async fn read_all(&self, io: &Rc<ShardIo>) -> Result<(), Ended> {
+        if !self.dialed {
+            self.enter(io).await?;
+        }
         let mut partial = Partial::default();
         let mut progress = 0;
         let mut has_spoken = self.dialed;
@@ -278,23 +297,6 @@ impl Connection {
         }
     }
 
-    /// The first frames show whether this is a node or a client. A client may stay only if the
-    /// client limit allows it.
-    fn speaks_first(&self, io: &ShardIo, frames: &[u8]) -> Result<(), Ended> {
-        if wire::is_hello(&frames[LENGTH_BYTES..]) {
-            self.to_node.set(true);
-            io.to_nodes.update(|count| count + 1);
-        } else if self.on_trial.get().is_some() {
-            let descriptor = self.stream.borrow().socket().as_raw_fd();
-            if let Some(lack) = io.lacks(descriptor, io.clients(), 0) {
-                io.turned_away(lack);
-                return Err(Ended);
-            }
-        }
-        self.on_trial.set(None);
-        Ok(())
-    }
-
     /// Waits while the core has paused this connection, or while the inbox is full.
     async fn may_read(&self, io: &ShardIo) -> Result<(), Ended> {
         loop {
@@ -331,25 +333,35 @@ impl Connection {
             return Poll::Ready(Err(Ended));
         }
         let mut scratch = io.scratch.borrow_mut();
-        let space = partial.space(&mut scratch, io.budgets.is_contended());
+        let is_stranger = self.is_stranger.get();
+        let space = partial.space(&mut scratch, is_stranger || io.budgets.is_contended());
         let asked = space.len();
-        let mut stream = self.stream.borrow_mut();
-        let read = match stream.poll_read(context, space) {
+        let mut transport = self.transport.borrow_mut();
+        let read = match transport.poll_read(context, space) {
             Poll::Pending => return Poll::Pending,
             Poll::Ready(Ok(0)) => return Poll::Ready(Ok(None)),
             Poll::Ready(Ok(read)) => read,
-            Poll::Ready(Err(_)) => return Poll::Ready(Err(Ended)),
+            Poll::Ready(Err(error)) => {
+                if is_mistake(&error) {
+                    self.complain(io, &error);
+                }
+                return Poll::Ready(Err(Ended));
+            }
         };
         io.counters.reads.up();
         io.counters.received_bytes.add(read as u64);
-        if read == asked {
+        if read == asked || !transport.stream.is_drained() {
             io.inbox.has_more_to_read();
         }
-        match partial.take(&mut scratch, read) {
+        let cut = match is_stranger {
+            true => partial.take_from_stranger(&scratch, read),
+            false => partial.take(&mut scratch, read),
+        };
+        match cut {
             Ok(cut) => Poll::Ready(Ok(Some((read, cut)))),
             Err(bad) => {
                 io.counters.frames_bad.up();
-                io.complaints.say(|| format!("closed a connection: {bad}"));
+                self.complain_of_frame(io, bad);
                 Poll::Ready(Ok(None))
             }
         }
@@ -391,8 +403,8 @@ impl Connection {
             skip = 0;
             used += 1;
         }
-        let mut stream = self.stream.borrow_mut();
-        stream.poll_write(context, &pieces[..used]).map_err(|_| Ended)
+        let mut transport = self.transport.borrow_mut();
+        transport.poll_write(context, &pieces[..used]).map_err(|_| Ended)
     }
 
     /// Removes the bytes that were sent from the queue, and tells the core.

@@ -86,6 +86,12 @@ pub struct Counters {
     pub connections_timed_out: Counter,
     /// Closed because a frame began with an impossible length.
     pub frames_bad: Counter,
+    /// Closed because too many connections were in their handshake or their first login.
+    pub strangers_dropped: Counter,
+    /// The successful handshakes of accepted connections, including the resumed ones.
+    pub tls_handshakes: Counter,
+    pub tls_handshakes_resumed: Counter,
+    pub tls_handshakes_failed: Counter,
     pub received_bytes: Counter,
     pub reads: Counter,
     pub sent_bytes: Counter,

@@ -5,6 +5,7 @@
 //! DIR/hutong.json                the settings that were fixed when the directory was created
 //! DIR/nodes.json                 the nodes of the cluster. It exists if this node has joined the
 //!                                cluster, or once the nodes have changed
+//! DIR/exposure.json              what the last start left open to other machines, if anything
 //! DIR/group-N/                   for each group that this node has a replica of
 //! DIR/group-N/segment-%020d.journal   a segment, created in its full size
 //! DIR/group-N/spare-%020d.journal     a removed segment in full size, already written, for reuse
@@ -17,6 +18,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -31,7 +33,7 @@ use crate::limits::{
     SEGMENTS_AHEAD,
 };
 use crate::metadata::placement::replicas;
-use crate::model::ids::{GroupId, NodeId, SegmentId};
+use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId, SegmentId};
 use crate::model::release::{self, Level};
 use crate::runtime::aligned::{open_direct, sync_dir};
 use crate::runtime::{disk_room, known_nodes};
@@ -53,6 +55,10 @@ const LAST_SEGMENTS: usize = (JOURNAL_WRITES_IN_FLIGHT_MAX * ENTRY_BYTES_MAX)
 /// io_uring releases the files of a killed process a moment after the process has ended.
 const LOCK_TRIES: u32 = 12;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
+/// The mode of a directory that only its owner may enter.
+const MODE_PRIVATE: u32 = 0o700;
+/// The mode that leaves the decision to the umask.
+const MODE_USUAL: u32 = 0o777;
 
 /// The settings that were fixed when the directory was created.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -159,7 +165,7 @@ impl DataDir {
         join: impl FnOnce(&Config) -> Result<(Formation, Vec<NodeAddress>)>,
     ) -> Result<DataDir> {
         let shown = config.data_dir.display();
-        make_dirs(&config.data_dir)
+        create_private_dir(&config.data_dir)
             .with_context(|| format!("can't make the data directory {shown}"))?;
         let path = fs::canonicalize(&config.data_dir)
             .with_context(|| format!("can't resolve the data directory {shown}"))?;
@@ -281,7 +287,10 @@ pub fn prepare_group(data_dir: &Path, group: GroupId) -> Result<()> {
     let dir = group_dir(data_dir, group);
     let shown = dir.display();
     if !dir.exists() {
-        fs::create_dir(&dir).with_context(|| format!("can't make {shown}"))?;
+        // The catalog has the users' keys, and the operator may have made the directory above.
+        let mode = if group == CATALOG_GROUP { MODE_PRIVATE } else { MODE_USUAL };
+        let made = fs::DirBuilder::new().mode(mode).create(&dir);
+        made.with_context(|| format!("can't make {shown}"))?;
         sync_dir(data_dir).with_context(|| format!("can't sync {}", data_dir.display()))?;
     }
     let names = names_in(&dir)?;
@@ -313,15 +322,24 @@ fn unsynced(mut names: Vec<String>) -> Vec<String> {
     names.split_off(names.len().saturating_sub(LAST_SEGMENTS + 1))
 }
 
+/// Creates a directory that only its owner may enter, and its missing parents. An existing
+/// directory stays as it is.
+///
+/// # Errors
+/// The system's error.
+pub fn create_private_dir(path: &Path) -> std::io::Result<()> {
+    make_dirs(path, MODE_PRIVATE)
+}
+
 /// Creates a directory and its missing parents, so that they still exist after a crash.
-fn make_dirs(path: &Path) -> std::io::Result<()> {
+fn make_dirs(path: &Path, mode: u32) -> std::io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     let above = path.parent().filter(|above| !above.as_os_str().is_empty());
     let above = above.unwrap_or(Path::new("."));
-    make_dirs(above)?;
-    match fs::create_dir(path) {
+    make_dirs(above, MODE_USUAL)?;
+    match fs::DirBuilder::new().mode(mode).create(path) {
         Err(_) if path.is_dir() => {}
         made => made?,
     }
@@ -671,11 +689,11 @@ mod tests {
     fn missing_directories_are_made_one_below_the_other() {
         let top = std::env::temp_dir().join(format!("hutong-make-dirs-{}", std::process::id()));
         let dir = top.join("a/b");
-        make_dirs(&dir).unwrap();
-        make_dirs(&dir).unwrap();
+        create_private_dir(&dir).unwrap();
+        create_private_dir(&dir).unwrap();
         assert!(dir.is_dir());
         fs::write(dir.join("file"), b"").unwrap();
-        assert!(make_dirs(&dir.join("file/c")).is_err());
+        assert!(create_private_dir(&dir.join("file/c")).is_err());
         fs::remove_dir_all(&top).unwrap();
     }
 }

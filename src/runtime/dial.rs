@@ -3,7 +3,8 @@
 //! Each attempt ends with exactly one input for the core: `ConnectionOpened` or `DialFailed`. There
 //! are no retries here, since the core decides about them.
 
-use std::io;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, IoSlice};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,27 +13,86 @@ use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::model::ids::{ConnectionId, ListenerId};
 use crate::runtime::connection::Connection;
-use crate::runtime::executor::{spawn_blocking, spawn_local};
+use crate::runtime::executor::{sleep, spawn_blocking, spawn_local};
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::socket::Stream;
+use crate::runtime::tls::mistakes::{is_hang_up, is_mistake, mistake};
+use crate::runtime::tls::session::Session;
+use crate::runtime::transport::Transport;
 use crate::shard::input::Input;
 
 /// How long to wait for an address to answer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the TLS handshake may take.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most bytes in one read of the handshake.
+const HANDSHAKE_READ_BYTES: usize = 8 << 10;
 
 /// Begins to connect. `connection` is the id that the core has given it.
 pub fn dial(io: &Rc<ShardIo>, connection: ConnectionId, host: String, port: u16) {
     let io = io.clone();
     spawn_local(async move {
-        match connect(&host, port).await {
-            Ok(stream) => Connection::start(&io, connection, stream, ListenerId::default(), None),
+        match open(&io, &host, port).await {
+            Ok(opened) => Connection::start(&io, connection, opened, ListenerId::default(), None),
             Err(error) => {
                 let reason = format!("can't connect to port {port} of {host}: {error}");
+                if is_mistake(&error) {
+                    // The core logs only the first failure, and that is often another one.
+                    io.complaints.say(|| reason.clone());
+                }
                 io.inbox.push(Input::DialFailed { connection, reason });
             }
         }
     })
     .detach();
+}
+
+/// Connects, with TLS if this node has a certificate for that.
+async fn open(io: &ShardIo, host: &str, port: u16) -> io::Result<Transport> {
+    let mut transport = Transport::from(connect(host, port).await?);
+    let node = io.tls.borrow().node.clone();
+    let Some(tls) = node.dials() else { return Ok(transport) };
+    let mut session = tls.begin(host)?;
+    let too_late = async {
+        sleep(HANDSHAKE_TIMEOUT).await;
+        Err(io::Error::new(ErrorKind::TimedOut, "it doesn't answer the TLS handshake"))
+    };
+    match futures_lite::future::or(shake_hands(&mut transport.stream, &mut session), too_late).await
+    {
+        Ok(()) => {
+            transport.secure(session);
+            Ok(transport)
+        }
+        Err(error) if node.falls_back(&error) => Ok(connect(host, port).await?.into()),
+        Err(error) if is_hang_up(&error) => Err(mistake(
+            "it has closed the connection in the TLS handshake: does it have --peer-certificate?",
+        )),
+        Err(error) => Err(error),
+    }
+}
+
+async fn shake_hands(stream: &mut Stream, session: &mut Session) -> io::Result<()> {
+    let (mut wire, mut read) = (vec![0; HANDSHAKE_READ_BYTES], 0);
+    loop {
+        let mut reply = Vec::new();
+        let result = session.shake(&wire[..read], &mut reply);
+        result.and(send(stream, &reply).await)?;
+        if !session.is_handshaking() {
+            return Ok(());
+        }
+        read = poll_fn(|context| stream.poll_read(context, &mut wire)).await?;
+        if read == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+    }
+}
+
+async fn send(stream: &mut Stream, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        let sent = poll_fn(|context| stream.poll_write(context, &[IoSlice::new(bytes)])).await?;
+        bytes = &bytes[sent..];
+    }
+    Ok(())
 }
 
 /// Tries the addresses of a host, one after the other.
@@ -67,7 +127,7 @@ async fn connect_to(address: SocketAddr) -> io::Result<Stream> {
     // to itself. It would block the port for the process that needs it.
     let socket = stream.socket();
     if socket.local_addr()? == socket.peer_addr()? {
-        return Err(io::ErrorKind::ConnectionRefused.into());
+        return Err(ErrorKind::ConnectionRefused.into());
     }
     socket.set_nodelay(true)?;
     setsockopt(socket, sockopt::KeepAlive, &true)?;

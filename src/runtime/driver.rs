@@ -15,8 +15,10 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use crate::journal::page::Page;
+use crate::model::ids::ConnectionId;
 use crate::model::time::{Now, Time};
 use crate::runtime::alarm::Alarm;
+use crate::runtime::connection::Connection;
 use crate::runtime::dial::dial;
 use crate::runtime::executor::{let_io_in, spawn_local};
 use crate::runtime::flush_task::{write_journal, write_vote};
@@ -126,29 +128,25 @@ pub async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Mi
     }
 }
 
+/// Acts on a connection, unless it has ended.
+fn with(io: &ShardIo, id: ConnectionId, act: impl FnOnce(&Connection)) {
+    if let Some(connection) = io.connection(id) {
+        act(&connection);
+    }
+}
+
 /// Does one thing that the core has requested, or begins it.
 fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
     match output {
-        Output::Respond { connection, parts } => {
-            if let Some(connection) = io.connection(connection) {
-                connection.respond(now, parts);
-            }
+        Output::Respond { connection, parts } => with(io, connection, |it| it.respond(now, parts)),
+        Output::CloseConnection { connection } => with(io, connection, |it| it.close(now)),
+        Output::PauseReading { connection } => with(io, connection, Connection::pause),
+        Output::ResumeReading { connection } => with(io, connection, Connection::resume),
+        Output::Admit { connection } => with(io, connection, |it| it.admit(io)),
+        Output::CheckLogin { connection, check } => {
+            io.access.borrow().check_login(connection, check, io.mailbox());
         }
-        Output::CloseConnection { connection } => {
-            if let Some(connection) = io.connection(connection) {
-                connection.close(now);
-            }
-        }
-        Output::PauseReading { connection } => {
-            if let Some(connection) = io.connection(connection) {
-                connection.pause();
-            }
-        }
-        Output::ResumeReading { connection } => {
-            if let Some(connection) = io.connection(connection) {
-                connection.resume();
-            }
-        }
+        Output::Audit(event) => io.access.borrow().audit(event),
         Output::Dial { connection, host, port } => dial(io, connection, host, port),
         Output::SendShard { to, message } => {
             if let Some(mailbox) = io.mailboxes.get(usize::from(to.0)) {

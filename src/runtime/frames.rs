@@ -22,8 +22,8 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 
-use crate::kafka::frame::{FrameError, whole_frames};
-use crate::limits::FRAME_BYTES_MAX;
+use crate::kafka::frame::{FrameError, LENGTH_BYTES, frame_at, whole_frames};
+use crate::limits::{FRAME_BYTES_MAX, STRANGER_FRAME_BYTES_MAX};
 use crate::runtime::buffers::ReadBuffer;
 
 /// The most bytes in one read.
@@ -94,8 +94,13 @@ impl Budget {
     /// A budget of this many bytes, which must be enough for the largest frame.
     pub fn new(bytes: usize) -> Rc<Budget> {
         assert!(bytes >= FRAME_BYTES_MAX + 4, "one frame must fit");
+        Budget::of_places(bytes)
+    }
+
+    /// A budget of something else than memory, for which connections wait in the same way.
+    pub fn of_places(places: usize) -> Rc<Budget> {
         Rc::new(Budget {
-            left: Cell::new(bytes),
+            left: Cell::new(places),
             waiting: RefCell::default(),
             tickets: Cell::default(),
         })
@@ -233,6 +238,27 @@ impl Partial {
         Ok(Cut { frames, paid: None, reserve: wanted })
     }
 
+    /// Like [`Partial::take`], for a client that hasn't logged in. Its frames are small, and a bare
+    /// SASL token may be empty. Strangers are limited by their number and use no budget, so they
+    /// can't make other clients wait.
+    pub fn take_from_stranger(
+        &mut self,
+        scratch: &ReadBuffer,
+        read: usize,
+    ) -> Result<Cut, FrameError> {
+        self.carried.extend_from_slice(&scratch.as_ref()[self.carried.len()..][..read]);
+        let mut whole = 0;
+        while let Some(length) = self.carried[whole..].first_chunk::<LENGTH_BYTES>() {
+            if *length != [0; LENGTH_BYTES] {
+                whole_frames(length, STRANGER_FRAME_BYTES_MAX)?;
+            }
+            let Some(body) = frame_at(&self.carried, whole) else { break };
+            whole = body.end;
+        }
+        let frames = (whole > 0).then(|| self.carried.drain(..whole).collect());
+        Ok(Cut { frames, paid: None, reserve: None })
+    }
+
     /// How many bytes to reserve for a frame of `total` bytes, depending on how much has arrived.
     fn wanted(&self, total: usize) -> usize {
         if total > CARRIED_FRAME_BYTES_MAX && self.carried.len() < LARGE_FRAME_BEGUN_BYTES {
@@ -335,6 +361,21 @@ mod tests {
         partial.grant(CARRIED_FRAME_BYTES_MAX, reserved);
         assert_eq!(read(&mut partial, 4, 10_000), None);
         assert_eq!(read(&mut partial, 10_000, LARGE_FRAME_BEGUN_BYTES), Some(large.len()));
+    }
+
+    #[test]
+    fn a_stranger_may_send_empty_frames_but_no_large_ones() {
+        let (mut partial, mut scratch) = (Partial::default(), ReadBuffer::take(READ_BYTES));
+        let mut read = |bytes: &[u8]| {
+            partial.space(&mut scratch, true)[..bytes.len()].copy_from_slice(bytes);
+            partial.take_from_stranger(&scratch, bytes.len()).map(|cut| cut.frames)
+        };
+        let sent = [frame(0, 0), frame(1, 1), frame(STRANGER_FRAME_BYTES_MAX, 2), frame(0, 0)];
+        let bytes = sent.concat();
+        let taken: Vec<Bytes> = bytes.chunks(3).filter_map(|it| read(it).unwrap()).collect();
+        assert!(taken == sent);
+        let too_large = frame(STRANGER_FRAME_BYTES_MAX + 1, 3);
+        assert!(matches!(read(&too_large[..4]), Err(FrameError::TooLong { .. })));
     }
 
     #[test]

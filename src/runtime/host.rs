@@ -55,6 +55,12 @@ pub fn pin_thread(cpu: usize) -> io::Result<()> {
     Ok(sched_setaffinity(Pid::from_raw(0), &set)?)
 }
 
+/// Leaves the calling thread about a tenth of a CPU that a shard wants too.
+pub fn lower_thread_priority() {
+    // SAFETY: no memory is passed. On Linux, the nice value belongs to the calling thread alone.
+    unsafe { libc::nice(10) };
+}
+
 /// Tells the allocator to keep large blocks. Frames that don't fit the pools come from it. To page
 /// in a new megabyte costs as much as writing it.
 pub fn keep_large_blocks() {

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use crate::config::Config;
 use crate::model::release::{Level, PEER_PROTOCOL_OLDEST};
 use crate::runtime::node_connection::NodeConnection;
+use crate::runtime::tls::NodeTls;
 use crate::shard::NodeAddress;
 use crate::shard::peers::visit::{Formation, Joining, Visit};
 
@@ -23,6 +24,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// If a node answers that this one can never join as it is, or if `is_stopped` returns true.
 pub fn ask_to_join(
     config: &Config,
+    tls: &NodeTls,
     is_stopped: impl Fn() -> bool,
 ) -> Result<(Formation, Vec<NodeAddress>)> {
     let question = |level| {
@@ -38,7 +40,8 @@ pub fn ask_to_join(
                 let is_oldest = node.hello.version == PEER_PROTOCOL_OLDEST;
                 node.visit(question(if is_oldest { Level::FIRST } else { Level::NEWEST }))
             };
-            match NodeConnection::open((&peer.host, peer.port), "", TIMEOUT).and_then(ask) {
+            let node = NodeConnection::open_by(&tls.dialer(), (&peer.host, peer.port), "", TIMEOUT);
+            match node.and_then(ask) {
                 Ok(Ok(answer)) => match Joining::decode(&answer) {
                     Ok(Joining::Formed { formation, nodes }) => return Ok((formation, nodes)),
                     Ok(Joining::NotYet(why)) => heard.push(why),

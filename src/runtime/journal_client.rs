@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use crate::metadata::layout::Layout;
 use crate::model::ids::{GroupId, NodeId, ShardId, shard_of_group};
 use crate::model::position::Term;
-use crate::runtime::node_connection::NodeConnection;
+use crate::runtime::node_connection::{Dialer, NodeConnection};
 use crate::shard::peers::hello::Hello;
 use crate::shard::peers::repair_wire::{
     self, JournalPlace, JournalQuestion, NoSums, NotHeld, Sums,
@@ -26,6 +26,7 @@ const BUSY_TRIES: u32 = 100;
 
 /// A client of one node, with a connection to each shard that was asked.
 pub struct JournalClient {
+    dialer: Dialer,
     address: String,
     host: String,
     /// The port of the node's shard 0.
@@ -41,7 +42,20 @@ impl JournalClient {
     /// # Errors
     /// A message that names the address.
     pub fn connect(host: &str, port: u16, cluster_id: &str) -> Result<JournalClient> {
-        let connection = NodeConnection::open((host, port), cluster_id, PATIENCE)?;
+        JournalClient::connect_by(&Dialer::default(), host, port, cluster_id)
+    }
+
+    /// Like [`JournalClient::connect`], with all streams from `dialer`.
+    ///
+    /// # Errors
+    /// A message that names the address.
+    pub fn connect_by(
+        dialer: &Dialer,
+        host: &str,
+        port: u16,
+        cluster_id: &str,
+    ) -> Result<JournalClient> {
+        let connection = NodeConnection::open_by(dialer, (host, port), cluster_id, PATIENCE)?;
         let (address, hello) = (connection.address().to_owned(), connection.hello.clone());
         let shard = hello.shard;
         let first = port.checked_sub(shard.0).with_context(|| {
@@ -49,7 +63,7 @@ impl JournalClient {
         })?;
         let connections = BTreeMap::from([(shard, connection)]);
         let host = host.to_owned();
-        Ok(JournalClient { address, host, port: first, hello, connections })
+        Ok(JournalClient { dialer: dialer.clone(), address, host, port: first, hello, connections })
     }
 
     /// The address as it was given.
@@ -153,7 +167,8 @@ impl JournalClient {
         let shard = shard_of_group(group, self.hello.shards);
         if !self.connections.contains_key(&shard) {
             let at = (&*self.host, self.port + shard.0);
-            let connection = NodeConnection::open(at, &self.hello.cluster_id, PATIENCE)?;
+            let connection =
+                NodeConnection::open_by(&self.dialer, at, &self.hello.cluster_id, PATIENCE)?;
             self.connections.insert(shard, connection);
         }
         Ok(self.connections.get_mut(&shard).expect("it was just put there"))

@@ -21,6 +21,7 @@ use crate::runtime::connection::Connection;
 use crate::runtime::executor::{let_io_in, sleep, spawn_local};
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::socket::{Listener, Stream};
+use crate::security::names::Protocol;
 
 /// How many connections may wait to be accepted.
 const BACKLOG: i32 = 4096;
@@ -31,6 +32,8 @@ const ON_TRIAL_MAX: u16 = 64;
 const ACCEPTS_IN_A_ROW: usize = 64;
 /// How long to wait if the system has no file descriptor or memory for another client.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How often to look whether a burst of strangers has made room.
+const BURST_PAUSE: Duration = Duration::from_millis(5);
 /// How often to try again to bind a port that is in use. `IN_USE_PAUSE` is the time in between.
 const IN_USE_TRIES: u32 = 10;
 const IN_USE_PAUSE: Duration = Duration::from_millis(100);
@@ -195,6 +198,9 @@ async fn accept_from(io: Rc<ShardIo>, id: ListenerId, socket: OwnedFd) {
     let mut listener = Listener::new(socket);
     let mut in_a_row = 0;
     loop {
+        if io.strangers.borrow().are_many() {
+            hold_back(&io, id).await;
+        }
         // Stays false if the client was already there.
         let mut waited = false;
         let accepted = poll_fn(|context| {
@@ -226,12 +232,24 @@ async fn accept_from(io: Rc<ShardIo>, id: ListenerId, socket: OwnedFd) {
     }
 }
 
+/// Leaves the rest of a burst in the backlog. Accepted, it would push out clients that only wait
+/// for this shard, or that are about to become known.
+async fn hold_back(io: &ShardIo, listener: ListenerId) {
+    if io.tls.borrow().node.listener(listener).1 == Protocol::Plaintext {
+        return;
+    }
+    drop(io.handshakes.reserve(1).await);
+    while io.strangers.borrow().is_in_burst(io.clock.time()) {
+        sleep(BURST_PAUSE).await;
+    }
+}
+
 fn take_client(io: &Rc<ShardIo>, listener: ListenerId, stream: Stream) {
     let (descriptor, clients) = (stream.socket().as_raw_fd(), io.clients() + 1);
     if let Some(lack) = io.lacks(descriptor, clients, ON_TRIAL_MAX) {
         return io.turned_away(lack);
     }
-    // This may be another node, for which there is always room. Its first frame will tell.
+    // This may be another node, for which there is always room. Its first bytes will tell.
     let lack = io.lacks(descriptor, clients, 0);
     Connection::start(io, io.next_connection(), stream, listener, lack);
 }

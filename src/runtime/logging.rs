@@ -27,6 +27,8 @@ pub fn start(format: LogFormat, level: LogLevel) {
         .with_writer(std::io::stderr)
         .with_max_level(level)
         .with_target(false)
+        // To report that standard error is closed, it would write there again, and panic.
+        .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     let _ = match format {
         LogFormat::Text => lines.try_init(),

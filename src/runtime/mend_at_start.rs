@@ -19,6 +19,7 @@ use crate::runtime::answer_at_start::Answers;
 use crate::runtime::data_dir::segment_path;
 use crate::runtime::journal_client::JournalClient;
 use crate::runtime::segment_source::DirSource;
+use crate::runtime::tls::NodeTls;
 use crate::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use crate::shard::repair::at_start::{DamageAtStart, Mended, OtherNode, RunningNode, give_held};
 use crate::shard::start::open::damage_at_start;
@@ -43,6 +44,7 @@ pub enum AtStart {
 /// `running` is dropped. `sockets` are those on which the shard listens.
 pub fn mend_at_start(
     config: &ShardConfig,
+    tls: &NodeTls,
     groups: &mut [GroupFiles],
     dir: &Path,
     sockets: &[Vec<OwnedFd>],
@@ -76,8 +78,8 @@ pub fn mend_at_start(
                      what is damaged"
                 );
             }
-            answers.get_or_insert_with(|| Answers::begin(config, dir, sockets));
-            match mend(config, &others, dir, &mut damage, &mut source, is_first) {
+            answers.get_or_insert_with(|| Answers::begin(config, tls, dir, sockets));
+            match mend(config, tls, &others, dir, &mut damage, &mut source, is_first) {
                 Mended::Entries(_) if mended.replace(position) != Some(position) => {
                     outcome = AtStart::Mended;
                 }
@@ -87,7 +89,7 @@ pub fn mend_at_start(
                 }
                 // The last repair of this place didn't help, so wait before the next attempt.
                 Mended::Entries(_) | Mended::Nothing => {
-                    give(config, &others, &ids, &mut source);
+                    give(config, tls, &others, &ids, &mut source);
                     if running.recv_timeout(PAUSE) == Err(RecvTimeoutError::Disconnected) {
                         return AtStart::Stopping;
                     }
@@ -101,6 +103,7 @@ pub fn mend_at_start(
 /// Asks the nodes in turn until one has the damaged entry.
 fn mend(
     config: &ShardConfig,
+    tls: &NodeTls,
     others: &[&NodeAddress],
     dir: &Path,
     damage: &mut DamageAtStart,
@@ -111,7 +114,7 @@ fn mend(
     let mut outcome = Mended::Nothing;
     for address in others {
         let node = address.node;
-        let client = JournalClient::connect(&address.host, address.port, &config.cluster_id);
+        let client = connect(config, tls, address);
         let mended = client.map_err(|error| format!("{error:#}")).and_then(|mut client| {
             damage.mend(source, &mut client, &mut |segment, at, bytes| {
                 let path = segment_path(dir, group, segment);
@@ -150,9 +153,15 @@ fn mend(
 
 /// Gives the entries that running nodes lack to them. If a node can't be reached now, it may be
 /// later.
-fn give(config: &ShardConfig, others: &[&NodeAddress], groups: &[GroupId], source: &mut DirSource) {
+fn give(
+    config: &ShardConfig,
+    tls: &NodeTls,
+    others: &[&NodeAddress],
+    groups: &[GroupId],
+    source: &mut DirSource,
+) {
     for address in others {
-        let client = JournalClient::connect(&address.host, address.port, &config.cluster_id);
+        let client = connect(config, tls, address);
         let Ok(client) = client else { continue };
         let mut other = GivenTo { client, by: config.node };
         for group in groups {
@@ -161,6 +170,10 @@ fn give(config: &ShardConfig, others: &[&NodeAddress], groups: &[GroupId], sourc
             }
         }
     }
+}
+
+fn connect(config: &ShardConfig, tls: &NodeTls, to: &NodeAddress) -> anyhow::Result<JournalClient> {
+    JournalClient::connect_by(&tls.dialer(), &to.host, to.port, &config.cluster_id)
 }
 
 impl OtherNode for JournalClient {

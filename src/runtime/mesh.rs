@@ -1,19 +1,20 @@
 //! The mailbox of a shard, through which other threads reach it: other shards, helper threads, and
 //! the node.
 //!
-//! Each shard has one unbounded channel. It needs no limit, since nothing that a client does is
-//! sent through it. It carries the control plane, which is a handful of messages a second.
+//! Each shard has one unbounded channel. It needs no limit. It carries the control plane, which is
+//! a handful of messages a second, and the verdicts of the few logins that a shard has under way.
 
 use std::rc::Rc;
 
 use crate::journal::source::GroupFiles;
-use crate::model::ids::{GroupId, SegmentId, ShardId};
+use crate::model::ids::{ConnectionId, GroupId, SegmentId, ShardId};
 use crate::model::position::Position;
 use crate::model::release::Level;
 use crate::runtime::executor::spawn_local;
 use crate::runtime::journal_files::FileKey;
 use crate::runtime::metrics::Question;
 use crate::runtime::shard_io::ShardIo;
+use crate::security::check::Verdict;
 use crate::shard::input::{DiskSpace, Input, IoFailure};
 use crate::shard::message::ShardMessage;
 
@@ -45,6 +46,10 @@ pub enum ShardMail {
     DiskMeasured {
         space: Option<DiskSpace>,
     },
+    LoginChecked {
+        connection: ConnectionId,
+        verdict: Verdict,
+    },
     /// Answer a question between two turns.
     Ask(Question),
     /// Stop: accept no more clients, and finish what is under way.
@@ -72,6 +77,9 @@ pub async fn receive_mail(io: Rc<ShardIo>, mail: flume::Receiver<ShardMail>) {
                 Input::DirectoryMarked { level, result }
             }
             ShardMail::DiskMeasured { space } => Input::DiskMeasured { space },
+            ShardMail::LoginChecked { connection, verdict } => {
+                Input::LoginChecked { connection, verdict }
+            }
             ShardMail::Shutdown => {
                 io.stop_accepting();
                 Input::Shutdown

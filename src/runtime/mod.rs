@@ -5,8 +5,10 @@
 //! [`connection`] with [`frames`] (clients), [`dial`] (other nodes), [`flush_task`] and
 //! [`read_task`] (the journal), [`mesh`] (other threads), [`metrics`] (what is reported about all
 //! this), and [`node`] (start and stop). Below all of them is [`executor`], with [`socket`] and
-//! [`direct_file`], for which tasks wait, and [`disk_memory`].
+//! [`direct_file`], for which tasks wait, and [`disk_memory`]. [`tls`] encrypts connections, and
+//! [`access`] has the threads that check logins and write the audit log.
 
+pub mod access;
 pub mod alarm;
 pub mod aligned;
 pub mod answer_at_start;
@@ -48,10 +50,13 @@ pub mod segment_source;
 pub mod shard_io;
 pub mod socket;
 pub mod solo;
+pub mod strangers;
 pub mod sync_probe;
 #[cfg(test)]
 mod test_core;
 #[cfg(test)]
 mod tests;
+pub mod tls;
+pub mod transport;
 pub mod zero_pace;
 mod zeros_ahead;

@@ -5,6 +5,7 @@
 //! everything is on disk, the process ends, which is the one clean-up that can't hang.
 
 use std::convert::Infallible;
+use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
@@ -18,6 +19,7 @@ use crate::journal::source::GroupFiles;
 use crate::limits::CHECKPOINT_JOURNAL_BYTES;
 use crate::model::ids::{ListenerId, ShardId, shard_of_group};
 use crate::model::release::{self, Release};
+use crate::runtime::access::{self, NodeSecurity, exposure};
 use crate::runtime::backup::first_start::check_first_start;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::{DataDir, random};
@@ -36,6 +38,8 @@ use crate::runtime::segment_files::FileHelper;
 use crate::runtime::segment_source::DirSource;
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::sync_probe;
+use crate::security::names::Protocol;
+use crate::shard::boundary::access::AccessConfig;
 use crate::shard::{Endpoint, Endpoints, NodeAddress, Shard, ShardConfig};
 
 /// How long the shards may take after a signal until everything is on disk.
@@ -63,6 +67,7 @@ struct ShardStart {
     mail: flume::Receiver<ShardMail>,
     mailboxes: Vec<flume::Sender<ShardMail>>,
     helper: FileHelper,
+    security: NodeSecurity,
     news: flume::Sender<News>,
     /// Disconnected when the node must stop, for a shard that isn't open yet.
     running: flume::Receiver<Infallible>,
@@ -80,31 +85,38 @@ pub fn run(config: &Config) -> Result<()> {
     host::raise_open_files();
     host::check_io_uring()?;
 
+    // A mistake in these files must not leave a new data directory behind.
+    let security = NodeSecurity::start(config)?;
     let (news, inbox) = flume::unbounded();
-    start_signals(signals, news.clone())?;
+    start_signals(signals, news.clone(), security.clone())?;
+    let ask = |config: &Config| join::ask_to_join(config, &security.tls, || !inbox.is_empty());
     // This is never dropped. Its lock must outlive every thread that writes, and those end with the
     // process.
-    let opened = DataDir::open(config, |config| join::ask_to_join(config, || !inbox.is_empty()))?;
+    let opened = DataDir::open(config, ask)?;
     let dir: &DataDir = Box::leak(Box::new(opened));
     tracing::info!("release {}", release::NAME);
-    check_first_start(dir, config)?;
+    check_first_start(dir, config, &security.tls)?;
     let doors = bind_listeners(config)?;
     let first = doors[0].addresses[0];
     let metrics = config.metrics.map(metrics::bind).transpose()?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("journal: {how}");
     tell_of_peers(config, dir);
+    exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
-    let mailboxes = start_shards(config, dir, doors, durability, &news, &until_dropped)?;
+    let mailboxes = start_shards(config, dir, doors, durability, &security, &news, &until_dropped)?;
     if let Some((listener, address)) = metrics {
         let (node, data_dir) = (config.node_id.0, dir.path().to_path_buf());
-        metrics::start(listener, NodeFacts { node, data_dir, shards: mailboxes.clone() })?;
+        let (shards, security) = (mailboxes.clone(), security.clone());
+        metrics::start(listener, NodeFacts { node, data_dir, shards, security })?;
         tracing::info!("metrics at http://{address}/metrics");
     }
-    wait(config, &inbox, &mailboxes, first, running)
+    let ended = wait(config, &inbox, &mailboxes, first, running);
+    security.helpers.flush();
+    ended
 }
 
-/// Binds the sockets of all listeners, and logs all addresses besides the first one.
+/// Binds the sockets of all listeners, and logs what the ready line doesn't say of them.
 fn bind_listeners(config: &Config) -> Result<Vec<Doors>> {
     let mut all = Vec::new();
     for (number, listener) in config.listeners.iter().enumerate() {
@@ -114,7 +126,10 @@ fn bind_listeners(config: &Config) -> Result<Vec<Doors>> {
             _ => doors.with_context(|| format!("the listener {}", listener.name))?,
         };
         let others: Vec<String> = doors.addresses.iter().map(SocketAddr::to_string).collect();
-        if number > 0 {
+        if listener.protocol != Protocol::Plaintext {
+            let (name, protocol) = (&listener.name, listener.protocol.name());
+            tracing::info!("listener {name} at {} with {protocol}", others.join(", "));
+        } else if number > 0 {
             tracing::info!("listener {} at {}", listener.name, others.join(", "));
         } else if others.len() > 1 {
             tracing::info!("listens on {}, too", others[1..].join(", "));
@@ -164,6 +179,7 @@ fn start_shards(
     dir: &DataDir,
     doors: Vec<Doors>,
     durability: Durability,
+    security: &NodeSecurity,
     news: &flume::Sender<News>,
     running: &flume::Receiver<Infallible>,
 ) -> Result<Vec<flume::Sender<ShardMail>>> {
@@ -174,10 +190,10 @@ fn start_shards(
         (0..config.shards).map(|_| flume::unbounded()).unzip();
     let endpoints = endpoints(config, &doors);
     let mut sockets: Vec<_> = doors.into_iter().map(|doors| doors.sockets.into_iter()).collect();
-    for (shard, mail) in mails.into_iter().enumerate() {
+    for (shard, (mail, access)) in mails.into_iter().zip(access::of_shards(config)?).enumerate() {
         let shard = ShardId(shard as u16);
         let start = ShardStart {
-            config: shard_config(config, dir, shard, endpoints.clone())?,
+            config: shard_config(config, dir, shard, endpoints.clone(), access)?,
             groups: groups_of(config, dir, shard)?,
             data_dir: dir.path().to_path_buf(),
             durability,
@@ -187,6 +203,7 @@ fn start_shards(
             mail,
             mailboxes: mailboxes.clone(),
             helper: helper.clone(),
+            security: security.clone(),
             news: news.clone(),
             running: running.clone(),
         };
@@ -227,6 +244,7 @@ async fn run_shard(mut start: ShardStart) {
         start.helper,
         start.mailboxes,
     );
+    io.secure(start.security.tls, start.security.helpers);
     spawn_local(receive_mail(io.clone(), start.mail)).detach();
     // Connections are accepted before the shard can serve. It may need other nodes to become able
     // to, and those use the same sockets. Clients have to wait.
@@ -243,14 +261,14 @@ async fn run_shard(mut start: ShardStart) {
 /// Recovers a shard's groups. Damaged entries are fetched from other nodes, if there are any.
 /// Returns `None` if the node must stop before that is done.
 fn open_shard(start: &mut ShardStart) -> Result<Option<Shard<JournalPage>>, String> {
-    let ShardStart { config, groups, data_dir, clock, sockets, running, .. } = start;
+    let ShardStart { config, groups, data_dir, clock, sockets, running, security, .. } = start;
     loop {
         let mut source = DirSource::new(data_dir);
         let opened = Shard::open(config.clone(), groups.clone(), &mut source, clock.now());
         if opened.is_ok() {
             return opened.map(Some);
         }
-        match mend_at_start(config, groups, data_dir, sockets, running) {
+        match mend_at_start(config, &security.tls, groups, data_dir, sockets, running) {
             AtStart::AsItWas => return opened.map(Some),
             AtStart::Mended => {}
             AtStart::Stopping => return Ok(None),
@@ -263,6 +281,7 @@ fn shard_config(
     dir: &DataDir,
     shard: ShardId,
     endpoints: Endpoints,
+    access: AccessConfig,
 ) -> Result<ShardConfig> {
     let known = dir.known_nodes().unwrap_or_default();
     let first = endpoints.first();
@@ -291,6 +310,7 @@ fn shard_config(
         release: Release::this(),
         formed_level: dir.facts().formed_level(),
         marked_level: dir.facts().level(),
+        access,
     })
 }
 
@@ -366,22 +386,29 @@ fn ready_line(config: &Config, first: SocketAddr) -> String {
     )
 }
 
-/// Blocks SIGTERM and SIGINT in this thread and those it starts. They wait until a thread asks for
-/// them.
+/// Blocks SIGTERM, SIGINT and SIGHUP in this thread and those it starts. They wait until a thread
+/// asks for them.
 fn block_signals() -> Result<SigSet> {
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGTERM);
     signals.add(Signal::SIGINT);
+    signals.add(Signal::SIGHUP);
     signals.thread_block().context("can't block signals")?;
     Ok(signals)
 }
 
-fn start_signals(signals: SigSet, news: flume::Sender<News>) -> Result<()> {
+fn start_signals(signals: SigSet, news: flume::Sender<News>, security: NodeSecurity) -> Result<()> {
+    let had_terminal = std::io::stderr().is_terminal();
     std::thread::Builder::new()
         .name("signals".to_string())
         .spawn(move || {
             while let Ok(signal) = signals.wait() {
-                if news.send(News::Signal(signal)).is_err() {
+                // A node stops when its terminal is closed. Any other SIGHUP asks for a reload.
+                let is_hung_up = had_terminal && !std::io::stderr().is_terminal();
+                if signal == Signal::SIGHUP && !is_hung_up {
+                    security.reload();
+                    tracing::info!("SIGHUP: opening certificates, keys and the audit log again");
+                } else if news.send(News::Signal(signal)).is_err() {
                     return;
                 }
             }

@@ -5,8 +5,9 @@
 //! it is, and which version of the protocol it speaks. Nodes answer a [`Visit`] without a hello as
 //! well, because tools of release 0.1.0 send none.
 
+use std::fmt;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -14,15 +15,45 @@ use anyhow::{Context, Result, anyhow, bail};
 use crate::duplex::{self, Frames, Kind, Outstanding};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::model::release::PEER_PROTOCOL_OLDEST;
+use crate::runtime::tls::client::{ClientStream, is_tls_record};
+use crate::runtime::tls::mistakes::{is_mistake, mistake};
 use crate::shard::peers::hello::{Hello, hello_answer};
 use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::visit::{self, Visit};
 use crate::shard::peers::wire::Request;
 
+/// How a connection is made: as a node with its certificate, or as a client that logs in. The
+/// default is plain text without a login.
+#[derive(Clone)]
+pub struct Dialer(Arc<Dial>);
+
+type Dial = dyn Fn(&str, u16, Duration) -> Result<ClientStream> + Send + Sync;
+
+impl Dialer {
+    /// `dial` gets the host, the port and the time that it may take. Its errors name the address.
+    pub fn new(
+        dial: impl Fn(&str, u16, Duration) -> Result<ClientStream> + Send + Sync + 'static,
+    ) -> Dialer {
+        Dialer(Arc::new(dial))
+    }
+}
+
+impl Default for Dialer {
+    fn default() -> Dialer {
+        Dialer::new(|host, port, patience| ClientStream::connect((host, port), None, patience))
+    }
+}
+
+impl fmt::Debug for Dialer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Dialer")
+    }
+}
+
 /// A connection for questions of the peer protocol.
 pub struct NodeConnection {
     address: String,
-    stream: TcpStream,
+    stream: ClientStream,
     outstanding: Outstanding<()>,
     /// What the node says about itself.
     pub hello: Hello,
@@ -34,17 +65,26 @@ impl NodeConnection {
     ///
     /// # Errors
     /// A message that names the address.
-    pub fn open(
+    pub fn open(at: (&str, u16), cluster_id: &str, patience: Duration) -> Result<NodeConnection> {
+        NodeConnection::open_by(&Dialer::default(), at, cluster_id, patience)
+    }
+
+    /// Like [`NodeConnection::open`], on a stream from `dialer`.
+    ///
+    /// # Errors
+    /// A message that names the address.
+    pub fn open_by(
+        dialer: &Dialer,
         (host, port): (&str, u16),
         cluster_id: &str,
         patience: Duration,
     ) -> Result<NodeConnection> {
         let own = Hello::of_visitor(cluster_id);
-        let answer = match NodeConnection::greet((host, port), own.clone(), patience)? {
+        let answer = match NodeConnection::greet_by(dialer, (host, port), own.clone(), patience)? {
             // It takes no hello but its own, and has hung up.
             Err(refusal) if refusal.speaks == PEER_PROTOCOL_OLDEST => {
                 let own = own.spoken_in(PEER_PROTOCOL_OLDEST);
-                NodeConnection::greet((host, port), own, patience)?
+                NodeConnection::greet_by(dialer, (host, port), own, patience)?
             }
             answer => answer,
         };
@@ -56,18 +96,35 @@ impl NodeConnection {
     /// # Errors
     /// A message that names the address, if no node answers there.
     pub fn greet(
+        at: (&str, u16),
+        own: Hello,
+        patience: Duration,
+    ) -> Result<std::result::Result<NodeConnection, Refusal>> {
+        NodeConnection::greet_by(&Dialer::default(), at, own, patience)
+    }
+
+    /// Like [`NodeConnection::greet`], on a stream from `dialer`.
+    ///
+    /// # Errors
+    /// A message that names the address, if no node answers there.
+    pub fn greet_by(
+        dialer: &Dialer,
         (host, port): (&str, u16),
         own: Hello,
         patience: Duration,
     ) -> Result<std::result::Result<NodeConnection, Refusal>> {
         let address = format!("{host}:{port}");
-        let stream = connect((host, port), patience)
-            .with_context(|| format!("can't reach {address}: does a node run there?"))?;
+        let stream = dialer.0(host, port, patience)?;
+        stream.socket().set_read_timeout(Some(patience))?;
+        stream.socket().set_write_timeout(Some(patience))?;
         let outstanding = Outstanding::new(1);
         let mut connection = NodeConnection { address, stream, outstanding, hello: own.clone() };
-        let answer = connection.ask(&Request::Hello(own)).with_context(|| {
-            format!("{host}:{port} doesn't answer as a node does: is it one of this release?")
-        })?;
+        let answer = match connection.ask(&Request::Hello(own)) {
+            Err(error) if is_tls_mistake(&error) => return Err(error),
+            answer => answer.with_context(|| {
+                format!("{host}:{port} doesn't answer as a node does: is it one of this release?")
+            })?,
+        };
         let answer =
             hello_answer(&answer).with_context(|| format!("{host}:{port} says nonsense"))?;
         Ok(answer.map(|hello| NodeConnection { hello, ..connection }))
@@ -109,6 +166,10 @@ impl NodeConnection {
         self.stream.write_all(&frame).with_context(lost)?;
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).with_context(lost)?;
+        if is_tls_record(&length) {
+            let why = "it expects TLS: give a command --ssl-ca, and a node --peer-certificate";
+            return Err(mistake(why)).with_context(lost);
+        }
         let bytes = u32::from_be_bytes(length) as usize;
         if bytes > FRAME_BYTES_MAX {
             bail!("{address} announces a frame of {bytes} bytes: it is no node of this release");
@@ -124,20 +185,9 @@ impl NodeConnection {
     }
 }
 
-fn connect(at: (&str, u16), patience: Duration) -> Result<TcpStream> {
-    let mut problem = anyhow!("the host has no address");
-    for place in at.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&place, patience) {
-            Ok(stream) => {
-                stream.set_read_timeout(Some(patience))?;
-                stream.set_write_timeout(Some(patience))?;
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
-            Err(error) => problem = error.into(),
-        }
-    }
-    Err(problem)
+/// Whether an error means that somebody has answered, but the two sides don't agree about TLS.
+pub fn is_tls_mistake(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(is_mistake)
 }
 
 fn is_timeout(error: &anyhow::Error) -> bool {

@@ -11,15 +11,17 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
+use crate::limits::HANDSHAKES_PER_TURN_MAX;
 use crate::model::ids::{ConnectionId, ShardId};
 use crate::model::time::Time;
+use crate::runtime::access::AccessHelpers;
 use crate::runtime::buffers::ReadBuffer;
 use crate::runtime::clock::Clock;
 use crate::runtime::connection::Connection;
 use crate::runtime::counters::Counters;
 use crate::runtime::executor::sleep;
 use crate::runtime::flush_task::SyncQueue;
-use crate::runtime::frames::{Budgets, READ_BYTES};
+use crate::runtime::frames::{Budget, Budgets, READ_BYTES};
 use crate::runtime::host;
 use crate::runtime::inbox::Inbox;
 use crate::runtime::journal_files::JournalFiles;
@@ -28,6 +30,9 @@ use crate::runtime::logging::Complaints;
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::{Question, ShardReport};
 use crate::runtime::segment_files::FileHelper;
+use crate::runtime::strangers::Strangers;
+use crate::runtime::tls::NodeTls;
+use crate::runtime::tls::server::ShardTls;
 use crate::shard::Shard;
 
 /// How often a shard has a turn even if nothing happens.
@@ -65,6 +70,11 @@ pub struct ShardIo {
     pub connections_max: usize,
     /// The first file descriptor that clients may not use.
     descriptors_max: RawFd,
+    pub strangers: RefCell<Strangers>,
+    pub tls: RefCell<ShardTls>,
+    /// Each step of a TLS handshake keeps one of these places until the next turn is done.
+    pub handshakes: Rc<Budget>,
+    pub access: RefCell<AccessHelpers>,
     pub files: JournalFiles,
     pub syncs: SyncQueue,
     pub helper: FileHelper,
@@ -102,6 +112,10 @@ impl ShardIo {
             to_nodes: Cell::new(0),
             connections_max,
             descriptors_max: host::descriptors_for_clients(mailboxes.len()),
+            strangers: RefCell::default(),
+            tls: RefCell::default(),
+            handshakes: Budget::of_places(HANDSHAKES_PER_TURN_MAX),
+            access: RefCell::default(),
             files,
             syncs: SyncQueue::default(),
             helper,
@@ -113,6 +127,13 @@ impl ShardIo {
             listeners: RefCell::default(),
             next_sweep: Cell::new(Time(0)),
         })
+    }
+
+    /// Sets the node's certificates, and its threads for logins and the audit log. Until then all
+    /// listeners count as plain text, so this comes before any client is accepted.
+    pub fn secure(&self, tls: NodeTls, access: AccessHelpers) {
+        *self.tls.borrow_mut() = ShardTls::new(tls);
+        *self.access.borrow_mut() = access;
     }
 
     /// An id for a new connection.

@@ -1,7 +1,7 @@
 //! Sockets for tasks. They are read and written with ordinary system calls. The ring is only used
 //! to wait for them.
 
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use nix::errno::Errno;
-use nix::libc::{POLLIN, POLLOUT};
+use nix::libc::{POLLIN, POLLOUT, UIO_MAXIOV};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockType, SockaddrStorage, accept4, connect, getsockopt,
     recv, sendmsg, socket, sockopt,
@@ -117,6 +117,20 @@ impl Stream {
         Poll::Ready(Ok(read))
     }
 
+    /// Whether the last read has left nothing in the socket.
+    pub fn is_drained(&self) -> bool {
+        self.reading.drained
+    }
+
+    /// The next byte, which stays in the socket. The end of the stream is an error.
+    pub fn poll_peek(&mut self, context: &mut Context<'_>) -> Poll<io::Result<u8>> {
+        let (socket, mut byte) = (&self.socket, [0]);
+        let read = ready!(self.reading.poll(context, socket, POLLIN, || {
+            recv(socket.as_raw_fd(), &mut byte, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_PEEK)
+        }))?;
+        Poll::Ready(if read > 0 { Ok(byte[0]) } else { Err(io::ErrorKind::UnexpectedEof.into()) })
+    }
+
     /// Writes as much as the socket accepts.
     pub fn poll_write(
         &mut self,
@@ -128,6 +142,30 @@ impl Stream {
         self.writing.poll(context, socket, POLLOUT, || {
             sendmsg::<()>(socket.as_raw_fd(), pieces, &[], flags, None)
         })
+    }
+}
+
+/// Writes to a socket without the executor. The standard library's write of several pieces may
+/// raise SIGPIPE.
+pub struct Sender<'a>(pub &'a TcpStream);
+
+impl Write for Sender<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        let pieces = &pieces[..pieces.len().min(UIO_MAXIOV as usize)];
+        loop {
+            match sendmsg::<()>(self.0.as_raw_fd(), pieces, &[], MsgFlags::MSG_NOSIGNAL, None) {
+                Err(Errno::EINTR) => {}
+                sent => return Ok(sent?),
+            }
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

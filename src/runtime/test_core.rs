@@ -233,6 +233,8 @@ impl Core for EchoCore {
                 self.answer(reason);
             }
             Input::ConnectionOpened { .. }
+            | Input::Secured { .. }
+            | Input::LoginChecked { .. }
             | Input::Receiving { .. }
             | Input::FromShard { .. }
             | Input::DirectoryMarked { .. }

@@ -146,6 +146,25 @@ pub struct ShardMetrics {
     pub bad_requests: u64,
     /// How many Produce requests were answered because their level was reached.
     pub released: u64,
+    pub access: AccessMetrics,
+}
+
+/// Logins, denials and quotas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AccessMetrics {
+    /// Logins by SASL or by a certificate, including repeated ones.
+    pub logins: u64,
+    /// Logins on connections that had a session already.
+    pub logins_repeated: u64,
+    pub logins_failed: u64,
+    /// How often a client lacked a right.
+    pub denials: u64,
+    /// How many connections were closed because their address was over a limit.
+    pub connections_refused: u64,
+    /// How often a quota made a client wait. Only reports have this and the next value.
+    pub throttled: u64,
+    /// Whether ACLs count.
+    pub authorizer: bool,
 }
 
 /// What consumers have received, and where it came from.

@@ -26,10 +26,14 @@ use slab::Slab;
 use crate::journal::page::Page;
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::Catalog;
-use crate::model::ids::{CATALOG_SHARD, ConnectionId, DIALED_CONNECTION};
+use crate::model::ids::{CATALOG_SHARD, ConnectionId, DIALED_CONNECTION, GroupId};
 use crate::model::time::{Now, Time};
 use crate::shard::boundary::input::Input;
 use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::access::audit::Reported;
+use crate::shard::clients::access::checks::Checks;
+use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::admin::AdminRequests;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::consumer_groups::ConsumerGroups;
@@ -51,6 +55,7 @@ use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::Groups;
 use crate::shard::replication::snapshot_transfer::member_reads::MemberReads;
 use crate::shard::start::open;
+use crate::shard::turn::access::AccessUpkeep;
 use crate::shard::turn::layout::Holdings;
 use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::level::{LevelChanges, level_on_disk};
@@ -80,6 +85,11 @@ pub struct Shard<P: Page> {
     groups: Groups<P>,
     control: CatalogControl,
     connections: Connections<P>,
+    sessions: Sessions,
+    login_checks: Checks,
+    quotas: Quotas,
+    reported: Reported,
+    access: AccessUpkeep,
     produce_requests: Slab<MultiProduce>,
     produce_template: LastTemplate,
     deleted_topics: DeletedTopics,
@@ -157,12 +167,7 @@ impl<P: Page> Shard<P> {
             let notes = opened.notes.into_iter();
             outputs.extend(notes.map(|line| Output::Log { level: LogLevel::Info, line }));
         }
-        let mut own = groups_of_shard(catalog.layout(), config.shard, config.shards);
-        // This shard's catalog may not know groups that were added after the cluster was formed.
-        own.extend(files.iter().map(|files| files.group));
-        own.sort_unstable();
-        own.dedup();
-        let mut peers = Peers::new(&config, own, now.time);
+        let mut peers = Peers::new(&config, own_groups(&config, &catalog, &files), now.time);
         if config.shard == CATALOG_SHARD {
             peers.at_level(level_on_disk(&catalog, &groups));
         }
@@ -171,6 +176,11 @@ impl<P: Page> Shard<P> {
             groups: Groups::new(config.shard, config.shards, groups),
             control: CatalogControl::new(catalog),
             connections: Connections::new(config.connections_max_idle),
+            sessions: Sessions::new(&config.access),
+            login_checks: Checks::default(),
+            quotas: Quotas::default(),
+            reported: Reported::default(),
+            access: AccessUpkeep::default(),
             produce_requests: Slab::new(),
             produce_template: LastTemplate::default(),
             deleted_topics: DeletedTopics::default(),
@@ -214,8 +224,9 @@ impl<P: Page> Shard<P> {
                 self.peers.on_opened(connection, now.time);
             }
             Input::ConnectionOpened { connection, host, listener } => {
-                self.connections.open(connection, host, listener);
+                self.accept(connection, host, listener, now);
             }
+            Input::Secured { connection, peer } => self.on_secured(connection, &peer, now),
             Input::Frames { connection, frames } if self.peers.is_link(connection) => {
                 self.peers.on_frames(connection, frames, now.time);
             }
@@ -232,6 +243,8 @@ impl<P: Page> Shard<P> {
                 self.peers.on_closed(connection);
                 self.fetches.on_connection_closed(connection);
                 self.connections.closed(connection);
+                self.login(now).on_closed(connection);
+                self.quotas.closed(connection);
             }
             input => self.inputs.push_back((now, input)),
         }
@@ -253,6 +266,7 @@ impl<P: Page> Shard<P> {
         });
         let others = [
             self.connections.next_deadline(),
+            self.access.deadline,
             self.fetches.next_deadline(),
             self.repairs.next_deadline(),
             self.admin_requests.next_deadline(),
@@ -273,6 +287,11 @@ impl<P: Page> Shard<P> {
         &self.config
     }
 
+    /// This shard's copy of the catalog.
+    pub fn catalog(&self) -> &Catalog {
+        &self.control.catalog
+    }
+
     /// The groups that run on this shard.
     pub fn groups(&self) -> &Groups<P> {
         &self.groups
@@ -282,4 +301,14 @@ impl<P: Page> Shard<P> {
     pub fn released(&self) -> u64 {
         self.metrics.released
     }
+}
+
+/// The groups that run on a shard, as far as it knows at its start.
+fn own_groups(config: &ShardConfig, catalog: &Catalog, files: &[GroupFiles]) -> Vec<GroupId> {
+    let mut own = groups_of_shard(catalog.layout(), config.shard, config.shards);
+    // This shard's catalog may not know groups that were added after the cluster was formed.
+    own.extend(files.iter().map(|files| files.group));
+    own.sort_unstable();
+    own.dedup();
+    own
 }

@@ -29,6 +29,7 @@ pub struct Broker {
     /// The network namespace of its process, or `None` for that of the test.
     namespace: Option<Namespace>,
     shards: u16,
+    /// `{port}` stands for the port, so that `--listeners` can name it.
     flags: Vec<String>,
     dir: Scratch,
     child: Option<Running>,
@@ -124,6 +125,14 @@ impl Broker {
         self
     }
 
+    /// Gives an option this value from the next start on.
+    pub fn set_flag(&mut self, name: &str, value: &str) {
+        match self.flags.iter().position(|flag| flag == name) {
+            Some(at) => self.flags[at + 1] = value.to_string(),
+            None => self.flags.extend([name, value].map(str::to_string)),
+        }
+    }
+
     /// Starts the process without waiting until it is ready: it may need other nodes for that.
     pub fn spawn(&mut self) {
         assert!(self.child.is_none(), "it runs");
@@ -165,6 +174,7 @@ impl Broker {
     /// Starts the process. The receiver gets a message when the broker is ready.
     fn begin(&mut self) -> mpsc::Receiver<()> {
         let listen = SocketAddr::new(self.host, self.port);
+        let listen = (!self.flags.iter().any(|flag| flag == "--listeners")).then_some(listen);
         let mut command = serve_at(&self.data_dir(), listen, self.shards);
         if let Some(namespace) = self.namespace.clone() {
             // SAFETY: between fork and exec only one system call is made.
@@ -172,7 +182,8 @@ impl Broker {
                 command.pre_exec(move || namespace.enter());
             }
         }
-        let mut child = command.args(&self.flags).spawn().unwrap();
+        let flags = self.flags.iter().map(|flag| flag.replace("{port}", &self.port.to_string()));
+        let mut child = command.args(flags).spawn().unwrap();
         let stderr = child.stderr.take().unwrap();
         let lines = self.lines.clone();
         let (ready, wait_ready) = mpsc::channel();
@@ -290,16 +301,17 @@ impl Drop for Broker {
 /// The command `hutong serve`, ready to be spawned. The process dies with the thread that spawns
 /// it, so that none is left behind when the tests are interrupted.
 pub fn serve(data_dir: &Path, port: u16, shards: u16) -> Command {
-    serve_at(data_dir, SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port), shards)
+    serve_at(data_dir, Some(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)), shards)
 }
 
-fn serve_at(data_dir: &Path, listen: SocketAddr, shards: u16) -> Command {
+fn serve_at(data_dir: &Path, listen: Option<SocketAddr>, shards: u16) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
     command
         .arg("serve")
         .arg("--data-dir")
         .arg(data_dir)
-        .args(["--listen", &listen.to_string(), "--shards", &shards.to_string()])
+        .args(listen.map(|listen| format!("--listen={listen}")))
+        .args(["--shards", &shards.to_string()])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());

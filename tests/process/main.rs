@@ -37,3 +37,7 @@ mod snapshots;
 mod stops_and_refusals;
 mod upgrade;
 mod verified;
+mod tls;
+mod peer_tls;
+mod logins;
+mod security_commands;

@@ -18,6 +18,7 @@ use crate::nodes::Nodes;
 use crate::raw::{RawClient, create_topic, frame_around, one_record};
 use crate::records;
 use crate::scrape::{Scrape, exchange, get, metrics_address};
+use crate::tls::Ca;
 
 const RECORDS: usize = 1000;
 const PARTITIONS: i32 = 4;
@@ -241,7 +242,13 @@ fn lag_has_partitions_in_it_that_the_coordinator_does_not_hold() {
 
 #[test]
 fn the_documents_name_what_there_is() {
-    let broker = start(1);
+    // There is a metric of certificates only if there is a certificate.
+    let files = Scratch::new();
+    let own = Ca::new(&files.path, "ca").issue("node");
+    let mut flags = vec!["--metrics", "127.0.0.1:0", "--segment-bytes", "32MiB"];
+    flags.extend(["--listeners", "PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:0"]);
+    flags.extend(["--ssl-certificate", &own.certificate, "--ssl-key", &own.key]);
+    let broker = Broker::start(1, &flags);
     let mut client = RawClient::connect(&broker.address());
     client.produce("missing", 0, one_record(10));
     // There are metrics of consumer groups only if there is a group.

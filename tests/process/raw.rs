@@ -28,8 +28,8 @@ pub const FETCH: i16 = 12;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One connection.
-pub struct RawClient {
-    pub stream: TcpStream,
+pub struct RawClient<S = TcpStream> {
+    pub stream: S,
     correlation_id: i32,
 }
 
@@ -47,6 +47,13 @@ impl RawClient {
         stream.set_nodelay(true).unwrap();
         stream.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
         stream.set_write_timeout(Some(ANSWER_TIMEOUT)).unwrap();
+        RawClient::over(stream)
+    }
+}
+
+impl<S: Read + Write> RawClient<S> {
+    /// Uses a stream that is connected already, such as one with TLS.
+    pub fn over(stream: S) -> RawClient<S> {
         RawClient { stream, correlation_id: 0 }
     }
 

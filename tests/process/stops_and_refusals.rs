@@ -129,6 +129,8 @@ fn settings_that_cannot_be_meant_are_one_sentence_and_code_2() {
         ("", &["--peers", "1@127.0.0.1:9092,2@127.0.0.1:9099"], &["1, 2", "--node-id"]),
         ("", &["--peers", "0@127.0.0.1:1024,2@127.0.0.1:9099"], &["--cluster-id"]),
         ("peers = [\"x@a:1\"]", &["--config", file_name], &["x@a:1", file_name]),
+        ("", &["--listeners", "SASL_SSL://127.0.0.1:0"], &["--ssl-certificate"]),
+        ("", &["--bootstrap-user", "admin"], &["PLAINTEXT:SASL_PLAINTEXT"]),
         ("shrads = 1", &["--config", file_name], &["shrads", file_name]),
         ("shards = \"all\"", &["--config", file_name], &["shards", file_name]),
         ("shards =", &["--config", file_name], &["TOML", file_name]),

@@ -31,6 +31,7 @@ use support::rig::{Load, Rig};
 mod callgrind;
 #[path = "../../support"]
 mod support {
+    pub mod acls;
     pub mod frames;
     pub mod page;
     pub mod rig;
@@ -53,12 +54,19 @@ struct Case {
 
 impl Case {
     const fn new(connections: u64, partitions: i32, per_read: usize, rounds: usize) -> Case {
-        Case { load: Load { connections, partitions, per_read }, rounds }
+        Case { load: Load { connections, partitions, per_read, acls: 0 }, rounds }
+    }
+
+    const fn with_acls(self, acls: usize) -> Case {
+        Case { load: Load { acls, ..self.load }, ..self }
     }
 
     fn name(&self) -> String {
-        let Load { connections, partitions, per_read } = self.load;
-        format!("{connections} connections, {partitions} partitions, {per_read} requests a read")
+        let Load { connections, partitions, per_read, acls } = self.load;
+        let acls = if acls > 0 { format!(", {acls} ACLs") } else { String::new() };
+        format!(
+            "{connections} connections, {partitions} partitions, {per_read} requests a read{acls}"
+        )
     }
 
     fn requests(&self) -> u64 {
@@ -77,6 +85,9 @@ const CASES: &[Case] = &[
     Case::new(1000, 10, 4, 20),
     Case::new(1000, 1000, 4, 20),
     Case::new(1000, 10_000, 4, 20),
+    Case::new(1, 1, 1, 4000).with_acls(100_000),
+    Case::new(1, 1, 512, 120).with_acls(100_000),
+    Case::new(1000, 1, 4, 20).with_acls(100_000),
 ];
 
 /// The function that callgrind counts. Not inlined, so that it can be told by its name.
@@ -157,7 +168,7 @@ fn compare() -> Result<(), String> {
     let kept = Kept::load()?;
     let all: Vec<_> = CASES.iter().enumerate().collect();
     let counts = count(&all, |_| PathBuf::from("/dev/null"))?;
-    println!("{:<56} {:>10} {:>10} {:>7}", "instructions a request", "kept", "now", "ratio");
+    println!("{:<64} {:>10} {:>10} {:>7}", "instructions a request", "kept", "now", "ratio");
     let mut off = 0;
     for (case, now) in counts {
         let before = kept.instructions[&case.name()];
@@ -168,7 +179,7 @@ fn compare() -> Result<(), String> {
             _ => "",
         };
         off += usize::from(!verdict.is_empty());
-        println!("{:<56} {before:>10.1} {now:>10.1} {ratio:>7.3}{verdict}", case.name());
+        println!("{:<64} {before:>10.1} {now:>10.1} {ratio:>7.3}{verdict}", case.name());
     }
     if off == 0 {
         return Ok(());

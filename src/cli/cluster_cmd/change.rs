@@ -11,7 +11,8 @@ use clap::Args;
 
 use super::found::{Found, Led};
 use super::look;
-use crate::cli::client::Endpoint;
+use crate::cli::client::{ClientError, Endpoint};
+use crate::cli::login::Login;
 use crate::cli::output::{plural, print};
 use crate::config::peers::Peer;
 use crate::model::ids::{GroupId, NodeId, ShardId};
@@ -139,6 +140,7 @@ pub struct AddGroupsArgs {
 pub struct Cluster<'a> {
     pub bootstrap: &'a [Endpoint],
     pub timeout: Duration,
+    pub login: &'a Login,
 }
 
 impl Cluster<'_> {
@@ -168,7 +170,7 @@ impl Cluster<'_> {
     /// the node off from the others, so it is refused.
     fn check_place(&self, named: &Peer) -> anyhow::Result<()> {
         let (node, address) = (named.node, named.address());
-        let why = match who_is_at(&named.host, named.port) {
+        let why = match self.who_is_at(&named.host, named.port) {
             Ok(there) if there == (node, ShardId(0)) => return Ok(()),
             Ok((other, shard)) => bail!(
                 "node {other}, shard {shard} is at {address}: name the address of shard 0 of node \
@@ -177,16 +179,34 @@ impl Cluster<'_> {
             Err(why) => why,
         };
         // If no node answers, nobody can tell that this one runs elsewhere.
-        let Ok(found) = look::look(self.bootstrap, self.timeout) else { return Ok(()) };
+        let Ok(found) = self.look() else { return Ok(()) };
         let known = found.nodes.iter().find(|known| known.id == node.0 as i32);
         let Some(at) = known.map(|known| &known.address) else { return Ok(()) };
-        match who_is_at(&at.host, at.port) {
-            Ok((there, _)) if there == node => bail!(
-                "node {node} runs at {at}, and not at {address}: to move it, stop it, and start it \
-                 there first ({why:#})"
-            ),
-            _ => Ok(()),
+        let client = JournalClient::connect_by(&self.login.dialer(), &at.host, at.port, "");
+        let Some(mut client) = client.ok().filter(|it| it.hello().node == node) else {
+            return Ok(());
+        };
+        // The nodes' listener may be closed to this login, so the layout is asked as well.
+        let placed = client.layout()?.and_then(|mut layout| layout.nodes.remove(&node)?.address);
+        if placed == Some((named.host.clone(), named.port)) {
+            return Ok(());
         }
+        bail!(
+            "node {node} runs at {at}, and not at {address}: to move it, stop it, and start it \
+             there first ({why:#})"
+        )
+    }
+
+    /// The node and the shard at an address of the nodes' listener. That listener may be in plain
+    /// text although the one of `--bootstrap` isn't.
+    fn who_is_at(&self, host: &str, port: u16) -> anyhow::Result<(NodeId, ShardId)> {
+        let client = match JournalClient::connect_by(&self.login.dialer(), host, port, "") {
+            Err(error) if is_refusal(&error) => {
+                JournalClient::connect(host, port, "").or(Err(error))
+            }
+            client => client,
+        }?;
+        Ok((client.hello().node, client.hello().shard))
     }
 
     /// `hutong cluster remove`.
@@ -197,12 +217,12 @@ impl Cluster<'_> {
         let node = NodeId(args.node);
         // The removed node itself isn't asked, because it drops the catalog before the change is
         // complete.
-        let found = look::look(self.bootstrap, self.timeout)?;
+        let found = self.look()?;
         let lost = leaderless(&found);
         let others = found.nodes.into_iter().filter(|other| other.id != node.0 as i32);
         let others: Vec<Endpoint> = others.map(|other| other.address).collect();
         let bootstrap = if others.is_empty() { self.bootstrap } else { &others };
-        let cluster = Cluster { bootstrap, timeout: self.timeout };
+        let cluster = Cluster { bootstrap, ..*self };
         match cluster.change(Change::Remove { node }) {
             // An earlier command has begun to remove the node, but didn't wait for the end.
             Err(error) if error.to_string().contains("is being removed already") => {}
@@ -231,7 +251,7 @@ impl Cluster<'_> {
     /// If the change is refused, or isn't complete in time.
     pub fn drain(&self, args: &DrainArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
-        let lost = leaderless(&look::look(self.bootstrap, self.timeout)?);
+        let lost = leaderless(&self.look()?);
         self.change(Change::Drain { node, drains: !args.undo })?;
         if args.undo {
             return print(&format!("node {node} may lead groups again\n"));
@@ -265,7 +285,7 @@ impl Cluster<'_> {
     /// # Errors
     /// If the change is refused, or isn't complete in time.
     pub fn add_groups(&self, args: &AddGroupsArgs) -> anyhow::Result<()> {
-        let before = look::look(self.bootstrap, self.timeout)?.groups.len();
+        let before = self.look()?.groups.len();
         self.change(Change::AddGroups { count: args.count, copies: args.replicas })?;
         let count = args.count as usize;
         print(&format!("{} more\n", plural(count, "group")))?;
@@ -275,15 +295,26 @@ impl Cluster<'_> {
         })
     }
 
+    /// Asks for the state of the cluster.
+    pub(super) fn look(&self) -> anyhow::Result<Found> {
+        look::look(self.bootstrap, self.timeout, self.login)
+    }
+
+    /// Logs in at a node, and says hello as a visitor.
+    pub(super) fn open(&self, at: &Endpoint) -> anyhow::Result<NodeConnection> {
+        NodeConnection::open_by(&self.login.dialer(), (&at.host, at.port), "", self.timeout)
+            .map_err(|error| self.login.explain(at, error))
+    }
+
     /// Sends the change to the first node that answers.
     fn change(&self, change: Change) -> anyhow::Result<()> {
         let question = Visit::Change(change);
         let mut problem = anyhow!("no node was named");
         for at in self.bootstrap {
-            let node = NodeConnection::open((&at.host, at.port), "", self.timeout);
-            match node.and_then(|mut node| node.visit(question.clone())) {
+            match self.open(at).and_then(|mut node| node.visit(question.clone())) {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(why)) => bail!("{why}"),
+                Err(_) if is_refusal(&problem) => {}
                 Err(error) => problem = error,
             }
         }
@@ -303,9 +334,10 @@ impl Cluster<'_> {
         let until = Instant::now() + Duration::from_secs(args.wait);
         let mut problem = None;
         while Instant::now() < until {
-            match look::look(self.bootstrap, self.timeout) {
+            match self.look() {
                 Ok(found) if is_so(&found) => return print(&format!("done: {what}\n")),
                 Ok(_) => problem = None,
+                Err(error) if is_refusal(&error) => return Err(error),
                 Err(error) => problem = Some(error),
             }
             std::thread::sleep(PAUSE);
@@ -321,10 +353,9 @@ impl Cluster<'_> {
     }
 }
 
-/// The node and the shard that listen at an address.
-fn who_is_at(host: &str, port: u16) -> anyhow::Result<(NodeId, ShardId)> {
-    let client = JournalClient::connect(host, port, "")?;
-    Ok((client.hello().node, client.hello().shard))
+/// Whether TLS or the login has failed.
+fn is_refusal(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(ClientError::is_refusal)
 }
 
 /// Groups without a leader. If a group had none before a change, the command doesn't wait for one.

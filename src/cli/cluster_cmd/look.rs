@@ -14,7 +14,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::found::{Found, Group, Led, Node, Replica};
-use crate::cli::client::{ClientError, Connection, Endpoint, error_name};
+use crate::cli::client::{ClientError, Connection, Endpoint, explained};
+use crate::cli::login::Login;
 use crate::cli::output::printable;
 use crate::metadata::layout::NodeState;
 use crate::model::ids::{BROKERS_PER_NODE, NodeId};
@@ -43,16 +44,16 @@ const HEARD_MS: i64 = 2000;
 ///
 /// # Errors
 /// If no node answers, or if the node that answers doesn't run Hutong.
-pub fn look(bootstrap: &[Endpoint], timeout: Duration) -> anyhow::Result<Found> {
-    let mut seed = Connection::open_first(bootstrap, timeout)?;
+pub fn look(bootstrap: &[Endpoint], timeout: Duration, login: &Login) -> anyhow::Result<Found> {
+    let mut seed = Connection::open_first_as(bootstrap, timeout, login)?;
     let fenced_too = seed.version::<DescribeClusterRequest>()? >= FENCED_FROM;
     let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
     let described = seed.send(&request)?;
     if described.error_code != 0 {
-        bail!("the cluster can't tell its nodes: {}", error_name(described.error_code));
+        bail!("the cluster can't tell its nodes: {}", explained(described.error_code));
     }
     let nodes = nodes(&described)?;
-    let mut search = Search { timeout, ..Search::default() };
+    let mut search = Search { timeout, login: login.clone(), ..Search::default() };
     for broker in &described.brokers {
         let port = u16::try_from(broker.port).unwrap_or(0);
         let at = Endpoint { host: printable(&broker.host), port };
@@ -69,7 +70,7 @@ pub fn look(bootstrap: &[Endpoint], timeout: Duration) -> anyhow::Result<Found> 
         ..node
     });
     let mut nodes: Vec<Node> = nodes.collect();
-    let level = tell_more(&mut nodes);
+    let level = tell_more(&mut nodes, login);
     let cluster_id = printable(&described.cluster_id);
     Ok(Found { cluster_id, level, nodes, groups: search.groups() })
 }
@@ -99,12 +100,15 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
 }
 
 /// Kafka's protocol has no fields for a node's state and release, so this asks for them in the
-/// nodes' own protocol. Returns the cluster's level.
-fn tell_more(nodes: &mut [Node]) -> Option<Level> {
+/// nodes' own protocol. Returns the cluster's level, unless all nodes refuse visitors.
+fn tell_more(nodes: &mut [Node], login: &Login) -> Option<Level> {
+    let dialer = login.dialer();
     let (mut layout, mut level) = (None, None);
     for node in nodes.iter_mut().filter(|node| node.problem.is_none()) {
         let at = &node.address;
-        let Ok(mut client) = JournalClient::connect(&at.host, at.port, "") else { continue };
+        let Ok(mut client) = JournalClient::connect_by(&dialer, &at.host, at.port, "") else {
+            continue;
+        };
         node.program = Some(client.hello().program());
         // The level never falls, and a node that has just started may not know it yet. So the
         // highest one counts.
@@ -133,6 +137,7 @@ fn first_broker(node: i32) -> i32 {
 #[derive(Default)]
 struct Search {
     timeout: Duration,
+    login: Login,
     addresses: BTreeMap<i32, Endpoint>,
     connections: BTreeMap<i32, Connection>,
     /// Why a broker couldn't be asked at the last attempt.
@@ -195,7 +200,7 @@ impl Search {
             Some(connection) => connection,
             None => {
                 let at = self.addresses.get(&broker).ok_or("nobody knows its address")?;
-                Connection::open(at, self.timeout).map_err(|why| reason(&why))?
+                Connection::open_as(at, self.timeout, &self.login).map_err(|why| reason(&why))?
             }
         };
         let connection = self.connections.entry(broker).or_insert(connection);
@@ -206,7 +211,7 @@ impl Search {
         let answer = connection.send(&request).map_err(|why| reason(&why))?;
         match answer.error_code {
             0 => Ok(answer.topics.into_iter().flat_map(|topic| topic.partitions).collect()),
-            code => Err(format!("it can't tell its groups: {}", error_name(code))),
+            code => Err(format!("it can't tell its groups: {}", explained(code))),
         }
     }
 

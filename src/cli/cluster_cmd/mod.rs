@@ -18,6 +18,7 @@ use clap::{Args, Subcommand};
 use change::{AddArgs, AddGroupsArgs, Cluster, DrainArgs, RemoveArgs, TransferArgs};
 
 use super::client::Endpoint;
+use super::login::{Login, LoginArgs};
 use super::output::{print, print_json};
 
 #[derive(Debug, Args)]
@@ -42,6 +43,8 @@ pub struct ClusterArgs {
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 5,
           value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
+    #[command(flatten)]
+    login: LoginArgs,
     #[command(subcommand)]
     command: ClusterCommand,
 }
@@ -86,7 +89,12 @@ struct StatusArgs {
 /// If no node answers, if a change fails, or if the cluster isn't healthy.
 pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
     let timeout = Duration::from_secs(args.timeout);
-    let cluster = Cluster { bootstrap: &args.bootstrap, timeout };
+    let login = match args.command {
+        // It works on files, so it must not ask for a password.
+        ClusterCommand::Recover(_) => Login::default(),
+        _ => args.login.login()?,
+    };
+    let cluster = Cluster { bootstrap: &args.bootstrap, timeout, login: &login };
     match &args.command {
         ClusterCommand::Add(args) => cluster.add(args),
         ClusterCommand::Remove(args) => cluster.remove(args),
@@ -96,7 +104,7 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
         ClusterCommand::Upgrade(args) => cluster.upgrade(args),
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Status(status) => {
-            let found = look::look(&args.bootstrap, timeout)?;
+            let found = cluster.look()?;
             let verdict = found.verdict();
             if status.json {
                 print_json(&view::json(&found))?;

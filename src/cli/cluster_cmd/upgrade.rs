@@ -5,10 +5,8 @@ use clap::Args;
 
 use super::change::Cluster;
 use super::found::Found;
-use super::look;
 use crate::cli::output::print;
 use crate::model::release::Level;
-use crate::runtime::node_connection::NodeConnection;
 use crate::shard::peers::visit::Visit;
 
 /// The group whose leader decides on the level.
@@ -34,7 +32,13 @@ impl Cluster<'_> {
     /// # Errors
     /// One sentence: which nodes hold it up, or that it couldn't be done.
     pub fn upgrade(&self, _: &UpgradeArgs) -> anyhow::Result<()> {
-        let found = look::look(self.bootstrap, self.timeout)?;
+        let found = self.look()?;
+        if found.level.is_none()
+            && let Some(node) = found.nodes.iter().find(|node| node.problem.is_none())
+        {
+            // The node's refusal says more than a missing level does.
+            self.open(&node.address)?;
+        }
         let level = found.level.context("no node tells the cluster's level")?;
         let Some(to) = next_level(&found, level) else {
             return print(&format!(
@@ -53,9 +57,7 @@ impl Cluster<'_> {
             let why = found.next_level().unwrap_or_default();
             bail!("the cluster stays at level {level}: {why}");
         }
-        let at = &node.address;
-        let mut node = NodeConnection::open((&at.host, at.port), "", self.timeout)?;
-        match node.visit(Visit::Raise { to })? {
+        match self.open(&node.address)?.visit(Visit::Raise { to })? {
             Ok(_) => print(&format!(
                 "the cluster is at level {to} now: its nodes can't go back to a release before \
                  {}\n",

@@ -12,6 +12,7 @@ mod measure;
 mod paced;
 mod report;
 mod scratch;
+mod security;
 mod storage;
 
 use std::path::{Path, PathBuf};
@@ -42,7 +43,8 @@ const WRITE_BYTES_MAX: u64 = ENTRY_BYTES_TARGET as u64;
                   about six seconds how fast the disk takes durable writes and how fast the \
                   loopback answers. The disk is measured as the broker uses it: io_uring, \
                   O_DIRECT, over blocks that were written before. Changes nothing and leaves \
-                  nothing behind. Exits with 1 if anything is bad.\n\n\
+                  nothing behind. Warns if the node was open to other machines at its last \
+                  start. Exits with 1 if anything is bad.\n\n\
                   Examples:\n\n  \
                   hutong doctor\n  \
                   hutong doctor /var/lib/hutong\n  \
@@ -73,7 +75,7 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
     let Place { directory, there } = place(args.directory.as_deref())?;
     let checks = match args.pace()? {
         Some(pace) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
-        None => examine(&there),
+        None => examine(&there).into_iter().chain(security::checks(&directory)).collect(),
     };
     if args.json {
         print_json(&report::to_json(&directory, &checks))?;

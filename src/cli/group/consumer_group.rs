@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Message};
 
-use super::super::client::error_name;
+use super::super::client::explained;
 use super::super::cluster::Cluster;
 use super::coordinator::{ask, coordinator, group_id};
 
@@ -83,7 +83,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
             0 => return Ok(of_modern(group)),
             // It may be a classic group. One with an empty id has no members, but may have offsets.
             GROUP_ID_NOT_FOUND | INVALID_GROUP_ID => {}
-            code => bail!("{}", error_name(code)),
+            code => bail!("{}", explained(code)),
         }
     }
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
@@ -95,7 +95,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
         bail!("there is no such group");
     }
     if group.error_code != 0 {
-        bail!("{}", error_name(group.error_code));
+        bail!("{}", explained(group.error_code));
     }
     Ok(of_classic(group))
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::super::client::error_name;
+use super::super::client::explained;
 use super::super::cluster::Cluster;
 use super::super::output::printable;
 
@@ -59,7 +59,7 @@ pub fn coordinator(cluster: &mut Cluster, id: &str) -> anyhow::Result<i32> {
     match patiently(|| find(cluster, id), is_early)? {
         (broker, 0) => Ok(broker),
         (_, code) => {
-            bail!("can't find the coordinator of group {}: {}", printable(id), error_name(code))
+            bail!("can't find the coordinator of group {}: {}", printable(id), explained(code))
         }
     }
 }
@@ -106,7 +106,7 @@ pub fn committed(cluster: &mut Cluster, id: &str) -> anyhow::Result<Committed> {
     };
     let answer = ask(cluster, id, &request, |answer| vec![code_of(answer)])?;
     if code_of(&answer) != 0 {
-        let why = error_name(code_of(&answer));
+        let why = explained(code_of(&answer));
         bail!("can't read the offsets of group {}: {why}", printable(id));
     }
     let mut offsets = Committed::new();

@@ -4,7 +4,7 @@ use anyhow::bail;
 use clap::Args;
 use kafka_protocol::messages::DeleteGroupsRequest;
 
-use super::super::client::error_name;
+use super::super::client::explained;
 use super::super::cluster::Cluster;
 use super::super::output::{print, printable};
 use super::coordinator::{ask, group_id};
@@ -50,7 +50,7 @@ pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
             GROUP_ID_NOT_FOUND => {
                 failures.push(format!("can't delete group {name}: there is no such group"));
             }
-            code => failures.push(format!("can't delete group {name}: {}", error_name(code))),
+            code => failures.push(format!("can't delete group {name}: {}", explained(code))),
         }
     }
     if !failures.is_empty() {

@@ -9,7 +9,7 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
-use super::super::client::error_name;
+use super::super::client::explained;
 use super::super::cluster::Cluster;
 use super::super::output::{Table, print, print_json, printable};
 use super::coordinator::{LOADING, patiently};
@@ -127,7 +127,7 @@ fn groups_of_all(
         let ask = || Ok(connection.send(&request)?);
         let answer = patiently(ask, |answer| answer.error_code == LOADING)?;
         if answer.error_code != 0 {
-            bail!("broker {broker} can't list its groups: {}", error_name(answer.error_code));
+            bail!("broker {broker} can't list its groups: {}", explained(answer.error_code));
         }
         found.extend(answer.groups.into_iter().map(|group| (broker, group)));
     }

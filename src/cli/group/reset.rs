@@ -12,7 +12,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 use serde_json::json;
 
 use super::super::UsageError;
-use super::super::client::error_name;
+use super::super::client::explained;
 use super::super::cluster::Cluster;
 use super::super::output::{Table, plural, print, print_json, printable};
 use super::super::topic::offsets::{Offsets, at_time, offsets};
@@ -143,7 +143,7 @@ fn chosen(
     for topic in cluster.metadata(Some(&names))?.topics {
         let name = topic.name.clone().context("a topic without a name")?;
         if topic.error_code != 0 {
-            bail!("can't read topic {}: {}", printable(&name), error_name(topic.error_code));
+            bail!("can't read topic {}: {}", printable(&name), explained(topic.error_code));
         }
         for asked in args.topic.iter().filter(|asked| asked.topic == name.0.as_str()) {
             let all = topic.partitions.iter().map(|partition| partition.partition_index);
@@ -234,7 +234,7 @@ fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyho
             bail!("group {} has members: stop them before its offsets are set", printable(group))
         }
         Some(code) => {
-            bail!("can't set the offsets of group {}: {}", printable(group), error_name(code))
+            bail!("can't set the offsets of group {}: {}", printable(group), explained(code))
         }
     }
 }

@@ -10,6 +10,8 @@ use anyhow::{Result, bail};
 use serde_json::{Value, json};
 
 use super::super::UsageError;
+use crate::cli::client::Endpoint;
+use crate::cli::login::Login;
 use crate::model::ids::GroupId;
 use crate::model::position::Position;
 use crate::runtime::journal_client::JournalClient;
@@ -20,14 +22,15 @@ use crate::shard::peers::repair_wire::{EntrySum, JournalPlace};
 ///
 /// # Errors
 /// A message that names the address.
-pub fn connect(address: &str, cluster_id: &str) -> Result<JournalClient> {
+pub fn connect(address: &str, cluster_id: &str, login: &Login) -> Result<JournalClient> {
     let parts = address.rsplit_once(':');
     let parsed = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let Some((host, port)) = parsed else {
         let what = "is not the address of a node; write it as HOST:PORT";
         return Err(UsageError(format!("{address:?} {what}")).into());
     };
-    JournalClient::connect(host, port, cluster_id)
+    JournalClient::connect_by(&login.dialer(), host, port, cluster_id)
+        .map_err(|error| login.explain(&Endpoint { host: host.to_owned(), port }, error))
 }
 
 /// Checks that at least one group was compared.

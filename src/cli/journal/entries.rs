@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::super::output::{Table, human_bytes};
+use super::super::output::{Table, human_bytes, printable};
 use super::inspect::topic_partition;
 use crate::coordinator::Record;
 use crate::journal::format::{Entry, Run, RunKind};
@@ -77,7 +77,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({
             "kind": "command", "bytes": run.bytes,
-            "command": Command::decode(data).map_or("unreadable", |command| name(&command)),
+            "command": Command::decode(data).map_or("unreadable".into(), |command| name(&command)),
         }),
     }
 }
@@ -101,8 +101,8 @@ fn coordinator_records(data: &[u8]) -> Vec<Value> {
     told.collect()
 }
 
-fn name(command: &Command) -> &'static str {
-    match command {
+fn name(command: &Command) -> String {
+    let name = match command {
         Command::CreateTopic { .. } => "create topic",
         Command::DeleteTopic { .. } => "delete topic",
         Command::CreatePartitions { .. } => "create partitions",
@@ -111,7 +111,10 @@ fn name(command: &Command) -> &'static str {
         Command::AllocateProducerIds { .. } => "allocate producer ids",
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
-    }
+        // The text of a change has no salts and no keys.
+        Command::Access(change) => return change.to_string(),
+    };
+    name.to_owned()
 }
 
 /// One line for each entry, and one for each further run in it.
@@ -162,6 +165,6 @@ fn run_to_text(run: &Value) -> String {
             });
             told.collect::<Vec<_>>().join("; ")
         }
-        _ => run["command"].as_str().unwrap_or_default().to_owned(),
+        _ => printable(run["command"].as_str().unwrap_or_default()),
     }
 }

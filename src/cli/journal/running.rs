@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::super::FoundBad;
 use super::super::output::{print, print_json};
 use super::against::{Against, Compared, check_kept, connect};
+use crate::cli::login::Login;
 use crate::model::ids::GroupId;
 use crate::model::position::Position;
 use crate::runtime::journal_client::JournalClient;
@@ -24,9 +25,9 @@ struct Walked {
 /// # Errors
 /// A message, if a node can't be asked or the nodes have no group in common. [`FoundBad`], if their
 /// journals differ.
-pub fn compare(node: &str, against: &str, json: bool) -> Result<()> {
-    let mut here = connect(node, "")?;
-    let mut there = connect(against, &here.hello().cluster_id)?;
+pub fn compare(node: &str, against: &str, login: &Login, json: bool) -> Result<()> {
+    let mut here = connect(node, "", login)?;
+    let mut there = connect(against, &here.hello().cluster_id, login)?;
     there.check_shape(here.hello().segment_bytes)?;
     let mut walked = Vec::new();
     // Groups may have been added since the cluster was formed.

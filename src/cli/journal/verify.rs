@@ -1,5 +1,6 @@
 //! The `hutong journal verify` command: checks every entry, every batch and every checksum.
 
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -12,6 +13,7 @@ use super::against::{Against, Compared, check_kept, connect};
 use super::running;
 use super::stopped::Stopped;
 use super::walk::{BadPlace, walk};
+use crate::cli::login::LoginArgs;
 use crate::coordinator::Record;
 use crate::journal::format::{Entry, Run, RunKind};
 use crate::journal::recovery::Cut;
@@ -59,18 +61,34 @@ pub struct VerifyArgs {
     /// Print JSON: one object, with an array of groups
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 /// Checks all groups and prints the results. Fails if anything is bad.
 pub fn run(args: &VerifyArgs) -> anyhow::Result<()> {
+    verify(args).map_err(|error| {
+        // Questions about journals have no refusal, so a node closes the connection instead.
+        let cause = error.root_cause().downcast_ref::<io::Error>().map(io::Error::kind);
+        match cause.filter(|_| args.against.is_some()) {
+            Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => anyhow::anyhow!(
+                "{error}; if ACLs are on, the user needs CLUSTER_ACTION: 'hutong acl allow USER \
+                 cluster-action --cluster'"
+            ),
+            _ => error,
+        }
+    })
+}
+
+fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     let Some(directory) = &args.directory else {
         let (node, against) = args.node.as_deref().zip(args.against.as_deref()).expect("clap");
-        return running::compare(node, against, args.json);
+        return running::compare(node, against, &args.login.login()?, args.json);
     };
     let stopped = Stopped::open(directory)?;
     let facts = stopped.facts();
     let mut remote = match &args.against {
-        Some(address) => Some(connect(address, &facts.cluster_id)?),
+        Some(address) => Some(connect(address, &facts.cluster_id, &args.login.login()?)?),
         None => None,
     };
     if let Some(remote) = &remote {

@@ -42,7 +42,11 @@ pub struct DescribeArgs {
     json: bool,
 }
 
-type Settings = BTreeMap<String, Vec<DescribeConfigsResourceResult>>;
+const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+
+/// The settings of each topic. `None` if the user may not see them, as most producers and consumers
+/// may not.
+type Settings = BTreeMap<String, Option<Vec<DescribeConfigsResourceResult>>>;
 
 /// Shows the topics in the order of their names.
 pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
@@ -51,7 +55,7 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     for topic in &mut topics {
         if topic.error_code != 0 && asked.is_some() {
-            bail!("can't describe topic {}: {}", name(topic), error_name(topic.error_code));
+            bail!("can't describe topic {}: {}", name(topic), server_error(topic.error_code, None));
         }
         topic.partitions.sort_by_key(|partition| partition.partition_index);
     }
@@ -88,6 +92,10 @@ fn settings(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> anyhow::
         if result.error_code == UNKNOWN_TOPIC_OR_PARTITION {
             continue;
         }
+        if result.error_code == TOPIC_AUTHORIZATION_FAILED {
+            found.insert(topic, None);
+            continue;
+        }
         if result.error_code != 0 {
             let why = server_error(result.error_code, result.error_message.as_ref());
             return Err(anyhow::anyhow!(why))
@@ -96,7 +104,7 @@ fn settings(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> anyhow::
         let set = result.configs.into_iter().filter(|c| c.config_source != SOURCE_DEFAULT);
         let mut set: Vec<_> = set.collect();
         set.sort_by(|a, b| a.name.cmp(&b.name));
-        found.insert(topic, set);
+        found.insert(topic, Some(set));
     }
     Ok(found)
 }
@@ -112,13 +120,14 @@ fn to_text(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings
         text.push_str(&format!("  {}", error_name(topic.error_code)));
     }
     text.push('\n');
-    let set = settings.get(&name(topic)).map(Vec::as_slice).unwrap_or_default();
+    let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);
     let headings = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "EARLIEST", "LATEST", ""];
     let mut table = Table::new(2, &headings);
     for partition in &topic.partitions {
         table.row(partition_row(partition, ends(topic, partition, offsets)));
     }
     text.push_str(&table.render());
+    let Some(set) = set else { return text + "  its settings need the right DESCRIBE_CONFIGS\n" };
     if !set.is_empty() {
         let mut table = Table::new(2, &["SETTING", "VALUE", "SET BY"]);
         for setting in set {
@@ -206,8 +215,8 @@ fn to_json(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings
             "error": error,
         })
     });
-    let set = settings.get(&name(topic)).map(Vec::as_slice).unwrap_or_default();
-    let configs = set.iter().map(|setting| {
+    let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);
+    let configs = set.unwrap_or_default().iter().map(|setting| {
         let value = setting.value.as_ref().map(StrBytes::to_string);
         let entry = json!({ "value": value, "source": source(setting) });
         (setting.name.to_string(), entry)
@@ -218,7 +227,7 @@ fn to_json(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings
         "internal": topic.is_internal,
         "error": (topic.error_code != 0).then(|| error_name(topic.error_code)),
         "partitions": partitions.collect::<Vec<_>>(),
-        "configs": configs.collect::<serde_json::Map<_, _>>(),
+        "configs": set.map(|_| configs.collect::<serde_json::Map<_, _>>()),
     })
 }
 

@@ -11,11 +11,9 @@ mod list;
 pub(super) mod offsets;
 
 use clap::{Args, Subcommand};
-use kafka_protocol::protocol::StrBytes;
 
-use super::client::error_name;
+use super::client::server_error;
 use super::cluster::ConnectArgs;
-use super::output::printable;
 
 /// The resource type of topics in requests about configs.
 const RESOURCE_TOPIC: i8 = 2;
@@ -84,15 +82,6 @@ impl std::str::FromStr for Setting {
     }
 }
 
-/// The server's error as part of a sentence: its name, and its message if there is one.
-fn server_error(code: i16, message: Option<&StrBytes>) -> String {
-    let name = error_name(code);
-    match message.map(|message| printable(message.trim())) {
-        Some(message) if !message.is_empty() => format!("{name}: {message}"),
-        _ => name,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,13 +94,5 @@ mod tests {
         assert_eq!(read("a=").unwrap().value, "");
         assert!(read("=a").is_err());
         assert!(read("a").is_err());
-    }
-
-    #[test]
-    fn errors_carry_name_and_message() {
-        let said = StrBytes::from_static_str("It is there.");
-        assert_eq!(server_error(36, Some(&said)), "TOPIC_ALREADY_EXISTS: It is there.");
-        assert_eq!(server_error(36, None), "TOPIC_ALREADY_EXISTS");
-        assert_eq!(server_error(9999, None), "error code 9999");
     }
 }

@@ -22,6 +22,11 @@ pub trait Topics {
     fn name(&self, id: &TopicId) -> Option<String>;
     /// Calls `see` with every topic's name, in any order.
     fn each_name(&self, see: &mut dyn FnMut(&str));
+    /// Whether `each_name` can be used now. With ACLs, expressions only match the topics that a
+    /// member may see, as in Kafka. So they are only matched for a member's request.
+    fn can_list(&self) -> bool {
+        true
+    }
 }
 
 /// How often a group's regular expressions are matched again after the catalog has changed, as in
@@ -57,6 +62,10 @@ impl Resolution {
     /// the group subscribes to.
     pub(super) fn refresh(&mut self, state: &ModernState, now: Time, topics: &dyn Topics) -> u64 {
         let version = Some(topics.version());
+        if !topics.can_list() {
+            self.seen = None;
+            return self.hash(state, topics);
+        }
         let all_again = self.regexes_seen != version && self.may_match_again(now);
         let mut regexes = BTreeMap::new();
         for regex in state.subscriptions().filter_map(|subscription| subscription.regex.as_ref()) {

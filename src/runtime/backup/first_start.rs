@@ -9,7 +9,8 @@ use anyhow::{Context, Result, bail};
 use crate::config::Config;
 use crate::runtime::aligned::sync_dir;
 use crate::runtime::data_dir::DataDir;
-use crate::runtime::node_connection::NodeConnection;
+use crate::runtime::node_connection::{Dialer, NodeConnection, is_tls_mistake};
+use crate::runtime::tls::NodeTls;
 use crate::shard::peers::hello::Hello;
 
 /// The file that marks a backup on which no node was started yet. Release 0.1.0 starts on a backup
@@ -22,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// A sentence: which node runs, and what to do.
-pub fn check_first_start(dir: &DataDir, config: &Config) -> Result<()> {
+pub fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -> Result<()> {
     let mark = dir.path().join(NEW_COPY);
     if !mark.exists() {
         return Ok(());
@@ -32,8 +33,13 @@ pub fn check_first_start(dir: &DataDir, config: &Config) -> Result<()> {
     let is_new = dir.known_nodes().is_none_or(|known| known.iter().all(|it| it.node == node));
     for peer in config.peers.iter().filter(|peer| is_new && peer.node != node) {
         // Any answer means that it runs, even a refusal.
-        let hello = Hello::of_visitor(&dir.facts().cluster_id);
-        if NodeConnection::greet((&peer.host, peer.port), hello, TIMEOUT).is_ok() {
+        let answers = |dialer: Dialer| {
+            let hello = Hello::of_visitor(&dir.facts().cluster_id);
+            let answer = NodeConnection::greet_by(&dialer, (&peer.host, peer.port), hello, TIMEOUT);
+            answer.err().is_none_or(|error| is_tls_mistake(&error))
+        };
+        // The former cluster may run without TLS, although this node requires it.
+        if answers(tls.dialer()) || (tls.dials().is_some() && answers(Dialer::default())) {
             bail!(
                 "{} is a copy of node {node}, and node {peer} runs: they would be two clusters of \
                  one name. If that cluster is to live, 'hutong cluster remove {node}' and add a \

@@ -69,8 +69,9 @@ impl Target {
                 (false, false) => format!("{shown} isn't empty: name a new directory"),
             });
         }
-        // Of two backups that found it empty, one makes this directory.
-        if let Err(error) = fs::create_dir(group_dir(&path, CATALOG_GROUP)) {
+        // Of two backups that found it empty, one makes this directory. It gets the users' keys.
+        let catalog = group_dir(&path, CATALOG_GROUP);
+        if let Err(error) = fs::DirBuilder::new().mode(PRIVATE).create(catalog) {
             match error.kind() {
                 io::ErrorKind::AlreadyExists => {
                     bail!("another backup writes to {shown}: name another directory")

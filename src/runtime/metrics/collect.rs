@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::runtime::metrics::families::{self, Family};
 use crate::runtime::metrics::lag::ConsumerGroups;
-use crate::runtime::metrics::{NodeFacts, ShardReport, process};
+use crate::runtime::metrics::{NodeFacts, ShardReport, process, security};
 use crate::shard::report::numbers::{GroupNumbers, ShardNumbers};
 
 /// One value of a metric.
@@ -120,12 +120,14 @@ pub fn page(
 ) -> Page {
     let mut page = Page::default();
     node(&mut page, facts);
+    security::of_node(&mut page, &facts.security);
     for (number, report) in reports.iter().enumerate() {
         let shard = number.to_string();
         page.number(families::SHARD_UP, [&shard], report.is_some());
         let Some(report) = report else { continue };
         thread(&mut page, &shard, report);
         core(&mut page, &shard, &report.core);
+        security::of_shard(&mut page, &shard, report);
         for group in &report.core.groups {
             of_group(&mut page, &shard, group);
         }

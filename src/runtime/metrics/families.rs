@@ -105,6 +105,35 @@ families! {
     UNSENT_BYTES "hutong_unsent_bytes" Gauge ["shard"]
         "Bytes of answers that clients have not read yet."
 
+    EXPOSED "hutong_listener_exposed" Gauge ["listener", "risk"]
+        "Whether a listener that other machines can reach has this risk."
+    INSECURE "hutong_insecure" Gauge []
+        "Whether --insecure says that those risks are meant."
+    LOGINS "hutong_logins_total" Counter ["shard", "result"]
+        "Logins by SASL or by a certificate, ok or failed; a session that ran out counts as failed."
+    LOGINS_REPEATED "hutong_logins_repeated_total" Counter ["shard"]
+        "Logins on connections that had a session already."
+    STRANGERS_DROPPED "hutong_strangers_dropped_total" Counter ["shard"]
+        "Connections closed because too many were in their handshake or their first login."
+    OVER_LIMIT "hutong_connections_over_limit_total" Counter ["shard"]
+        "Connections closed because their address was over its limit or its quota."
+    ACLS_ENABLED "hutong_acls_enabled" Gauge ["shard"]
+        "Whether ACLs are on; if not, every client may do everything."
+    DENIALS "hutong_denials_total" Counter ["shard"]
+        "How often a client lacked a right."
+    THROTTLED "hutong_throttled_total" Counter ["shard"]
+        "How often a quota made a client wait."
+    TLS_HANDSHAKES "hutong_tls_handshakes_total" Counter ["shard", "result"]
+        "TLS handshakes of accepted connections: full, resumed or failed."
+    TLS_EXPIRY "hutong_tls_certificate_expiry_time_seconds" Gauge ["file"]
+        "When the certificates that were read from a file expire, in seconds since 1970."
+    TLS_RELOADS "hutong_tls_reloads_total" Counter ["result"]
+        "How often certificates were read again, ok or failed."
+    KEY_FAILURES "hutong_oauth_key_failures_total" Counter []
+        "How often the identity provider's keys couldn't be read."
+    AUDIT_LOST "hutong_audit_lines_lost_total" Counter []
+        "Lines that the audit log has lost to a slow or failing file."
+
     REQUESTS "hutong_requests_total" Counter ["shard", "api"]
         "Requests taken."
     REQUEST_BYTES "hutong_request_bytes_total" Counter ["shard", "api"]
@@ -236,7 +265,7 @@ mod tests {
             assert_eq!(name.ends_with("_total"), family.kind == Kind::Counter, "{name}");
             assert_eq!(
                 name.ends_with("_seconds"),
-                name == START_TIME.name || family.kind == Kind::Durations,
+                name.ends_with("_time_seconds") || family.kind == Kind::Durations,
                 "{name}"
             );
             assert!(family.help.ends_with('.'), "{name}: {}", family.help);

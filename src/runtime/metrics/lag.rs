@@ -11,7 +11,7 @@ use crate::limits::METRICS_OFFSETS_MAX;
 use crate::model::ids::{GroupId, PartitionKey, shard_of_group};
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::{Question, ask};
-use crate::runtime::node_connection::NodeConnection;
+use crate::runtime::node_connection::{Dialer, NodeConnection};
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
 use crate::shard::peers::visit::Visit;
 use crate::shard::report::lag::{OffsetsFrom, OffsetsPart};
@@ -55,17 +55,23 @@ type Ends = HashMap<PartitionKey, PartitionEnds>;
 /// The last result for all consumer groups, and when it was made.
 #[derive(Debug, Default)]
 pub struct LastSeen {
+    dialer: Dialer,
     groups: ConsumerGroups,
     at: Option<Instant>,
 }
 
 impl LastSeen {
+    /// Nothing was seen yet. Other nodes will be asked through `dialer`.
+    pub fn new(dialer: Dialer) -> LastSeen {
+        LastSeen { dialer, ..LastSeen::default() }
+    }
+
     /// The state of the consumer groups now, or a moment ago.
     pub fn now(&mut self, shards: &[Shard<'_>]) -> &ConsumerGroups {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
             let by = Instant::now() + TIMEOUT;
             let committed = committed(shards, by);
-            let ends = ends(shards, &committed, by);
+            let ends = ends(&self.dialer, shards, &committed, by);
             self.groups = ConsumerGroups::of(&committed, &ends);
             self.at = Some(Instant::now());
         }
@@ -90,7 +96,7 @@ fn committed(shards: &[Shard<'_>], by: Instant) -> Vec<OffsetsPart> {
 }
 
 /// Asks for the ends of all partitions in groups that have committed partitions.
-fn ends(shards: &[Shard<'_>], committed: &[OffsetsPart], by: Instant) -> Ends {
+fn ends(dialer: &Dialer, shards: &[Shard<'_>], committed: &[OffsetsPart], by: Instant) -> Ends {
     let consumer_groups = committed.iter().flat_map(|part| &part.consumer_groups);
     let offsets = consumer_groups.flat_map(|group| &group.offsets);
     let groups: BTreeSet<GroupId> = offsets.map(|offset| offset.group).collect();
@@ -113,19 +119,20 @@ fn ends(shards: &[Shard<'_>], committed: &[OffsetsPart], by: Instant) -> Ends {
             }
         }
     }
-    ends.extend(ends_elsewhere(elsewhere));
+    ends.extend(ends_elsewhere(dialer, elsewhere));
     ends
 }
 
 /// Asks all other nodes at the same time, so that a dead one doesn't delay the rest.
 fn ends_elsewhere(
+    dialer: &Dialer,
     leaders: BTreeMap<(String, u16), Vec<GroupId>>,
 ) -> Vec<(PartitionKey, PartitionEnds)> {
     let (tell, told) = flume::unbounded();
     for ((host, port), groups) in leaders {
-        let tell = tell.clone();
+        let (dialer, tell) = (dialer.clone(), tell.clone());
         let ask = move || {
-            if let Err(error) = ask_node(&host, port, &groups, &tell) {
+            if let Err(error) = ask_node(&dialer, &host, port, &groups, &tell) {
                 tracing::debug!("can't say how far consumer groups are behind: {error:#}");
             }
         };
@@ -139,12 +146,13 @@ fn ends_elsewhere(
 
 /// Asks a shard of another node for the ends of the partitions in these groups.
 fn ask_node(
+    dialer: &Dialer,
     host: &str,
     port: u16,
     groups: &[GroupId],
     tell: &flume::Sender<Vec<(PartitionKey, PartitionEnds)>>,
 ) -> Result<()> {
-    let mut connection = NodeConnection::open((host, port), "", NODE_TIMEOUT)?;
+    let mut connection = NodeConnection::open_by(dialer, (host, port), "", NODE_TIMEOUT)?;
     for group in groups {
         let mut from = Some(0);
         while let Some(slot) = from {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 
 use crate::model::ids::GroupId;
+use crate::runtime::access::NodeSecurity;
 use crate::runtime::counters::Counters;
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::collect::Page;
@@ -27,6 +28,7 @@ pub mod http;
 pub mod json;
 pub mod lag;
 pub mod process;
+mod security;
 pub mod text;
 
 /// How long a shard may take to answer before it counts as stuck.
@@ -67,6 +69,7 @@ pub struct NodeFacts {
     pub node: u32,
     pub data_dir: PathBuf,
     pub shards: Vec<flume::Sender<ShardMail>>,
+    pub security: NodeSecurity,
 }
 
 /// Binds the address that `--metrics` names. Returns the socket and the address.
@@ -86,7 +89,8 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// # Errors
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
-    let mut asked = Asked { facts, at: None, consumers: LastSeen::default() };
+    let consumers = LastSeen::new(facts.security.tls.dialer());
+    let mut asked = Asked { facts, at: None, consumers };
     std::thread::Builder::new()
         .name("metrics".to_string())
         .spawn(move || http::serve(&listener, |path| answer(path, &mut asked)))
@@ -185,8 +189,12 @@ mod tests {
     fn a_shard_that_does_not_answer_is_told_of_and_not_buried() {
         let (stuck, inbox) = flume::unbounded();
         let (gone, _) = flume::unbounded();
-        let facts =
-            NodeFacts { node: 7, data_dir: std::env::temp_dir(), shards: vec![stuck, gone] };
+        let facts = NodeFacts {
+            node: 7,
+            data_dir: std::env::temp_dir(),
+            shards: vec![stuck, gone],
+            security: NodeSecurity::default(),
+        };
         assert!(ask_shards(&facts.shards).iter().all(Option::is_none));
         let consumers = ConsumerGroups::default();
         let page = collect::page(&facts, &ask_shards(&facts.shards), &consumers);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::model::ids::{NodeId, ShardId};
 use crate::model::release::{Level, Release};
+use crate::shard::boundary::access::AccessConfig;
 use crate::shard::boundary::endpoints::Endpoints;
 
 /// A node of the cluster, and the address of its shard 0. Shard s listens at `port + s`.
@@ -63,6 +64,8 @@ pub struct ShardConfig {
     /// The level that the data directory is marked for. Releases that don't support it refuse to
     /// open the directory.
     pub marked_level: Level,
+    /// How clients and other nodes prove who they are.
+    pub access: AccessConfig,
 }
 
 impl ShardConfig {
@@ -103,6 +106,7 @@ pub(crate) mod tests {
             release: Release::this(),
             formed_level: Level::NEWEST,
             marked_level: Level::NEWEST,
+            access: AccessConfig::default(),
         }
     }
 }

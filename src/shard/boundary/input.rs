@@ -6,6 +6,8 @@ use crate::journal::source::GroupFiles;
 use crate::model::ids::{ConnectionId, GroupId, ListenerId, ReadId, SegmentId, ShardId, WriteId};
 use crate::model::position::Position;
 use crate::model::release::Level;
+use crate::security::check::Verdict;
+use crate::shard::boundary::access::TlsPeer;
 use crate::shard::boundary::message::ShardMessage;
 
 /// One event. `P` is the page type of the runtime: see [`crate::journal::page::Page`].
@@ -14,6 +16,10 @@ pub enum Input<P> {
     /// A client has connected from this address, to this listener. Or this node has connected to
     /// another one, as `Output::Dial` asked for.
     ConnectionOpened { connection: ConnectionId, host: String, listener: ListenerId },
+    /// The TLS handshake of an accepted connection is done. This comes before its first frames.
+    Secured { connection: ConnectionId, peer: TlsPeer },
+    /// `Output::CheckLogin` is done. The connection may be closed by now.
+    LoginChecked { connection: ConnectionId, verdict: Verdict },
     /// One or more complete Kafka frames from a connection, each with its length in front, in the
     /// order in which they arrived. The runtime has checked each length against `FRAME_BYTES_MAX`.
     Frames { connection: ConnectionId, frames: Bytes },

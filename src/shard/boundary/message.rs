@@ -3,6 +3,8 @@
 //!
 //! They all belong to the control plane. Records never move from one shard to another.
 
+use std::time::Duration;
+
 use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
@@ -33,6 +35,8 @@ pub enum ShardMessage {
     AskQuorum { request: u64, groups: Vec<GroupId> },
     /// What the sender knows about these groups, in the form of the client's response.
     Quorum { request: u64, told: Vec<PartitionData> },
+    /// What the sender's clients have spent of each budget of a quota, since the last such message.
+    QuotasSpent { spent: Vec<(u64, Duration)> },
 }
 
 /// The leader of a group.

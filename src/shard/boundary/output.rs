@@ -5,6 +5,8 @@ use bytes::Bytes;
 use crate::model::ids::{ConnectionId, GroupId, ReadId, SegmentId, ShardId, WriteId};
 use crate::model::position::Position;
 use crate::model::release::Level;
+use crate::security::audit::AuditEvent;
+use crate::security::check::LoginCheck;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::message::ShardMessage;
 
@@ -20,6 +22,13 @@ pub enum Output<P> {
     PauseReading { connection: ConnectionId },
     /// Read from this connection again.
     ResumeReading { connection: ConnectionId },
+    /// The client has logged in by SASL, so the limits for strangers end for this connection.
+    Admit { connection: ConnectionId },
+    /// Check a password or a token, away from the shard's thread. It gets exactly one
+    /// `Input::LoginChecked`. A shard has up to `LOGIN_CHECKS_MAX` of them under way.
+    CheckLogin { connection: ConnectionId, check: Box<LoginCheck> },
+    /// Write a line into the audit log.
+    Audit(Box<AuditEvent>),
     /// Connect to a shard of another node. The shard has chosen the connection's id. It has
     /// `DIALED_CONNECTION` set, which the runtime never uses in its own ids. From then on, it is a
     /// connection like any other.

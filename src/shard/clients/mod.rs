@@ -1,5 +1,6 @@
 //! Requests of Kafka clients, and their responses.
 
+pub mod access;
 pub mod admin;
 pub mod connections;
 pub mod consumer_groups;

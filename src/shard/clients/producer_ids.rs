@@ -17,6 +17,7 @@ use crate::metadata::{Applied, CatalogError, Command};
 use crate::model::time::Time;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
@@ -44,8 +45,17 @@ impl ProducerIds {
         ticket: Ticket,
         header: RequestHeader,
         request: &InitProducerIdRequest,
+        rights: Rights<'_>,
         connections: &mut Connections<P>,
     ) {
+        let allowed = match &request.transactional_id {
+            Some(id) => rights.transactional_id(id),
+            None if rights.writes_any_topic() => Ok(()),
+            None => rights.cluster(),
+        };
+        if let Err(code) = allowed {
+            return connections.respond(ticket, &header, &refusal(code));
+        }
         if request.transactional_id.is_some() {
             // FindCoordinator uses the same error. Clients would repeat the request forever after
             // most others.

@@ -16,11 +16,13 @@ use crate::journal::page::Page;
 use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
 use crate::model::ids::{CATALOG_GROUP, CATALOG_SHARD, GroupId, PartitionKey, ShardId};
 use crate::model::release::Level;
+use crate::model::time::Time;
 use crate::partition::Partition;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::tickets::{CommandTicket, ReplyTo};
 use crate::shard::cluster::Cluster;
+use crate::shard::cluster::changes::Changes;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::replication::Group;
 use crate::shard::replication::groups::Groups;
@@ -51,6 +53,8 @@ pub enum CommandWaiter {
     ProducerIds,
     /// A visitor that asked for a change of the layout or the level.
     Visitor(ReplyTo),
+    /// The user of `--bootstrap-user`, which was proposed at this time.
+    FirstUser { at: Time },
     /// Nobody waits, as for a topic that is created automatically.
     Nobody,
 }
@@ -66,6 +70,7 @@ pub struct CommandDone {
 #[derive(Debug)]
 pub struct CatalogControl {
     pub catalog: Catalog,
+    pub changes: Changes,
     /// Whether `catalog` is complete. Until then, it is the state with which the shard has started.
     has_catalog: bool,
     /// The newest layout that another node has sent.
@@ -104,6 +109,7 @@ impl CatalogControl {
     pub fn new(catalog: Catalog) -> CatalogControl {
         CatalogControl {
             catalog,
+            changes: Changes::default(),
             has_catalog: false,
             heard: None,
             next_request: 0,
@@ -154,6 +160,7 @@ impl CatalogControl {
         let request = self.next_request;
         self.next_request += 1;
         self.waiting.insert(request, waiter);
+        self.changes.proposed(request, || self.catalog.in_words(&command));
         match groups.get_mut(CATALOG_GROUP) {
             Some(group) => {
                 let ticket = CommandTicket::Shard { from: cluster.shard(), request };
@@ -435,6 +442,7 @@ impl CatalogControl {
     }
 
     fn finish(&mut self, request: u64, result: Result<Applied, CatalogError>) {
+        self.changes.finished(request, result.as_ref().err());
         if let Some(waiter) = self.waiting.remove(&request) {
             self.done.push_back(CommandDone { waiter, result });
         }

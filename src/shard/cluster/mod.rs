@@ -13,6 +13,7 @@ use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::message::{Leader, Node};
 
 pub mod catalog_control;
+pub mod changes;
 
 /// The cluster as this shard knows it.
 #[derive(Clone, Debug)]

@@ -79,6 +79,8 @@ pub enum PeerEvent {
     MustMark { level: Level },
     /// This node has lost its data directory, and must stop.
     Lost { reason: String },
+    /// A connection was closed because it lacks the right for this action.
+    Denied { connection: ConnectionId, action: String },
     /// A line for the log.
     Note(String),
 }
@@ -120,6 +122,9 @@ impl<P> Peers<P> {
         let request = Request::decode(frame.payload).map_err(|error| error.to_string())?;
         let at_once = !matches!(request, Request::Raft { at_once: false, .. });
         let reply = ReplyTo { connection, serial: frame.serial, at_once };
+        if self.denies(&request, reply, now) {
+            return Ok(());
+        }
         // Somebody who sends the first request of a connection isn't known yet.
         let mut from = VISITOR;
         if let Some(kind) = request.kind() {

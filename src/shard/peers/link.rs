@@ -10,6 +10,7 @@ use crate::model::ids::{GroupId, NodeId, ShardId};
 use crate::model::position::Position;
 use crate::model::time::Time;
 use crate::shard::boundary::output::Part;
+use crate::shard::peers::trust::Trust;
 
 /// A connection is closed if the other side owes an answer and has sent nothing for this long. It
 /// is also closed if no further request has fitted for this long because an answer is missing.
@@ -79,6 +80,8 @@ pub struct Link<P> {
     pub told_epoch: u64,
     /// The other side is a tool, which may ask about journals.
     pub visits: bool,
+    /// What the other side may do as long as it is no `peer`.
+    pub trust: Trust,
     pub outstanding: Outstanding<Asked>,
     pub incoming: Incoming,
     /// Frames that have arrived but weren't handled yet.
@@ -107,6 +110,7 @@ impl<P> Link<P> {
             epoch: 0,
             told_epoch: 0,
             visits: false,
+            trust: Trust::NONE,
             outstanding: Outstanding::new(PEER_REQUESTS_MAX),
             incoming: Incoming::default(),
             received: Vec::new(),

@@ -28,6 +28,7 @@ use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
 use crate::shard::peers::link::{Asked, Link, Peer, Place};
 use crate::shard::peers::refusal::Refused;
+use crate::shard::peers::trust::Trust;
 use crate::shard::peers::wire::Request;
 
 mod dials;
@@ -42,6 +43,7 @@ pub mod refusal;
 pub mod repair_wire;
 pub mod snapshot_wire;
 mod speaking;
+pub mod trust;
 pub mod visit;
 pub mod wire;
 
@@ -247,8 +249,9 @@ impl<P> Peers<P> {
     }
 
     /// Another node or a tool has connected. `frame` is its first frame.
-    pub fn adopt(&mut self, connection: ConnectionId, frame: Bytes, now: Time) {
+    pub fn adopt(&mut self, connection: ConnectionId, frame: Bytes, trust: Trust, now: Time) {
         let mut link = Link::new(None, now);
+        link.trust = trust;
         self.metrics.received_bytes += frame.len() as u64;
         link.received.push(frame);
         self.links.insert(connection, link);

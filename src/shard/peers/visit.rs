@@ -3,9 +3,8 @@
 //! bytes.
 //!
 //! A visitor says hello under the id `hello::VISITOR`, and sends one request after the other. Tools
-//! of release 0.1.0 send these requests without a hello, so nodes answer that, too. Anyone who can
-//! connect may be a visitor, so the port must be protected from strangers, as for the rest of the
-//! peer protocol.
+//! of release 0.1.0 send these requests without a hello, so nodes answer that, too. `trust` says
+//! which right each request needs.
 //!
 //! Each request carries the first protocol version that has it, so that nodes of earlier releases
 //! understand as much as possible.

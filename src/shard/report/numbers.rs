@@ -5,7 +5,7 @@ use hdrhistogram::Histogram;
 use crate::journal::page::Page;
 use crate::model::position::LogIndex;
 use crate::model::qos::Qos;
-use crate::shard::counters::{ApiTraffic, FetchMetrics, Stages};
+use crate::shard::counters::{AccessMetrics, ApiTraffic, FetchMetrics, Stages};
 use crate::shard::peers::PeerMetrics;
 use crate::shard::repair::RepairMetrics;
 use crate::shard::repair::scrub::Scrub;
@@ -28,6 +28,7 @@ pub struct ShardNumbers {
     pub reads_under_way: usize,
     /// How many connections were closed because their clients sent something invalid.
     pub bad_requests: u64,
+    pub access: AccessMetrics,
     /// The requests and responses of each API, by its name.
     pub apis: Vec<(&'static str, ApiTraffic)>,
     /// The name of an API, the name of an error, and how often the API's responses had it.
@@ -119,6 +120,11 @@ impl<P: Page> Shard<P> {
             unsent_bytes: self.connections.unsent_bytes(),
             reads_under_way: self.fetches.jobs(),
             bad_requests: self.metrics.bad_requests,
+            access: AccessMetrics {
+                throttled: self.quotas.throttled,
+                authorizer: self.control.catalog.access().authorizer,
+                ..self.metrics.access
+            },
             apis: traffic.by_api().collect(),
             errors: traffic
                 .errors()

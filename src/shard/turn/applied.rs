@@ -65,6 +65,7 @@ impl<P: Page> Shard<P> {
                     self.producer_ids.on_block(&done.result, &mut self.connections);
                 }
                 CommandWaiter::Visitor(reply) => self.answer_visitor(reply, &done),
+                CommandWaiter::FirstUser { at } => self.on_first_user(at, &done.result),
                 CommandWaiter::Nobody => {}
             }
         }

@@ -4,6 +4,8 @@
 use crate::journal::page::Page;
 use crate::model::time::Now;
 use crate::shard::Shard;
+use crate::shard::clients::access::audit::Audit;
+use crate::shard::clients::access::login::Login;
 use crate::shard::clients::admin::Admin;
 use crate::shard::clients::consumer_groups::Coordination;
 use crate::shard::clients::fetch::{Fetches, Parts};
@@ -17,6 +19,7 @@ impl<P: Page> Shard<P> {
             cluster: &self.cluster,
             groups: &mut self.groups,
             connections: &mut self.connections,
+            sessions: &mut self.sessions,
             requests: &mut self.produce_requests,
             template: &mut self.produce_template,
             last_topic: &mut self.last_topic,
@@ -32,6 +35,8 @@ impl<P: Page> Shard<P> {
             cluster: &self.cluster,
             groups: &self.groups,
             connections: &mut self.connections,
+            sessions: &self.sessions,
+            quotas: &mut self.quotas,
             repairs: &mut self.repairs,
             outputs: &mut self.outputs,
         };
@@ -46,6 +51,7 @@ impl<P: Page> Shard<P> {
             groups: &mut self.groups,
             connections: &mut self.connections,
             random: &mut self.random,
+            rights: self.sessions.rights(&self.control.catalog),
             state: &mut self.consumer_groups,
         }
     }
@@ -58,9 +64,27 @@ impl<P: Page> Shard<P> {
             peers: &self.peers,
             groups: &mut self.groups,
             connections: &mut self.connections,
+            sessions: &mut self.sessions,
+            quotas: &mut self.quotas,
             requests: &mut self.admin_requests,
             random: &mut self.random,
             outputs: &mut self.outputs,
+        }
+    }
+
+    pub(crate) fn login(&mut self, now: Now) -> Login<'_, P> {
+        Login {
+            access: self.control.catalog.access(),
+            sessions: &mut self.sessions,
+            checks: &mut self.login_checks,
+            connections: &mut self.connections,
+            audit: Audit {
+                now,
+                config: &self.config,
+                reported: &mut self.reported,
+                metrics: &mut self.metrics.access,
+                outputs: &mut self.outputs,
+            },
         }
     }
 

@@ -50,6 +50,9 @@ impl<P: Page> Shard<P> {
             Input::GroupCreated { group, result } => self.on_group_created(group, result, now.time),
             Input::DirectoryMarked { level, result } => self.on_directory_marked(level, result),
             Input::DiskMeasured { space } => self.admin().disk_measured(space),
+            Input::LoginChecked { connection, verdict } => {
+                self.login(now).on_checked(connection, verdict)
+            }
             Input::Shutdown => {
                 if self.state != State::Stopped {
                     self.state = State::Stopping;
@@ -57,6 +60,7 @@ impl<P: Page> Shard<P> {
             }
             // `handle` has given these to their connections.
             Input::ConnectionOpened { .. }
+            | Input::Secured { .. }
             | Input::Frames { .. }
             | Input::Receiving { .. }
             | Input::Sent { .. }
@@ -83,6 +87,11 @@ impl<P: Page> Shard<P> {
                 self.admin().tell_quorum(from, request, &groups, now);
             }
             ShardMessage::Quorum { request, told } => self.admin().on_quorum(request, &told),
+            ShardMessage::QuotasSpent { spent } => {
+                for (budget, cost) in spent {
+                    self.quotas.note_spent(budget, cost, now.time);
+                }
+            }
             message => {
                 let (cluster, groups) = (&self.cluster, &mut self.groups);
                 self.control.on_message(from, message, cluster, groups, &mut self.outputs);

@@ -67,6 +67,7 @@ impl LevelChanges {
 impl<P: Page> Shard<P> {
     /// A client or a visitor asks for a level.
     pub(in crate::shard) fn raise_level(&mut self, to: Level, waiter: CommandWaiter, now: Time) {
+        self.control.changes.note(|| format!("ask for cluster level {to}"));
         if to <= self.control.catalog.level() {
             return self.tell_risen(waiter, Ok(Applied::LevelRaised));
         }

@@ -8,7 +8,9 @@ use crate::model::time::Now;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::{Shard, State};
 
+pub mod access;
 mod applied;
+mod dispatch;
 mod groups;
 mod handlers;
 mod inputs;
@@ -47,6 +49,8 @@ impl<P: Page> Shard<P> {
         // Requests whose deadline has passed get an error, and old records are deleted.
         self.expire(now);
         self.retire(now);
+        // Sessions follow changed users and ACLs, and logins that take too long end.
+        self.tend_access(now);
         // A new layout may give this node groups. Changes of the catalog go to the node that leads
         // group 0.
         self.follow_layout(now);

@@ -154,7 +154,10 @@ impl<P: Page> Shard<P> {
             PeerEvent::Members { group, told } => self.on_members(group, &told),
             PeerEvent::AsksLayout { reply } => self.tell_layout(reply),
             PeerEvent::Layout(layout) => self.on_layout(*layout),
-            PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now.time),
+            PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now),
+            PeerEvent::Denied { connection, action } => {
+                self.report_denial(connection, &action, now)
+            }
             PeerEvent::AsksMark { level, reply } => self.on_mark(level, reply),
             PeerEvent::Marked { from, marked } => self.on_marked(from, marked),
             PeerEvent::MustMark { level } => {

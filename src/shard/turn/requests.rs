@@ -19,8 +19,8 @@ use crate::model::ids::ConnectionId;
 use crate::model::time::{Now, Time};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::rights::Asker;
 use crate::shard::clients::connections::Connections;
-use crate::shard::clients::fetch::list_offsets;
 use crate::shard::peers::wire;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use crate::shard::{Shard, State};
@@ -60,6 +60,7 @@ impl<P: Page> Shard<P> {
             // use it, too.
             return self.take_early(connection, now);
         }
+        self.sessions.enter(connection, &self.control.catalog, now.time);
         let mut room = PENDING_RESPONSES_MAX.saturating_sub(self.backlog.requests);
         let mut going_on = !matches!(self.state, State::Stopping | State::Stopped);
         while going_on && let Some(mut read) = self.connections.take_read(connection) {
@@ -76,7 +77,10 @@ impl<P: Page> Shard<P> {
                 let next = self.connections.next_frame(connection, &mut read);
                 let Some((ticket, frame)) = next else { break };
                 room -= 1;
-                self.on_request(now, ticket, &read.bytes, frame);
+                if !self.sessions.inspects || self.inspect(now, ticket, &read.bytes[frame.clone()])
+                {
+                    self.on_request(now, ticket, &read.bytes, frame);
+                }
             }
             self.connections.put_back(connection, read);
         }
@@ -87,8 +91,12 @@ impl<P: Page> Shard<P> {
     /// Clients have to wait for a moment.
     fn take_early(&mut self, connection: ConnectionId, now: Now) {
         let Some(read) = self.connections.take_read(connection) else { return };
+        // A node that is alone needs nobody for its start. So visitors wait, too, until it knows
+        // whether ACLs are on.
+        let needs_others = self.cluster.has_others()
+            || self.groups.iter().any(|group| group.replica.members().len() != 1);
         match Connections::<P>::peek_frame(&read) {
-            Some(frame) if wire::is_hello(&read.bytes[frame.clone()]) => {
+            Some(frame) if needs_others && wire::is_hello(&read.bytes[frame.clone()]) => {
                 self.adopt_peer(connection, &read.bytes, frame, now);
             }
             _ => {
@@ -142,7 +150,12 @@ impl<P: Page> Shard<P> {
         match decode_request(&header, &frame) {
             Ok(request) => {
                 let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
-                self.dispatch(now, ticket, header, &frame, request);
+                let connection = ticket.connection;
+                self.sessions.asker = Some(Asker { connection, api: header.api_key });
+                self.on_behalf_of(connection, now, |shard| {
+                    shard.dispatch(now, ticket, header, &frame, request);
+                });
+                self.sessions.asker = None;
                 if seeks && self.is_cut_off(now.time) {
                     // As long as librdkafka can, it asks the node that it talked to last. So the
                     // connection is closed.
@@ -168,10 +181,11 @@ impl<P: Page> Shard<P> {
         frame: Range<usize>,
         now: Now,
     ) {
-        self.connections.hand_over(connection);
+        self.connections.hand_over(connection, &mut self.outputs);
+        let trust = self.sessions.hand_over(connection, &self.control, now.time);
         // The length prefix is included, as in all later messages.
         let frame = frame.start - LENGTH_BYTES..frame.end;
-        self.peers.adopt(connection, read.slice(frame), now.time);
+        self.peers.adopt(connection, read.slice(frame), trust, now.time);
     }
 
     /// Closes a connection because its client sent something invalid. It logs one line a second at
@@ -186,91 +200,6 @@ impl<P: Page> Shard<P> {
                 ticket.connection, self.metrics.bad_requests
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
-        }
-    }
-
-    /// Gives a request to its handler. An API without a handler doesn't compile.
-    fn dispatch(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        header: RequestHeader,
-        frame: &Bytes,
-        request: Request,
-    ) {
-        let time = now.time;
-        match request {
-            Request::Fetch(it) => {
-                let (fetches, mut parts) = self.fetch_parts();
-                fetches.on_fetch(time, ticket, header, &it, &mut parts);
-            }
-            Request::ListOffsets(it) => {
-                let (fetches, mut parts) = self.fetch_parts();
-                list_offsets::on_list_offsets(time, ticket, header, &it, fetches, &mut parts);
-            }
-            Request::OffsetForLeaderEpoch(it) => {
-                let (_, mut parts) = self.fetch_parts();
-                list_offsets::on_leader_epoch(ticket, header, &it, &mut parts);
-            }
-            Request::InitProducerId(it) => {
-                self.producer_ids.on_request(time, ticket, header, &it, &mut self.connections);
-            }
-            Request::JoinGroup(it) => {
-                let client_id = header.client_id(frame).unwrap_or_default();
-                self.coordination(now).join_group(ticket, header, client_id, it);
-            }
-            Request::ConsumerGroupHeartbeat(it) => {
-                let client_id = header.client_id(frame).unwrap_or_default();
-                self.coordination(now).consumer_heartbeat(ticket, header, client_id, &it);
-            }
-            Request::SyncGroup(it) => self.coordination(now).sync_group(ticket, header, it),
-            Request::Heartbeat(it) => self.coordination(now).heartbeat(ticket, header, &it),
-            Request::LeaveGroup(it) => self.coordination(now).leave_group(ticket, header, &it),
-            Request::OffsetCommit(it) => self.coordination(now).commit_offsets(ticket, header, &it),
-            Request::OffsetFetch(it) => self.coordination(now).fetch_offsets(ticket, header, it),
-            Request::OffsetDelete(it) => self.coordination(now).delete_offsets(ticket, header, &it),
-            Request::FindCoordinator(it) => {
-                self.coordination(now).find_coordinator(ticket, header, &it);
-            }
-            Request::ListGroups(it) => self.coordination(now).list_groups(ticket, header, &it),
-            Request::DescribeGroups(it) => {
-                self.coordination(now).describe_groups(ticket, header, &it);
-            }
-            Request::ConsumerGroupDescribe(it) => {
-                self.coordination(now).describe_consumer_groups(ticket, header, &it);
-            }
-            Request::DeleteGroups(it) => self.coordination(now).delete_groups(ticket, header, &it),
-            Request::ApiVersions(it) => self.admin().api_versions(ticket, header, &it),
-            Request::Metadata(it) => self.admin().metadata(ticket, header, it),
-            Request::DescribeCluster(it) => self.admin().describe_cluster(ticket, header, &it),
-            Request::DescribeTopicPartitions(it) => {
-                self.admin().describe_topic_partitions(ticket, header, &it);
-            }
-            Request::DescribeQuorum(it) => self.admin().describe_quorum(now, ticket, header, &it),
-            Request::DescribeLogDirs(it) => self.admin().describe_log_dirs(ticket, header, it),
-            Request::CreateTopics(it) => self.admin().create_topics(time, ticket, header, it),
-            Request::DeleteTopics(it) => self.admin().delete_topics(time, ticket, header, it),
-            Request::CreatePartitions(it) => {
-                self.admin().create_partitions(time, ticket, header, it);
-            }
-            Request::DeleteRecords(it) => self.admin().delete_records(time, ticket, header, it),
-            Request::DescribeConfigs(it) => self.admin().describe_configs(ticket, header, &it),
-            Request::AlterConfigs(it) => self.admin().alter_configs(time, ticket, header, &it),
-            Request::IncrementalAlterConfigs(it) => {
-                self.admin().incremental_alter_configs(time, ticket, header, &it);
-            }
-            Request::UpdateFeatures(it) => {
-                let wanted = self.admin().update_features(time, ticket, header, &it);
-                if let Some((level, waiter)) = wanted {
-                    self.raise_level(level, waiter, time);
-                }
-            }
-            Request::DescribeAcls(_) => self.admin().describe_acls(ticket, header),
-            Request::CreateAcls(it) => self.admin().create_acls(ticket, header, &it),
-            Request::DeleteAcls(it) => self.admin().delete_acls(ticket, header, &it),
-            Request::ListPartitionReassignments(_) => {
-                self.admin().list_reassignments(ticket, header);
-            }
         }
     }
 

@@ -46,7 +46,8 @@ impl<P: Page> Shard<P> {
         // A group that is being filled from a snapshot is served by its other members.
         let mut groups = self.groups.iter();
         let all_current = groups.all(|group| group.is_current() || group.is_filling())
-            && self.cluster.is_complete();
+            && self.cluster.is_complete()
+            && !self.lacks_first_user();
         // If a group has no majority now, the others must still be served.
         if all_current || now >= until {
             self.state = State::Serving;

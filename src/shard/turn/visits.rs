@@ -5,15 +5,20 @@ use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::model::ids::NodeId;
 use crate::model::release::{Level, PEER_PROTOCOL_OLDEST};
-use crate::model::time::Time;
+use crate::model::time::{Now, Time};
+use crate::security::names::PeerSecurity;
 use crate::shard::Shard;
 use crate::shard::boundary::tickets::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
-use crate::shard::peers::visit::{self, Formation, Joining, Visit};
+use crate::shard::peers::visit::{self, Change, Formation, Joining, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 
 impl<P: Page> Shard<P> {
-    pub(crate) fn on_visit(&mut self, visit: Visit, reply: ReplyTo, now: Time) {
+    pub(crate) fn on_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
+        self.on_behalf_of(reply.connection, now, |shard| shard.take_visit(visit, reply, now.time));
+    }
+
+    fn take_visit(&mut self, visit: Visit, reply: ReplyTo, now: Time) {
         let answer = match visit {
             Visit::Join { cluster_id, node, level } => Some(self.joining(&cluster_id, node, level)),
             Visit::Raise { to } => {
@@ -37,7 +42,16 @@ impl<P: Page> Shard<P> {
                  Nothing was changed; 'hutong cluster status' tells which nodes are missing"
                     .into(),
             )),
+            Visit::Change(Change::Add { .. })
+                if self.control.catalog.access().authorizer
+                    && self.config.access.peers != PeerSecurity::Required =>
+            {
+                let why = "ACLs are on, so nodes must prove who they are: start this node with \
+                           --peer-certificate, --peer-key and --peer-ca first";
+                Some(Err(why.into()))
+            }
             Visit::Change(change) => {
+                self.control.changes.note(|| format!("ask for a new layout: {change:?}"));
                 let is_up = |node| self.cluster.is_up(node);
                 let catalog = &self.control.catalog;
                 let topics_in =

@@ -6,13 +6,16 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+pub use hutong::cli::UsageError;
 use hutong::cli::client::Endpoint;
+use hutong::cli::login::{Login, LoginArgs};
 use hutong::config::{allowed_cpus, cpu_list};
 
 use crate::compress::Codec;
 use crate::consume::ConsumeArgs;
 use crate::e2e::E2eArgs;
 use crate::groups::{CommitsArgs, HeartbeatsArgs};
+use crate::handshakes::HandshakesArgs;
 use crate::jetstream::JetstreamArgs;
 use crate::mixed::MixedArgs;
 use crate::pace::Spacing;
@@ -42,8 +45,9 @@ pub enum Command {
     E2e(Box<E2eArgs>),
     Jetstream(Box<JetstreamArgs>),
     Mixed(Box<MixedArgs>),
-    Commits(CommitsArgs),
-    Heartbeats(HeartbeatsArgs),
+    Commits(Box<CommitsArgs>),
+    Heartbeats(Box<HeartbeatsArgs>),
+    Handshakes(Box<HandshakesArgs>),
     Sink(SinkArgs),
     Verify(Box<VerifyArgs>),
 }
@@ -161,6 +165,9 @@ pub struct ProduceArgs {
     /// How batches are compressed, before the clock starts
     #[arg(long, value_enum, default_value_t = Codec::None)]
     pub compression: Codec,
+
+    #[command(flatten)]
+    pub login: LoginArgs,
 }
 
 /// What producers send, and when.
@@ -239,11 +246,6 @@ pub struct SinkArgs {
     pub record_bytes: usize,
 }
 
-/// An argument that can only be checked after the whole line has been parsed.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct UsageError(pub String);
-
 impl PlaceArgs {
     /// The CPUs that the threads are pinned to.
     ///
@@ -258,15 +260,16 @@ impl PlaceArgs {
 
 impl TargetArgs {
     /// The topic for a workload that writes to it.
-    pub fn wish(&self, created: &NewTopicArgs) -> TopicWish {
+    pub fn wish(&self, created: &NewTopicArgs, login: Login) -> TopicWish {
         let &NewTopicArgs { partitions, replication } = created;
-        TopicWish { partitions, replication, create: true, ..self.wish_to_read() }
+        TopicWish { partitions, replication, create: true, ..self.wish_to_read(login) }
     }
 
     /// The topic for a workload that only reads it.
-    pub fn wish_to_read(&self) -> TopicWish {
+    pub fn wish_to_read(&self, login: Login) -> TopicWish {
         TopicWish {
             brokers: self.place.bootstrap.brokers.clone(),
+            login,
             name: self.topic.clone(),
             partitions: None,
             create: false,

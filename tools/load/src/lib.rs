@@ -10,12 +10,15 @@ mod consume;
 mod cpus;
 mod e2e;
 mod groups;
+mod handshakes;
 mod jetstream;
+mod login;
 mod mixed;
 mod net;
 mod offsets;
 mod pace;
 mod payload;
+mod process;
 mod produce;
 mod report;
 mod router;
@@ -54,6 +57,7 @@ pub fn main() -> ExitCode {
         Command::Mixed(args) => mixed::mixed(args).map(|summary| show(&summary, args.output.json)),
         Command::Commits(args) => groups::commits(args).map(|()| ExitCode::SUCCESS),
         Command::Heartbeats(args) => groups::heartbeats(args).map(|()| ExitCode::SUCCESS),
+        Command::Handshakes(args) => handshakes::handshakes(args).map(|()| ExitCode::SUCCESS),
         Command::Sink(args) => sink::run(args).map(|()| ExitCode::SUCCESS),
         Command::Verify(args) => verify::run(args),
     };

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use anyhow::{Context, bail};
-use hutong::cli::client::{Connection, Endpoint, error_name};
+use hutong::cli::client::{Connection, Endpoint, explained};
 use hutong::cli::cluster::topic;
+use hutong::cli::login::Login;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 
-use crate::routes::{ANSWER_TIMEOUT, Routes};
+use crate::routes::{ANSWER_TIMEOUT, Routes, TopicWish};
 
 /// The replica id of consumers.
 const NO_REPLICA: BrokerId = BrokerId(-1);
@@ -60,18 +61,18 @@ impl Positions {
 ///
 /// # Errors
 /// A message, if a leader can't be reached or doesn't know.
-pub fn offsets(name: &str, routes: &Routes, end: End) -> anyhow::Result<Vec<i64>> {
+pub fn offsets(wish: &TopicWish, routes: &Routes, end: End) -> anyhow::Result<Vec<i64>> {
     let mut found = vec![UNKNOWN; routes.partitions()];
     for broker in routes.brokers() {
         let led: Vec<u32> = routes.led_by(broker).collect();
-        for (partition, offset) in ask(broker, name, &led, end)? {
+        for (partition, offset) in ask(broker, wish, &led, end)? {
             *found
                 .get_mut(partition as usize)
                 .context("it named a partition that isn't there")? = offset;
         }
     }
     match found.iter().position(|&offset| offset < 0) {
-        Some(partition) => bail!("nobody tells the offsets of {name}-{partition}"),
+        Some(partition) => bail!("nobody tells the offsets of {}-{partition}", wish.name),
         None => Ok(found),
     }
 }
@@ -81,22 +82,23 @@ pub fn offsets(name: &str, routes: &Routes, end: End) -> anyhow::Result<Vec<i64>
 /// # Errors
 /// A message, if the partition's leader can't be asked.
 pub fn reset(
-    name: &str,
+    wish: &TopicWish,
     routes: &Routes,
     partition: u32,
     positions: &Positions,
 ) -> anyhow::Result<()> {
     let leader = routes.leader(partition).context("the partition has no leader")?;
-    for (found, offset) in ask(leader, name, &[partition], End::Start)? {
+    for (found, offset) in ask(leader, wish, &[partition], End::Start)? {
         if found == partition {
             positions.advance(partition, UNKNOWN, offset);
             return Ok(());
         }
     }
-    bail!("{leader} doesn't tell the offsets of {name}-{partition}")
+    bail!("{leader} doesn't tell the offsets of {}-{partition}", wish.name)
 }
 
-fn ask(at: &Endpoint, name: &str, led: &[u32], end: End) -> anyhow::Result<Vec<(u32, i64)>> {
+fn ask(at: &Endpoint, wish: &TopicWish, led: &[u32], end: End) -> anyhow::Result<Vec<(u32, i64)>> {
+    let name = &wish.name;
     let partition = |&partition: &u32| {
         ListOffsetsPartition::default()
             .with_partition_index(partition as i32)
@@ -110,11 +112,11 @@ fn ask(at: &Endpoint, name: &str, led: &[u32], end: End) -> anyhow::Result<Vec<(
         .with_replica_id(NO_REPLICA)
         .with_timeout_ms(ANSWER_TIMEOUT.as_millis() as i32)
         .with_topics(vec![asked]);
-    let answer = Connection::open(at, ANSWER_TIMEOUT)?.send(&request)?;
+    let answer = Connection::open_as(at, ANSWER_TIMEOUT, &wish.login)?.send(&request)?;
     let mut found = Vec::new();
     for partition in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
         if partition.error_code != 0 {
-            let (number, why) = (partition.partition_index, error_name(partition.error_code));
+            let (number, why) = (partition.partition_index, explained(partition.error_code));
             bail!("{at} doesn't tell the offsets of {name}-{number}: {why}");
         }
         found.push((partition.partition_index as u32, partition.offset));
@@ -126,10 +128,10 @@ fn ask(at: &Endpoint, name: &str, led: &[u32], end: End) -> anyhow::Result<Vec<(
 ///
 /// # Errors
 /// A message, if a broker can't be reached or doesn't know Fetch.
-pub fn fetch_version(brokers: &[&Endpoint]) -> anyhow::Result<i16> {
+pub fn fetch_version(brokers: &[&Endpoint], login: &Login) -> anyhow::Result<i16> {
     let mut version = i16::MAX;
     for broker in brokers {
-        let connection = Connection::open(broker, ANSWER_TIMEOUT)?;
+        let connection = Connection::open_as(broker, ANSWER_TIMEOUT, login)?;
         version = version.min(connection.version::<FetchRequest>()?);
     }
     Ok(version)

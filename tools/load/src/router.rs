@@ -2,7 +2,6 @@
 //! wait.
 
 use std::collections::BTreeMap;
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
@@ -10,8 +9,10 @@ use std::time::Instant;
 
 use anyhow::Context;
 
+use crate::login::{is_refusal, open};
+use crate::net::connection::Connection;
 use crate::offsets::{Positions, reset};
-use crate::routes::{GIVE_UP_AFTER, RETRY_PAUSE, Routes, Share, TopicWish, connect, prepare};
+use crate::routes::{GIVE_UP_AFTER, RETRY_PAUSE, Routes, Share, TopicWish, prepare};
 
 /// A request of a worker.
 pub enum Ask {
@@ -25,7 +26,7 @@ pub enum Ask {
 /// The router's reply to a worker.
 pub enum Reply {
     /// The new leaders, and a connection to this client's broker.
-    Rerouted { token: usize, routes: Arc<Routes>, stream: TcpStream },
+    Rerouted { token: usize, routes: Arc<Routes>, connection: Connection },
     /// The new leaders, which another worker has asked for.
     Moved { topic: usize, routes: Arc<Routes> },
     /// The request failed, and the run is over.
@@ -60,13 +61,17 @@ impl Router {
     fn run(mut self, inbox: &Receiver<Ask>) {
         while let Ok(ask) = inbox.recv() {
             let deadline = Instant::now() + GIVE_UP_AFTER;
+            let (Ask::Reroute { worker, .. } | Ask::Reset { worker, .. }) = &ask;
             loop {
                 match self.answer(&ask) {
                     Ok(()) => break,
+                    Err(error) if is_refusal(&error) => {
+                        self.tell(*worker, Reply::Failed(format!("{error:#}")));
+                        break;
+                    }
                     Err(error) if Instant::now() > deadline => {
                         let seconds = GIVE_UP_AFTER.as_secs();
                         let reason = format!("{error:#}, for {seconds} seconds now");
-                        let (Ask::Reroute { worker, .. } | Ask::Reset { worker, .. }) = &ask;
                         self.tell(*worker, Reply::Failed(reason));
                         break;
                     }
@@ -89,13 +94,13 @@ impl Router {
             &Ask::Reroute { worker, token, topic, share } => {
                 let routes = self.routes(topic)?;
                 let (broker, _) = routes.pick(share).context("no partition has a leader")?;
-                let stream = connect(&broker)?;
-                self.tell(worker, Reply::Rerouted { token, routes, stream });
+                let connection = open(&broker, &self.wishes[topic].login)?;
+                self.tell(worker, Reply::Rerouted { token, routes, connection });
                 Ok(())
             }
             Ask::Reset { topic, partition, positions, .. } => {
                 let routes = self.routes(*topic)?;
-                reset(&self.wishes[*topic].name, &routes, *partition, positions)
+                reset(&self.wishes[*topic], &routes, *partition, positions)
             }
         }
     }

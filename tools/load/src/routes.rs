@@ -12,9 +12,11 @@ use std::{slice, thread};
 use anyhow::{Context, anyhow, bail};
 use hutong::cli::client::{Endpoint, error_name};
 use hutong::cli::cluster::{Cluster, topic};
+use hutong::cli::login::Login;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, MetadataResponse};
 
+use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
 use crate::offsets::{End, offsets};
 
 /// How long to wait for a response about the cluster.
@@ -35,6 +37,7 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 pub struct TopicWish {
     /// Any brokers of the cluster. The first that answers is asked.
     pub brokers: Vec<Endpoint>,
+    pub login: Login,
     pub name: String,
     /// How many partitions the topic is created with, or must have. `None` means one, or as many as
     /// it has.
@@ -143,11 +146,14 @@ impl Routes {
 /// A message, if no broker can be reached, the topic can't be created, or it has another number of
 /// partitions.
 pub fn prepare(wish: &TopicWish) -> anyhow::Result<Routes> {
-    let mut cluster = reach(&wish.brokers)?;
+    let mut cluster = reach(&wish.brokers, &wish.login)?;
     let mut created = false;
     let deadline = Instant::now() + LEADERS_TIMEOUT;
     loop {
         let metadata = cluster.metadata(Some(std::slice::from_ref(&wish.name)))?;
+        if metadata.topics.iter().any(|topic| topic.error_code == TOPIC_AUTHORIZATION_FAILED) {
+            bail!(Denied::DESCRIBE);
+        }
         match routes_of(&metadata, &wish.name) {
             Some(routes) if routes.leaders.iter().all(Option::is_some) => {
                 let (have, want) = (routes.partitions(), wish.partitions);
@@ -162,7 +168,7 @@ pub fn prepare(wish: &TopicWish) -> anyhow::Result<Routes> {
                 }
                 // For a while, Kafka names the leaders of a new topic before these brokers know
                 // about it themselves.
-                match created.then(|| offsets(&wish.name, &routes, End::End)) {
+                match created.then(|| offsets(wish, &routes, End::End)) {
                     None | Some(Ok(_)) => return Ok(routes),
                     Some(Err(error)) if Instant::now() > deadline => return Err(error),
                     Some(Err(_)) => {}
@@ -187,9 +193,14 @@ pub fn prepare(wish: &TopicWish) -> anyhow::Result<Routes> {
 ///
 /// # Errors
 /// A message that names the broker.
-pub fn look_up(broker: &Endpoint, name: &str, timeout: Duration) -> anyhow::Result<Option<Routes>> {
-    let metadata =
-        Cluster::connect(slice::from_ref(broker), timeout)?.metadata(Some(&[name.to_owned()]))?;
+pub fn look_up(
+    broker: &Endpoint,
+    login: &Login,
+    name: &str,
+    timeout: Duration,
+) -> anyhow::Result<Option<Routes>> {
+    let metadata = Cluster::connect_as(slice::from_ref(broker), timeout, login)?
+        .metadata(Some(&[name.to_owned()]))?;
     Ok(routes_of(&metadata, name))
 }
 
@@ -197,8 +208,8 @@ pub fn look_up(broker: &Endpoint, name: &str, timeout: Duration) -> anyhow::Resu
 ///
 /// # Errors
 /// A message that says why the last broker couldn't be reached.
-pub fn reach(brokers: &[Endpoint]) -> anyhow::Result<Cluster> {
-    Cluster::connect(brokers, ANSWER_TIMEOUT)
+pub fn reach(brokers: &[Endpoint], login: &Login) -> anyhow::Result<Cluster> {
+    Cluster::connect_as(brokers, ANSWER_TIMEOUT, login)
 }
 
 fn create(cluster: &mut Cluster, wish: &TopicWish) -> anyhow::Result<()> {
@@ -213,6 +224,9 @@ fn create(cluster: &mut Cluster, wish: &TopicWish) -> anyhow::Result<()> {
         answer.topics.iter().map(|topic| topic.error_code).collect()
     })?;
     for topic in answer.topics {
+        if topic.error_code == TOPIC_AUTHORIZATION_FAILED {
+            bail!(Denied::CREATE);
+        }
         if topic.error_code != 0 && topic.error_code != TOPIC_ALREADY_EXISTS {
             let why = topic.error_message.map(|text| format!(": {text}")).unwrap_or_default();
             bail!("can't create topic {}: {}{why}", wish.name, error_name(topic.error_code));

@@ -98,6 +98,8 @@ pub fn run(
     let threads = setup.threads;
     let (reports, inbox) = channel();
     let (repliers, replies): (Vec<_>, Vec<_>) = (0..threads).map(|_| channel()).unzip();
+    // All topics of a run have the same login. A run without topics doesn't speak Kafka.
+    let login = setup.wishes.first().map(|wish| wish.login.clone()).unwrap_or_default();
     let router = start_router(setup.wishes, repliers)?;
     let mut shares: Vec<Vec<Job>> = (0..threads).map(|_| Vec::new()).collect();
     for (number, job) in jobs(&router).into_iter().enumerate() {
@@ -106,7 +108,7 @@ pub fn run(
     let paced = |jobs: &[Job]| jobs.iter().filter(|job| job.client.is_paced()).count();
     let paced: Vec<usize> = shares.iter().map(|jobs| paced(jobs)).collect();
     let paced_all = paced.iter().sum::<usize>();
-    let connected = shares.into_iter().map(Connected::open);
+    let connected = shares.into_iter().map(|jobs| Connected::open(jobs, &login));
     let connected = connected.collect::<anyhow::Result<Vec<Connected>>>()?;
     // Requests are due from `begin` on. If they were due while clients still connect, their
     // latencies would contain the time for that.

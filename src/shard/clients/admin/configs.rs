@@ -9,8 +9,8 @@ use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use kafka_protocol::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AlterConfigsRequest, AlterConfigsResponse, ApiKey, DescribeConfigsRequest,
+    DescribeConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     incremental_alter_configs_response as incremental,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -18,14 +18,16 @@ use kafka_protocol::protocol::StrBytes;
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
+use crate::metadata::access::{ACCESS_LEVEL, AccessChange, settings};
 use crate::metadata::{
     Asked, BrokerFacts, Command, ConfigChange, ConfigError, ConfigKind, ConfigSource,
     DescribedConfig, Topic, default_of_all,
 };
 use crate::model::time::Time;
+use crate::security::names::PeerSecurity;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::admin::{
-    Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, named_twice, text,
+    Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, named_twice, split, text,
 };
 
 /// Kafka's numbers for the types of resources.
@@ -71,7 +73,18 @@ impl<P: Page> Admin<'_, P> {
         self.connections.respond(ticket, &header, &response);
     }
 
+    /// Checks the request's right on a resource. That comes before anything is looked at.
+    fn may_use(&self, kind: i8, name: &str) -> Result<(), Refusal> {
+        let allowed = match kind {
+            TOPIC => self.rights().topic(name),
+            GROUP => self.rights().group(name),
+            _ => self.rights().cluster(),
+        };
+        self.allowed(allowed)
+    }
+
     fn describe_resource(&self, kind: i8, name: &str) -> Result<Vec<DescribedConfig>, Refusal> {
+        self.may_use(kind, name)?;
         match kind {
             TOPIC => {
                 let all = self.control.catalog.for_all_topics();
@@ -87,7 +100,11 @@ impl<P: Page> Admin<'_, P> {
                     auto_create_topics: self.config.auto_create_topics,
                 };
                 let catalog = &self.control.catalog;
-                Ok(catalog.broker_config().describe(&facts, catalog.level()))
+                let mut all = catalog.broker_config().describe(&facts, catalog.level());
+                if catalog.level() >= ACCESS_LEVEL {
+                    all.extend(catalog.access().describe_settings(&self.config.access.super_users));
+                }
+                Ok(all)
             }
             // It doesn't matter whether the group exists, because all groups have the same
             // settings.
@@ -208,12 +225,16 @@ impl<P: Page> Admin<'_, P> {
         changes: impl Iterator<Item = Result<(String, ConfigChange), Refusal>>,
         replace_all: bool,
     ) -> Result<Option<Command>, Refusal> {
-        let changes = changes.collect::<Result<Vec<_>, _>>()?;
+        self.may_use(kind, name)?;
+        let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
         let level = self.control.catalog.level();
         let asked = match kind {
             TOPIC => Asked::of_topic(&self.topic_named(name)?.config, changes, level),
             BROKER => {
                 self.check_broker(name)?;
+                if let Some(change) = self.access_change(&mut changes)? {
+                    return Ok(Some(Command::Access(change)));
+                }
                 Asked::of_brokers(changes, level)
             }
             GROUP => {
@@ -239,6 +260,47 @@ impl<P: Page> Admin<'_, P> {
             }
             _ => Command::AlterBrokerConfig { changes, replace_all },
         }))
+    }
+
+    /// The change of the ACLs' settings, if these changes of broker settings are one.
+    fn access_change(
+        &self,
+        changes: &mut Vec<(String, ConfigChange)>,
+    ) -> Result<Option<AccessChange>, Refusal> {
+        let catalog = &self.control.catalog;
+        if !changes.iter().all(|(name, _)| settings::is_access_setting(name)) {
+            // With AlterConfigs, tools repeat all settings that they want to keep.
+            for current in catalog.access().describe_settings(&[]) {
+                let same = (current.name.to_owned(), ConfigChange::Set(current.value));
+                changes.retain(|change| *change != same);
+            }
+        }
+        if !changes.iter().any(|(name, _)| settings::is_access_setting(name)) {
+            return Ok(None);
+        }
+        // These settings can give any right, just as a new ACL can.
+        let rights = self.rights().for_api(ApiKey::CreateAcls);
+        rights.cluster().map_err(|code| (code, rights.message(code)))?;
+        let refused = |why: &str| (ErrorCode::INVALID_CONFIG, why.to_owned());
+        let change = settings::change_of(changes).map_err(|error| refused(&error.0))?;
+        let turns_on = matches!(change, AccessChange::Settings { authorizer: Some(true), .. })
+            && !catalog.access().authorizer
+            && catalog.level() >= ACCESS_LEVEL;
+        if turns_on && !self.rights().is_super() {
+            return Err(refused(
+                "Only a super user can turn ACLs on, since everybody else is locked out then: log \
+                 in as the user of --bootstrap-user, or as one of super.users.",
+            ));
+        }
+        let is_closed =
+            catalog.layout().nodes.len() == 1 || self.config.access.peers == PeerSecurity::Required;
+        if turns_on && !is_closed {
+            return Err(refused(
+                "ACLs protect nothing while anybody can act as a node: start all nodes with \
+                 --peer-security required first.",
+            ));
+        }
+        Ok(Some(change))
     }
 }
 
@@ -272,16 +334,6 @@ fn unknown_kind(kind: i8) -> Refusal {
         "resources of kind {kind} have no settings here: topics (2), brokers (4) and groups (32) do"
     );
     (ErrorCode::INVALID_REQUEST, why)
-}
-
-fn split(
-    command: Result<Option<Command>, Refusal>,
-) -> (Option<Command>, ErrorCode, Option<StrBytes>) {
-    match command {
-        Ok(Some(command)) => (Some(command), ErrorCode::REQUEST_TIMED_OUT, None),
-        Ok(None) => (None, ErrorCode::NONE, None),
-        Err((code, message)) => (None, code, Some(text(&message))),
-    }
 }
 
 /// Kafka's number for where a setting comes from: 1 is the topic, 3 is all brokers at run time, 4

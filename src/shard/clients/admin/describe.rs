@@ -10,7 +10,7 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{
-    ApiVersionsRequest, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
+    ApiKey, ApiVersionsRequest, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, MetadataRequest,
     MetadataResponse, TopicName,
 };
@@ -23,7 +23,8 @@ use crate::kafka::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, 
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
 use crate::metadata::{CatalogError, PartitionPlacement, Topic};
-use crate::model::ids::{ListenerId, TopicId};
+use crate::model::ids::{ConnectionId, ListenerId, TopicId};
+use crate::security::acl::{CLUSTER_NAME, ResourceKind};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::admin::{Admin, error_code, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
@@ -84,10 +85,7 @@ impl<P: Page> Admin<'_, P> {
             Some(topics) => Some(topics),
         };
         let mut topics: Vec<_> = match named {
-            None => {
-                let topics: Vec<&Topic> = self.control.catalog.topics().collect();
-                topics.into_iter().map(|topic| self.describe_topic(topic, asker)).collect()
-            }
+            None => self.visible_topics().map(|topic| self.describe_topic(topic, asker)).collect(),
             Some(topics) => {
                 let create = version < 4 || request.allow_auto_topic_creation;
                 // Each topic is described only once, as by Kafka, so that a small request can't get
@@ -101,15 +99,15 @@ impl<P: Page> Admin<'_, P> {
                 });
                 let described =
                     asked.filter(|asked| told.insert(*asked)).map(|asked| match asked {
-                        Ok(name) => self.metadata_by_name(name, create, asker),
+                        Ok(name) => self.metadata_by_name(ticket.connection, name, create, asker),
                         Err(id) => self.metadata_by_id(id, version, asker),
                     });
                 described.collect()
             }
         };
-        for topic in &mut topics {
-            topic.topic_authorized_operations =
-                told_if(request.include_topic_authorized_operations, TOPIC_OPERATIONS);
+        for topic in topics.iter_mut().filter(|_| request.include_topic_authorized_operations) {
+            let name = topic.name.as_ref().map_or("", |name| name.as_str());
+            topic.topic_authorized_operations = self.topic_operations(name);
         }
         let brokers = self.cluster.brokers(listener).map(|broker| {
             MetadataResponseBroker::default()
@@ -121,31 +119,54 @@ impl<P: Page> Admin<'_, P> {
             .with_brokers(brokers.collect())
             .with_cluster_id(Some(StrBytes::from_string(self.cluster.id().to_string())))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
-            .with_cluster_authorized_operations(told_if(
-                request.include_cluster_authorized_operations,
-                CLUSTER_OPERATIONS,
-            ))
+            .with_cluster_authorized_operations(
+                self.cluster_operations(request.include_cluster_authorized_operations),
+            )
             .with_topics(topics);
         self.connections.respond(ticket, &header, &response);
     }
 
+    /// The topics that the client may know of.
+    fn visible_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.control.catalog.topics().filter(|topic| self.rights().sees_topic(&topic.name))
+    }
+
+    fn topic_operations(&self, name: &str) -> i32 {
+        self.rights().authorized(TOPIC_OPERATIONS, ResourceKind::Topic, name)
+    }
+
+    fn cluster_operations(&self, asked: bool) -> i32 {
+        let rights = self.rights();
+        told_if(asked, rights.authorized(CLUSTER_OPERATIONS, ResourceKind::Cluster, CLUSTER_NAME))
+    }
+
     fn metadata_by_name(
         &mut self,
+        connection: ConnectionId,
         name: &TopicName,
         create: bool,
         asker: Asker,
     ) -> MetadataResponseTopic {
+        let missing = MetadataResponseTopic::default().with_name(Some(name.clone()));
+        if let Err(code) = self.rights().topic(name) {
+            return missing.with_error_code(code.code());
+        }
         if let Some(topic) = self.control.catalog.topic(name.as_bytes()) {
             return self.describe_topic(topic, asker);
         }
-        let missing = MetadataResponseTopic::default().with_name(Some(name.clone()));
         let allowed = self.control.catalog.broker_config().auto_create_topics;
         let command = self.auto_create(name);
         let error = match self.control.catalog.check(&command) {
             Err(error @ CatalogError::InvalidName(_)) => error_code(&error),
             Ok(()) if create && allowed.unwrap_or(self.config.auto_create_topics) => {
-                let waiter = CommandWaiter::Nobody;
-                self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
+                if let Err(code) = self.rights().for_api(ApiKey::CreateTopics).topic(name) {
+                    return missing.with_error_code(code.code());
+                }
+                // A client that is over its quota asks again after this error, too.
+                if self.spend_partitions(connection, &command, true).is_ok() {
+                    let waiter = CommandWaiter::Nobody;
+                    self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
+                }
                 ErrorCode::LEADER_NOT_AVAILABLE
             }
             _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -154,12 +175,13 @@ impl<P: Page> Admin<'_, P> {
     }
 
     fn metadata_by_id(&self, id: TopicId, version: i16, asker: Asker) -> MetadataResponseTopic {
-        match self.control.catalog.topic_by_id(&id) {
-            Some(topic) => self.describe_topic(topic, asker),
-            None => MetadataResponseTopic::default()
+        let topic = self.control.catalog.topic_by_id(&id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
+        match topic.and_then(|topic| self.rights().topic(&topic.name).map(|()| topic)) {
+            Ok(topic) => self.describe_topic(topic, asker),
+            Err(code) => MetadataResponseTopic::default()
                 .with_name((version < NO_NAME_FROM).then(TopicName::default))
                 .with_topic_id(Uuid::from_bytes(id.0))
-                .with_error_code(ErrorCode::UNKNOWN_TOPIC_ID.code()),
+                .with_error_code(code.code()),
         }
     }
 
@@ -222,10 +244,9 @@ impl<P: Page> Admin<'_, P> {
         let mut response = DescribeClusterResponse::default()
             .with_cluster_id(StrBytes::from_string(self.cluster.id().to_string()))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
-            .with_cluster_authorized_operations(told_if(
-                request.include_cluster_authorized_operations,
-                CLUSTER_OPERATIONS,
-            ));
+            .with_cluster_authorized_operations(
+                self.cluster_operations(request.include_cluster_authorized_operations),
+            );
         if header.api_version >= 1 && request.endpoint_type != BROKERS {
             response.error_code = ErrorCode::UNSUPPORTED_ENDPOINT_TYPE.code();
             response.error_message = Some(text(&"only brokers can be described"));
@@ -255,7 +276,7 @@ impl<P: Page> Admin<'_, P> {
         request: &DescribeTopicPartitionsRequest,
     ) {
         let mut names: Vec<String> = match request.topics.as_slice() {
-            [] => self.control.catalog.topics().map(|topic| topic.name.to_string()).collect(),
+            [] => self.visible_topics().map(|topic| topic.name.to_string()).collect(),
             topics => topics.iter().map(|topic| topic.name.to_string()).collect(),
         };
         names.sort_unstable();
@@ -299,7 +320,10 @@ impl<P: Page> Admin<'_, P> {
         // has them.
         let described = DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(name.to_string()))))
-            .with_topic_authorized_operations(TOPIC_OPERATIONS);
+            .with_topic_authorized_operations(self.topic_operations(name));
+        if let Err(code) = self.rights().topic(name) {
+            return (described.with_error_code(code.code()), None);
+        }
         let Some(topic) = self.control.catalog.topic(name.as_bytes()) else {
             let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code();
             return (described.with_error_code(code), None);

@@ -38,6 +38,11 @@ impl<P: Page> Admin<'_, P> {
         header: RequestHeader,
         request: &UpdateFeaturesRequest,
     ) -> Option<(Level, CommandWaiter)> {
+        if let Err(code) = self.rights().cluster() {
+            let response = UpdateFeaturesResponse::default().with_error_code(code.code());
+            self.connections.respond(ticket, &header, &response);
+            return None;
+        }
         let asked = each_once(&request.feature_updates, |update| update.feature.as_str());
         let mut wanted = None;
         let mut results = Vec::new();

@@ -22,6 +22,10 @@ impl<P: Page> Admin<'_, P> {
         header: RequestHeader,
         request: DescribeLogDirsRequest,
     ) {
+        if let Err(code) = self.rights().cluster() {
+            let response = DescribeLogDirsResponse::default().with_error_code(code.code());
+            return self.connections.respond(ticket, &header, &response);
+        }
         self.connections.hold(ticket);
         let waiting = &mut self.requests.log_dirs;
         if waiting.is_empty() {

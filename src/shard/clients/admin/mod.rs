@@ -14,20 +14,26 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    AlterConfigsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteRecordsResponse,
-    DeleteTopicsResponse, DescribeLogDirsRequest, IncrementalAlterConfigsResponse,
-    UpdateFeaturesResponse,
+    AlterClientQuotasResponse, AlterConfigsResponse, AlterUserScramCredentialsResponse,
+    CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse,
+    DeleteRecordsResponse, DeleteTopicsResponse, DescribeLogDirsRequest,
+    IncrementalAlterConfigsResponse, UpdateFeaturesResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
+use crate::limits::ACCESS_CHANGES_PER_REQUEST_MAX;
+use crate::metadata::access::AccessFault;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::model::time::Time;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::access::quotas::Quotas;
+use crate::shard::clients::access::rights::{Allowed, Rights};
 use crate::shard::clients::admin::quorum::QuorumRequests;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
@@ -42,9 +48,11 @@ pub mod describe;
 pub mod features;
 pub mod log_dirs;
 pub mod quorum;
+pub mod quotas;
 pub mod reassignments;
 pub mod records;
 pub mod topics;
+pub mod users;
 
 /// The parts of the shard that admin handlers need.
 pub struct Admin<'a, P> {
@@ -54,6 +62,8 @@ pub struct Admin<'a, P> {
     pub peers: &'a Peers<P>,
     pub groups: &'a mut Groups<P>,
     pub connections: &'a mut Connections<P>,
+    pub sessions: &'a mut Sessions,
+    pub quotas: &'a mut Quotas,
     pub requests: &'a mut AdminRequests,
     pub random: &'a mut Random,
     pub outputs: &'a mut VecDeque<Output<P>>,
@@ -96,6 +106,10 @@ pub enum Response {
     IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
     DeleteRecords(DeleteRecordsResponse),
     UpdateFeatures(UpdateFeaturesResponse),
+    CreateAcls(CreateAclsResponse),
+    DeleteAcls(DeleteAclsResponse),
+    AlterUsers(AlterUserScramCredentialsResponse),
+    AlterQuotas(AlterClientQuotasResponse),
 }
 
 /// The timeout for changes of settings, because these requests have no field for it.
@@ -195,6 +209,10 @@ impl AdminRequests {
                 connections.respond(ticket, &header, response);
             }
             Response::DeleteRecords(response) => connections.respond(ticket, &header, response),
+            Response::CreateAcls(response) => connections.respond(ticket, &header, response),
+            Response::DeleteAcls(response) => connections.respond(ticket, &header, response),
+            Response::AlterUsers(response) => connections.respond(ticket, &header, response),
+            Response::AlterQuotas(response) => connections.respond(ticket, &header, response),
             Response::UpdateFeatures(response) => {
                 let response = features::in_version(response, header.api_version);
                 connections.respond(ticket, &header, &response);
@@ -229,16 +247,21 @@ impl<P: Page> Admin<'_, P> {
         commands: Vec<Option<Command>>,
         validate_only: bool,
     ) {
+        let may_refuse = quotas::knows_quota_error(&response, header.api_version);
         let mut proposed = Vec::new();
         for (part, command) in commands.into_iter().enumerate() {
             let Some(command) = command else { continue };
-            let checked = self.control.catalog.check(&command);
+            let mut checked = self.control.catalog.check(&command);
+            if checked.is_ok() && !validate_only {
+                checked = self.spend_partitions(ticket.connection, &command, may_refuse);
+            }
             if checked.is_ok() && !validate_only {
                 proposed.push((part, command));
             } else {
                 response.fill(part, &checked);
             }
         }
+        self.tell_throttle(ticket.connection, &mut response);
         let missing = proposed.len();
         let requests = &mut *self.requests;
         let id = requests.begin(ticket, header, deadline, response, missing, self.connections);
@@ -251,6 +274,16 @@ impl<P: Page> Admin<'_, P> {
 }
 
 impl<P> Admin<'_, P> {
+    /// The rights of the request that is being handled.
+    fn rights(&self) -> Rights<'_> {
+        self.sessions.rights(&self.control.catalog)
+    }
+
+    /// Turns a denial into the refusal of a part.
+    fn allowed(&self, allowed: Allowed) -> Result<(), Refusal> {
+        allowed.map_err(|code| (code, self.rights().message(code)))
+    }
+
     /// Logs that a client has set settings which have no effect. Each is logged only once.
     fn log_without_effect(&mut self, names: &[&'static str]) {
         for name in names {
@@ -292,6 +325,20 @@ impl Response {
                 let feature = &mut response.results[part];
                 (&mut feature.error_code, &mut feature.error_message)
             }
+            Response::AlterUsers(response) => {
+                let user = &mut response.results[part];
+                (&mut user.error_code, &mut user.error_message)
+            }
+            Response::AlterQuotas(response) => {
+                let entry = &mut response.entries[part];
+                (&mut entry.error_code, &mut entry.error_message)
+            }
+            Response::CreateAcls(response) => {
+                return acls::fill_created(response, &outcome(result));
+            }
+            Response::DeleteAcls(response) => {
+                return acls::fill_deleted(response, &outcome(result));
+            }
             // The parts of this request are log starts and not commands. See `records`.
             Response::DeleteRecords(_) => return,
         };
@@ -327,6 +374,26 @@ fn named_twice() -> Refusal {
     (ErrorCode::INVALID_REQUEST, why.to_owned())
 }
 
+/// Whether a request may change this many credentials or quotas.
+fn within_limit(changes: usize) -> Result<(), Refusal> {
+    let why = || format!("at most {ACCESS_CHANGES_PER_REQUEST_MAX} changes in a request");
+    match changes <= ACCESS_CHANGES_PER_REQUEST_MAX {
+        true => Ok(()),
+        false => Err((ErrorCode::INVALID_REQUEST, why())),
+    }
+}
+
+/// A part's command, and what the response says of the part until the command is done.
+fn split(
+    command: Result<Option<Command>, Refusal>,
+) -> (Option<Command>, ErrorCode, Option<StrBytes>) {
+    match command {
+        Ok(Some(command)) => (Some(command), ErrorCode::REQUEST_TIMED_OUT, None),
+        Ok(None) => (None, ErrorCode::NONE, None),
+        Err((code, message)) => (None, code, Some(text(&message))),
+    }
+}
+
 /// The error code and message of a part, in the form that most responses have.
 fn outcome<T>(result: &Result<T, CatalogError>) -> (i16, Option<StrBytes>) {
     match result {
@@ -355,6 +422,15 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
         CatalogError::InvalidConfig(_) => ErrorCode::INVALID_CONFIG,
         CatalogError::NoLeader => ErrorCode::NOT_CONTROLLER,
         CatalogError::TooManyPartitions(_) => ErrorCode::POLICY_VIOLATION,
+        CatalogError::Throttled => ErrorCode::THROTTLING_QUOTA_EXCEEDED,
+        CatalogError::Access(fault, _) => match fault {
+            AccessFault::Level => ErrorCode::UNSUPPORTED_VERSION,
+            AccessFault::Invalid => ErrorCode::INVALID_REQUEST,
+            AccessFault::Credential => ErrorCode::UNACCEPTABLE_CREDENTIAL,
+            AccessFault::Duplicate => ErrorCode::DUPLICATE_RESOURCE,
+            AccessFault::NotFound => ErrorCode::RESOURCE_NOT_FOUND,
+            AccessFault::Full => ErrorCode::POLICY_VIOLATION,
+        },
     }
 }
 

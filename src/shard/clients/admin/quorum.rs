@@ -66,6 +66,10 @@ impl<P: Page> Admin<'_, P> {
         header: RequestHeader,
         request: &DescribeQuorumRequest,
     ) {
+        if let Err(code) = self.rights().cluster() {
+            let response = DescribeQuorumResponse::default().with_error_code(code.code());
+            return self.connections.respond(ticket, &header, &response);
+        }
         let mut elsewhere = BTreeMap::<ShardId, BTreeSet<GroupId>>::new();
         let topics = request.topics.iter().map(|asked| {
             let is_named = !asked.partitions.is_empty();

@@ -11,7 +11,8 @@ use crate::shard::clients::admin::Admin;
 impl<P> Admin<'_, P> {
     /// Answers a ListPartitionReassignments request.
     pub fn list_reassignments(&mut self, ticket: Ticket, header: RequestHeader) {
-        let none = ListPartitionReassignmentsResponse::default();
+        let code = self.rights().cluster().err().unwrap_or_default();
+        let none = ListPartitionReassignmentsResponse::default().with_error_code(code.code());
         self.connections.respond(ticket, &header, &none);
     }
 }

@@ -43,6 +43,7 @@ impl<P: Page> Admin<'_, P> {
             asked.entry(&topic.name).or_insert_with(Vec::new).extend(&topic.partitions);
         }
         for (name, asked) in asked {
+            let before = moves.len();
             let mut partitions = Vec::new();
             for (wanted, again) in each_once(asked, |wanted| wanted.partition_index) {
                 let mut result = DeleteRecordsPartitionResult::default()
@@ -56,6 +57,10 @@ impl<P: Page> Admin<'_, P> {
                 }
                 partitions.push(result);
                 part += 1;
+            }
+            if moves.len() > before {
+                let action = || format!("ask to delete records of topic {}", name.as_str());
+                self.control.changes.note(action);
             }
             topics.push(
                 DeleteRecordsTopicResult::default()
@@ -87,6 +92,7 @@ impl<P: Page> Admin<'_, P> {
         partition: i32,
         offset: i64,
     ) -> Result<(GroupId, PartitionKey, Offset), ErrorCode> {
+        self.rights().topic(topic)?;
         let topic = self.control.catalog.topic(topic.as_bytes());
         let placement = topic.and_then(|topic| place(topic, partition));
         let placement = placement.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;

@@ -9,8 +9,8 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
+    ApiKey, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
+    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -21,6 +21,7 @@ use crate::kafka::header::RequestHeader;
 use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
 use crate::model::ids::TopicId;
 use crate::model::time::Time;
+use crate::security::acl::ResourceKind;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::admin::configs::source_number;
@@ -28,6 +29,8 @@ use crate::shard::clients::admin::{
     Admin, Refusal, Response, deadline_after, each_once, named_twice, outcome, text,
 };
 
+/// The first version of CreateTopics whose response has the topic's settings.
+const CREATED_SETTINGS_FROM: i16 = 5;
 /// The first version of DeleteTopics that can name topics by their ids.
 const DELETE_BY_ID_FROM: i16 = 6;
 
@@ -58,6 +61,15 @@ impl<P: Page> Admin<'_, P> {
                     let copies = self.control.catalog.layout().copies_default();
                     let all = self.control.catalog.for_all_topics();
                     describe_created(&mut result, &command, copies as i16, all);
+                    let rights = self.rights().for_api(ApiKey::DescribeConfigs);
+                    if header.api_version >= CREATED_SETTINGS_FROM
+                        && !rights.has(ResourceKind::Topic, &topic.name)
+                    {
+                        result.configs = Some(Vec::new());
+                        (result.num_partitions, result.replication_factor) = (-1, -1);
+                        result.topic_config_error_code =
+                            ErrorCode::TOPIC_AUTHORIZATION_FAILED.code();
+                    }
                     commands.push(Some(command));
                 }
                 Err((code, message)) => {
@@ -75,6 +87,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
+        self.allowed(self.rights().topic(&topic.name))?;
         let config = topic.configs.iter().filter_map(|config| {
             Some((config.name.to_string(), config.value.as_ref()?.to_string()))
         });
@@ -180,16 +193,23 @@ impl<P: Page> Admin<'_, P> {
                 Some(name) => self.control.catalog.topic(name.as_bytes()),
                 None => self.control.catalog.topic_by_id(&id),
             };
-            (topic, name, id)
+            let known = topic.map(|topic| &*topic.name).or(name.as_ref().map(|it| it.as_str()));
+            let allowed = known.map_or(Ok(()), |name| self.rights().topic(name));
+            // The response must not tell the id or the name of a topic that the client can't see.
+            let topic = topic.filter(|it| {
+                allowed.is_ok() || name.is_none() && self.rights().sees_topic(&it.name)
+            });
+            (topic, name, id, allowed.is_ok())
         });
-        let found = each_once(found, |(topic, name, id)| match topic {
+        let found = each_once(found, |(topic, name, id, _)| match topic {
             Some(topic) => (None, topic.id.0),
             None => (name.clone(), id.0),
         });
         let mut results = Vec::new();
         let mut commands = Vec::new();
-        for ((topic, name, id), again) in found {
+        for ((topic, name, id, is_allowed), again) in found {
             let (code, message) = match (topic, &name) {
+                _ if !is_allowed => (ErrorCode::TOPIC_AUTHORIZATION_FAILED, None),
                 _ if again => (ErrorCode::INVALID_REQUEST, Some(text(&named_twice().1))),
                 (Some(_), _) => (ErrorCode::REQUEST_TIMED_OUT, None),
                 (None, Some(_)) => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
@@ -206,7 +226,7 @@ impl<P: Page> Admin<'_, P> {
                     .with_error_code(code.code())
                     .with_error_message(message),
             );
-            let topic = topic.filter(|_| !again);
+            let topic = topic.filter(|_| is_allowed && !again);
             commands.push(topic.map(|topic| Command::DeleteTopic { id: topic.id }));
         }
         let response = DeleteTopicsResponse::default().with_responses(results);
@@ -227,12 +247,14 @@ impl<P: Page> Admin<'_, P> {
         let mut commands = Vec::new();
         for (wanted, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
             let topic = self.control.catalog.topic(wanted.name.as_bytes());
+            let is_allowed = self.rights().topic(&wanted.name).is_ok();
             let (code, message) = match topic {
+                _ if !is_allowed => (ErrorCode::TOPIC_AUTHORIZATION_FAILED, None),
                 _ if again => (ErrorCode::INVALID_REQUEST, Some(text(&named_twice().1))),
                 Some(_) => (ErrorCode::REQUEST_TIMED_OUT, None),
                 None => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
             };
-            let topic = topic.filter(|_| !again);
+            let topic = topic.filter(|_| is_allowed && !again);
             results.push(
                 CreatePartitionsTopicResult::default()
                     .with_name(wanted.name.clone())

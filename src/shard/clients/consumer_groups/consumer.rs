@@ -18,7 +18,6 @@ use crate::coordinator::modern::{
     DescribedMember, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions, TopicPartition,
 };
 use crate::journal::page::Page;
-use crate::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
 use crate::model::ids::{GroupId, TopicId};
@@ -45,6 +44,10 @@ impl<P: Page> Coordination<'_, P> {
             Ok(_) if joins => self.route_recorded(&request.group_id),
             routed => routed,
         };
+        let mut subscribed = request.subscribed_topic_names.iter().flatten();
+        let home = home.and_then(|home| {
+            subscribed.try_for_each(|topic| self.rights.topic(topic)).map(|()| home)
+        });
         let home = match home {
             Ok(home) => home,
             Err(code) => return self.connections.respond(ticket, &header, &refused(code, None)),
@@ -71,11 +74,11 @@ impl<P: Page> Coordination<'_, P> {
         header: RequestHeader,
         request: &ConsumerGroupDescribeRequest,
     ) {
-        let operations = told_if(request.include_authorized_operations, GROUP_OPERATIONS);
+        let wants_operations = request.include_authorized_operations;
         let groups = request.group_ids.iter().map(|id| {
             let described = DescribedGroup::default()
                 .with_group_id(id.clone())
-                .with_authorized_operations(operations);
+                .with_authorized_operations(self.operations_on(id, wants_operations));
             match self.route_named(id) {
                 Ok(home) => self.describe_consumer(header.api_version, home, described),
                 Err(code) => described.with_error_code(code.code()),
@@ -107,7 +110,14 @@ impl<P: Page> Coordination<'_, P> {
         let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
         let told = state.describe(settings.default_assignor());
         let members = told.members.iter().map(|member| self.describe_member(version, member));
-        let members = members.collect();
+        let members: Vec<Member> = members.collect();
+        let assigned = members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+        let allowed = assigned
+            .flat_map(|assignment| &assignment.topic_partitions)
+            .try_for_each(|topic| self.rights.topic(&topic.topic_name));
+        if let Err(code) = allowed {
+            return described.with_error_code(code.code());
+        }
         described
             .with_group_state(StrBytes::from_static_str(told.state.name()))
             .with_group_epoch(told.epoch)

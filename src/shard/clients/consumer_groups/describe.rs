@@ -16,10 +16,10 @@ use crate::coordinator::classic::{ClassicGroup, State};
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{LiveGroup, Members, StoredGroup};
 use crate::journal::page::Page;
-use crate::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
 use crate::model::ids::GroupId;
+use crate::security::acl::ResourceKind;
 use crate::shard::boundary::tickets::Ticket;
 
 /// The first version of DescribeGroups that has an error for a missing group. Before, the response
@@ -40,11 +40,11 @@ impl<P: Page> Coordination<'_, P> {
         header: RequestHeader,
         request: &DescribeGroupsRequest,
     ) {
-        let operations = told_if(request.include_authorized_operations, GROUP_OPERATIONS);
+        let wants_operations = request.include_authorized_operations;
         let groups = request.groups.iter().map(|id| {
             let described = DescribedGroup::default()
                 .with_group_id(id.clone())
-                .with_authorized_operations(operations);
+                .with_authorized_operations(self.operations_on(id, wants_operations));
             // An empty id is accepted, too, because old simple consumers have no other.
             match self.route(id) {
                 Ok(home) => self.describe(header.api_version, home, described),
@@ -100,6 +100,7 @@ impl<P: Page> Coordination<'_, P> {
             let listed = self.listed(group.id).into_iter();
             groups.extend(
                 listed
+                    .filter(|(id, _)| self.rights.has(ResourceKind::Group, id))
                     .filter(|(_, told)| passes(&request.states_filter, told.state))
                     .filter(|(_, told)| passes(&request.types_filter, told.group_type))
                     .map(|(id, told)| {

@@ -20,6 +20,7 @@ use crate::kafka::header::RequestHeader;
 use crate::kafka::topic_id_requests::TOPIC_IDS_FROM;
 use crate::model::ids::PartitionKey;
 use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::rights::Asker;
 
 /// The first version whose request names many groups.
 pub(super) const MANY_GROUPS_FROM: i16 = 8;
@@ -36,6 +37,9 @@ impl<P: Page> Coordination<'_, P> {
         header: RequestHeader,
         request: &OffsetFetchRequest,
     ) {
+        // The request may have waited, so the shard may be working for another client by now.
+        let own = self.rights.of(Asker { connection: ticket.connection, api: header.api_key });
+        let other = std::mem::replace(&mut self.rights, own);
         let by_id = header.api_version >= TOPIC_IDS_FROM;
         let response = if header.api_version >= MANY_GROUPS_FROM {
             let groups = request.groups.iter().map(|group| {
@@ -53,6 +57,7 @@ impl<P: Page> Coordination<'_, P> {
         } else {
             self.fetch_of_one(header.api_version, request)
         };
+        self.rights = other;
         self.connections.respond(ticket, &header, &response);
     }
 
@@ -77,7 +82,7 @@ impl<P: Page> Coordination<'_, P> {
                     .with_committed_offset(partition.committed_offset)
                     .with_committed_leader_epoch(partition.committed_leader_epoch)
                     .with_metadata(partition.metadata)
-                    .with_error_code(code.code())
+                    .with_error_code(if failed { code.code() } else { partition.error_code })
             });
             OffsetFetchResponseTopic::default()
                 .with_name(topic.name)
@@ -127,7 +132,7 @@ impl<P: Page> Coordination<'_, P> {
                 let offset = key.ok().and_then(|key| stored?.offsets.get(&key));
                 let partition = to_partition(*number, offset);
                 match key {
-                    Err(code) if code == ErrorCode::UNKNOWN_TOPIC_ID => {
+                    Err(code) if code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                         partition.with_error_code(code.code())
                     }
                     _ => partition,
@@ -146,15 +151,18 @@ impl<P: Page> Coordination<'_, P> {
         by_id: bool,
         stored: Option<&StoredGroup>,
     ) -> Vec<OffsetFetchResponseTopics> {
-        let topics = self.by_topic(stored).into_iter().map(|(name, offsets)| {
-            let partitions =
-                offsets.into_iter().map(|(number, offset)| to_partition(number, Some(offset)));
-            let answer = OffsetFetchResponseTopics::default().with_partitions(partitions.collect());
-            match self.catalog.topic(name.as_bytes()) {
-                Some(topic) if by_id => answer.with_topic_id(Uuid::from_bytes(topic.id.0)),
-                _ => answer.with_name(TopicName(text(name))),
-            }
-        });
+        let topics = self.by_topic(stored).into_iter();
+        let topics =
+            topics.filter(|(name, _)| self.rights.sees_topic(name)).map(|(name, offsets)| {
+                let partitions =
+                    offsets.into_iter().map(|(number, offset)| to_partition(number, Some(offset)));
+                let answer =
+                    OffsetFetchResponseTopics::default().with_partitions(partitions.collect());
+                match self.catalog.topic(name.as_bytes()) {
+                    Some(topic) if by_id => answer.with_topic_id(Uuid::from_bytes(topic.id.0)),
+                    _ => answer.with_name(TopicName(text(name))),
+                }
+            });
         topics.collect()
     }
 

@@ -46,15 +46,21 @@ impl<P: Page> Coordination<'_, P> {
 
     fn find(&self, key_type: i8, key: &StrBytes, listener: ListenerId) -> Coordinator {
         let found = Coordinator::default().with_key(key.clone());
-        let (code, why) = match (key_type, self.coordinator_of(key, listener)) {
-            (CONSUMER_GROUP, Some((id, host, port))) => {
+        let allowed = match key_type {
+            CONSUMER_GROUP => self.rights.group(key),
+            TRANSACTION => self.rights.transactional_id(key),
+            _ => Ok(()),
+        };
+        let (code, why) = match (allowed.map(|()| key_type), self.coordinator_of(key, listener)) {
+            (Err(code), _) => (code, "no ACL allows this client to describe it"),
+            (Ok(CONSUMER_GROUP), Some((id, host, port))) => {
                 return found.with_node_id(BrokerId(id)).with_host(text(host)).with_port(port);
             }
-            (CONSUMER_GROUP, None) => {
+            (Ok(CONSUMER_GROUP), None) => {
                 (ErrorCode::COORDINATOR_NOT_AVAILABLE, "the group's coordinator is being elected")
             }
             // librdkafka treats any other error as temporary, and would ask forever.
-            (TRANSACTION, _) => (ErrorCode::CLUSTER_AUTHORIZATION_FAILED, NO_TRANSACTIONS),
+            (Ok(TRANSACTION), _) => (ErrorCode::CLUSTER_AUTHORIZATION_FAILED, NO_TRANSACTIONS),
             _ => (ErrorCode::INVALID_REQUEST, "only consumer groups have coordinators here"),
         };
         found

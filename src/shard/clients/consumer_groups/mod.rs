@@ -22,6 +22,7 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings};
 use crate::coordinator::modern::{Assignor, Env, Settings};
 use crate::journal::page::Page;
+use crate::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
 use crate::limits::{CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX};
@@ -29,7 +30,9 @@ use crate::metadata::{Catalog, ConsumerGroupConfig};
 use crate::model::ids::GroupId;
 use crate::model::position::Term;
 use crate::model::time::{Now, Time};
+use crate::security::acl::ResourceKind;
 use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
 use crate::shard::cluster::Cluster;
@@ -98,6 +101,7 @@ pub struct Coordination<'a, P> {
     pub groups: &'a mut Groups<P>,
     pub connections: &'a mut Connections<P>,
     pub random: &'a mut Random,
+    pub rights: Rights<'a>,
     pub state: &'a mut ConsumerGroups,
 }
 
@@ -156,7 +160,8 @@ impl<P: Page> Coordination<'_, P> {
                 continue;
             };
             let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
-            let env = Env { now: self.now.time, topics: &Known(self.catalog), settings: &settings };
+            let topics = &Known(self.catalog, self.rights);
+            let env = Env { now: self.now.time, topics, settings: &settings };
             let coordinator = Coordinator::recover(&group.consumer_groups, &env);
             self.state.leading.insert(group.id, Leading { term, coordinator });
         }
@@ -183,8 +188,10 @@ impl<P: Page> Coordination<'_, P> {
         }
     }
 
-    /// The Raft group that stores a consumer group, if this shard coordinates it.
+    /// The Raft group that stores a consumer group, if this shard coordinates it. Every request
+    /// finds its group this way, so its right on the group is checked here.
     fn route(&self, id: &str) -> Result<GroupId, ErrorCode> {
+        self.rights.group(id)?;
         if id.len() > CONSUMER_GROUP_NAME_BYTES_MAX {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
@@ -220,6 +227,11 @@ impl<P: Page> Coordination<'_, P> {
         if id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { self.route(id) }
     }
 
+    /// What the client may do with a consumer group, if it has asked for that.
+    fn operations_on(&self, id: &str, asked: bool) -> i32 {
+        told_if(asked, self.rights.authorized(GROUP_OPERATIONS, ResourceKind::Group, id))
+    }
+
     /// Lets a coordinator decide something, and sends the responses that result from it.
     fn with<T>(
         &mut self,
@@ -237,7 +249,8 @@ impl<P: Page> Coordination<'_, P> {
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
         let (settings, modern) = (group_settings(config), modern_settings(config));
-        let env = Env { now: self.now.time, topics: &Known(self.catalog), settings: &modern };
+        let topics = &Known(self.catalog, self.rights);
+        let env = Env { now: self.now.time, topics, settings: &modern };
         let store = &group_of(self.groups, home).consumer_groups;
         let leading = self.state.leading.get_mut(&home).expect("route has found it");
         let held_bytes = leading.coordinator.held_bytes();

@@ -46,14 +46,15 @@ impl<P: Page> Coordination<'_, P> {
         request: &OffsetCommitRequest,
     ) {
         let by_id = header.api_version >= TOPIC_IDS_FROM;
+        let allowed = self.rights.group(&request.group_id);
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let number = partition.partition_index;
-                let key = match by_id {
+                let key = allowed.and_then(|()| match by_id {
                     true => self.key_of_id(topic.topic_id, number),
                     false => self.key_of(&topic.name, number),
-                };
+                });
                 let offset = self.to_offset(request.retention_time_ms, partition);
                 let code = match (key, offset) {
                     (Ok(key), Ok(offset)) => {
@@ -73,7 +74,7 @@ impl<P: Page> Coordination<'_, P> {
         });
         let mut response = OffsetCommitResponse::default().with_topics(topics.collect());
         let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
-        let refused = match self.may_commit(header.api_version, request) {
+        let refused = match allowed.and_then(|()| self.may_commit(header.api_version, request)) {
             Ok(_) if offsets.is_empty() => Ok(()),
             Ok(_) if metadata_bytes > COMMIT_METADATA_BYTES_MAX => {
                 Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
@@ -152,13 +153,16 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     pub(super) fn key_of(&self, topic: &str, partition: i32) -> Result<PartitionKey, ErrorCode> {
+        self.rights.topic(topic)?;
         let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         partition_of(self.catalog.topic(topic.as_bytes()).ok_or(unknown)?, partition)
     }
 
     pub(super) fn key_of_id(&self, id: Uuid, partition: i32) -> Result<PartitionKey, ErrorCode> {
         let topic = self.catalog.topic_by_id(&TopicId(*id.as_bytes()));
-        partition_of(topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?, partition)
+        let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        self.rights.topic(&topic.name)?;
+        partition_of(topic, partition)
     }
 
     /// Handles an OffsetFetch request. The response waits until all earlier decisions have been

@@ -1,11 +1,14 @@
 //! The part of the catalog that consumer groups need.
 
+use kafka_protocol::messages::ApiKey;
+
 use crate::coordinator::modern::Topics;
 use crate::metadata::Catalog;
 use crate::model::ids::TopicId;
+use crate::shard::clients::access::rights::Rights;
 
-/// The topics in this shard's catalog.
-pub(super) struct Known<'a>(pub(super) &'a Catalog);
+/// The topics in this shard's catalog, and the rights of the client that asks.
+pub(super) struct Known<'a>(pub(super) &'a Catalog, pub(super) Rights<'a>);
 
 impl Topics for Known<'_> {
     fn version(&self) -> u64 {
@@ -26,6 +29,13 @@ impl Topics for Known<'_> {
     }
 
     fn each_name(&self, see: &mut dyn FnMut(&str)) {
-        self.0.topics().for_each(|topic| see(&topic.name));
+        let visible = self.0.topics().filter(|topic| self.1.sees_topic(&topic.name));
+        visible.for_each(|topic| see(&topic.name));
+    }
+
+    fn can_list(&self) -> bool {
+        use ApiKey::{ConsumerGroupHeartbeat, Heartbeat, JoinGroup, SyncGroup};
+        let of_members = [ConsumerGroupHeartbeat, Heartbeat, JoinGroup, SyncGroup];
+        !self.0.access().authorizer || of_members.map(|it| Some(it as i16)).contains(&self.1.api())
     }
 }

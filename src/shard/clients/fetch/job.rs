@@ -163,6 +163,9 @@ impl<P: Page> Job<P> {
         let by_id = header.api_version >= FETCH_TOPIC_IDS_FROM;
         let mut topics = Vec::with_capacity(request.topics.len());
         let mut job_parts = Vec::new();
+        let rights = parts.sessions.rights(parts.catalog);
+        // Nodes never fetch like Kafka's followers. A client that does needs their right.
+        let is_follower = request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0;
         for asked in &request.topics {
             let id = TopicId(*asked.topic_id.as_bytes());
             let topic = if by_id {
@@ -170,13 +173,20 @@ impl<P: Page> Job<P> {
             } else {
                 parts.catalog.topic(asked.topic.as_bytes())
             };
+            let allowed = match topic {
+                _ if is_follower => rights.cluster().or(Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)),
+                Some(topic) => rights.topic(&topic.name),
+                None if by_id => Ok(()),
+                None => rights.topic(&asked.topic),
+            };
+            let missing = match allowed {
+                Ok(()) if by_id && topic.is_none() => ErrorCode::UNKNOWN_TOPIC_ID,
+                Ok(()) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                Err(code) => code,
+            };
+            let topic = topic.filter(|_| allowed.is_ok());
             topics.push((asked.topic.to_string(), id, asked.partitions.len()));
             for wanted in &asked.partitions {
-                let missing = if by_id && topic.is_none() {
-                    ErrorCode::UNKNOWN_TOPIC_ID
-                } else {
-                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-                };
                 let placement = topic.and_then(|topic| place(topic, wanted.partition));
                 let epoch = wanted.current_leader_epoch;
                 let error = match placement {
@@ -196,6 +206,7 @@ impl<P: Page> Job<P> {
         // however many clients there are.
         let crowded = parts.connections.unsent_bytes() > SHARD_UNSENT_BYTES_MAX;
         let allowed = if crowded { FETCH_RESPONSE_BYTES_SHORT } else { FETCH_RESPONSE_BYTES_MAX };
+        let allowed = allowed.min(parts.quotas.fetch_bytes_max(ticket.connection));
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
         let purpose = Purpose::Fetch(Fetch {

@@ -79,11 +79,15 @@ pub fn on_list_offsets<P: Page>(
     let mut places = Vec::new();
     let mut topics = Vec::new();
     for (topic_at, asked) in request.topics.iter().enumerate() {
+        let allowed = parts.sessions.rights(parts.catalog).topic(&asked.name);
         let mut partitions = Vec::new();
         for (partition_at, wanted) in asked.partitions.iter().enumerate() {
             let topic = parts.catalog.topic(asked.name.as_bytes());
             let placement = topic.and_then(|topic| place(topic, wanted.partition_index));
-            let found = find(placement, wanted.current_leader_epoch, wanted.timestamp, parts);
+            let found = match allowed {
+                Ok(()) => find(placement, wanted.current_leader_epoch, wanted.timestamp, parts),
+                Err(code) => Found::Error(code),
+            };
             let mut answer = ListOffsetsPartitionResponse::default()
                 .with_partition_index(wanted.partition_index);
             match found {
@@ -265,9 +269,13 @@ pub fn on_leader_epoch<P: Page>(
 ) {
     let mut topics = Vec::new();
     for asked in &request.topics {
+        let allowed = parts.sessions.rights(parts.catalog).topic(&asked.topic);
         let topic = parts.catalog.topic(asked.topic.as_bytes());
         let partitions = asked.partitions.iter().map(|wanted| {
             let answer = EpochEndOffset::default().with_partition(wanted.partition);
+            if let Err(code) = allowed {
+                return answer.with_error_code(code.code());
+            }
             let placement = topic.and_then(|topic| place(topic, wanted.partition));
             let Some(placement) = placement else {
                 return answer.with_error_code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code());

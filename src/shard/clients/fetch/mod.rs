@@ -14,21 +14,23 @@ use slab::Slab;
 use crate::journal::page::Page;
 use crate::kafka::api::FETCH_INDEX;
 use crate::kafka::error_code::ErrorCode;
-use crate::kafka::fetch::FetchResponseEncoder;
 use crate::kafka::header::RequestHeader;
+use crate::metadata::access::quota::QuotaKey;
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::model::ids::{ConnectionId, GroupId, PartitionKey, ReadId};
 use crate::model::position::{Offset, Position};
 use crate::model::time::Time;
 use crate::shard::boundary::input::IoFailure;
-use crate::shard::boundary::output::{LogLevel, Output, Part};
+use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::chunks::{Chunks, For};
 use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader, Step};
-use crate::shard::clients::fetch::response::fetch_response;
+use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
 use crate::shard::cluster::Cluster;
 use crate::shard::counters::FetchMetrics;
 use crate::shard::repair::{FoundBy, Repairs};
@@ -80,6 +82,8 @@ pub struct Parts<'a, P> {
     pub cluster: &'a Cluster,
     pub groups: &'a Groups<P>,
     pub connections: &'a mut Connections<P>,
+    pub sessions: &'a Sessions,
+    pub quotas: &'a mut Quotas,
     pub repairs: &'a mut Repairs,
     pub outputs: &'a mut VecDeque<Output<P>>,
 }
@@ -115,13 +119,16 @@ impl<P: Page> Fetches<P> {
         if request.session_id != 0 && !FULL_FETCH_EPOCHS.contains(&request.session_epoch) {
             // Fetch sessions aren't supported. The session id 0 in responses tells clients not to
             // use them.
-            let code = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
-            let version = header.api_version;
-            let encoder =
-                FetchResponseEncoder::begin(version, header.correlation_id, 0, code, 0, 0);
-            let bytes = encoder.finish(&[]).bytes;
-            parts.connections.traffic.error(FETCH_INDEX, code);
-            return parts.connections.answer_parts(ticket, vec![Part::Bytes(bytes.into())]);
+            return answer_empty(ticket, &header, ErrorCode::FETCH_SESSION_ID_NOT_FOUND, parts);
+        }
+        if parts.quotas.must_wait_to_fetch(ticket.connection, now) {
+            parts.quotas.throttle(
+                ticket.connection,
+                QuotaKey::FetchedBytes,
+                now,
+                parts.connections,
+            );
+            return answer_empty(ticket, &header, ErrorCode::NONE, parts);
         }
         let job = Job::of_fetch(now, ticket, header, request, parts);
         let id = self.jobs.insert(job);
@@ -383,6 +390,10 @@ impl<P: Page> Fetches<P> {
         match job.purpose {
             Purpose::Fetch(ref fetch) => {
                 self.count(&job, parts);
+                let (connection, key) = (job.ticket.connection, QuotaKey::FetchedBytes);
+                if parts.quotas.spend(connection, key, job.taken, now) {
+                    parts.quotas.throttle(connection, key, now, parts.connections);
+                }
                 let response = fetch_response(&job, fetch, parts);
                 parts.connections.answer_parts(job.ticket, response);
             }

@@ -3,21 +3,40 @@
 use bytes::Bytes;
 
 use crate::journal::page::Page;
+use crate::kafka::api::FETCH_INDEX;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
+use crate::kafka::header::RequestHeader;
 use crate::kafka::leader_hint::NodeEndpoint;
 use crate::partition::Partition;
 use crate::shard::boundary::output::Part;
+use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::fetch::Parts;
 use crate::shard::clients::fetch::job::{Fetch, Job, JobPart};
 use crate::shard::clients::fetch::reader::Piece;
+
+/// Answers a fetch without any partition.
+pub fn answer_empty<P>(
+    ticket: Ticket,
+    header: &RequestHeader,
+    code: ErrorCode,
+    parts: &mut Parts<'_, P>,
+) {
+    let (version, correlation_id) = (header.api_version, header.correlation_id);
+    let throttle_ms = parts.connections.throttle_ms(ticket.connection);
+    let encoder = FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, 0, 0);
+    parts.connections.traffic.error(FETCH_INDEX, code);
+    parts.connections.answer_parts(ticket, vec![Part::Bytes(encoder.finish(&[]).bytes.into())]);
+}
 
 /// The response to a finished job.
 pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>) -> Vec<Part<P>> {
     let (version, correlation_id) = (job.header.api_version, job.header.correlation_id);
     let topics = fetch.topics.len();
     let code = ErrorCode::NONE;
-    let mut encoder = FetchResponseEncoder::begin(version, correlation_id, 0, code, 0, topics);
+    let throttle_ms = parts.connections.throttle_ms(job.ticket.connection);
+    let mut encoder =
+        FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, 0, topics);
     let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
     let listener = parts.connections.listener(job.ticket.connection);
     let mut rest = job.parts.iter();

@@ -11,7 +11,7 @@ use crate::kafka::api::PRODUCE_INDEX;
 use crate::kafka::decode_error::DecodeError;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
-use crate::kafka::produce::{ProducePartition, ProduceRequest};
+use crate::kafka::produce::{ProducePartition, ProduceRequest, set_throttle_time};
 use crate::kafka::record_batch::{self, BatchError, BatchHeader, CODEC_NONE, Timestamps};
 use crate::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use crate::metadata::{Catalog, Topic, TopicConfig};
@@ -20,6 +20,7 @@ use crate::model::qos::Qos;
 use crate::model::time::{Now, Time, Wallclock};
 use crate::partition::Partition;
 use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::answers::{
     LastTemplate, encode_multi, encode_outcome, encode_refusal, error_of,
@@ -40,6 +41,7 @@ pub struct Produce<'a, P> {
     pub cluster: &'a Cluster,
     pub groups: &'a mut Groups<P>,
     pub connections: &'a mut Connections<P>,
+    pub sessions: &'a mut Sessions,
     pub requests: &'a mut Slab<MultiProduce>,
     pub template: &'a mut LastTemplate,
     /// The index in the catalog of the last batch's topic.
@@ -233,6 +235,14 @@ impl<'a, P: Page> Produce<'a, P> {
         let catalog = self.catalog;
         let refused = |code, why| ProduceOutcome::Refused(code, why);
         let topic = catalog.topic_again(partition.topic, self.last_topic);
+        if self.sessions.checks_writes {
+            let slot = topic.map(|_| *self.last_topic);
+            if request.transactional || !slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
+                let id = request.transactional_id;
+                let allowed = self.sessions.may_write(catalog, id, partition.topic, slot);
+                allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
+            }
+        }
         let topic = topic.ok_or(ProduceOutcome::UnknownPartition)?;
         let number = usize::try_from(partition.partition);
         let placement = number.ok().and_then(|number| topic.partitions.get(number));
@@ -320,8 +330,12 @@ impl<'a, P: Page> Produce<'a, P> {
                     true => self.connections.listener(single.ticket.connection),
                     false => ListenerId::default(),
                 };
+                let throttle_ms = self.connections.throttle_ms(single.ticket.connection);
                 self.connections.answer(single.ticket, |out| {
                     encode_outcome(out, cluster, template, &single, outcome, listener);
+                    if throttle_ms > 0 && !failed {
+                        set_throttle_time(out, single.version, throttle_ms);
+                    }
                 });
             }
             ProduceAnswer::Multi { request, part } => self.settle(request, part, outcome),
@@ -350,7 +364,14 @@ impl<'a, P: Page> Produce<'a, P> {
         }
         let cluster = self.cluster;
         let listener = self.connections.listener(multi.ticket.connection);
-        self.connections.answer(multi.ticket, |out| encode_multi(out, cluster, &multi, listener));
+        let throttle_ms = self.connections.throttle_ms(multi.ticket.connection);
+        let names_leader = |it: &ProduceOutcome| matches!(it, ProduceOutcome::Elsewhere(_));
+        self.connections.answer(multi.ticket, |out| {
+            encode_multi(out, cluster, &multi, listener);
+            if throttle_ms > 0 && !multi.outcomes.iter().any(names_leader) {
+                set_throttle_time(out, multi.header.api_version, throttle_ms);
+            }
+        });
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use hutong::cli::login::LoginArgs;
 
 use super::requests::Appetite;
 use crate::args::{ReportArgs, TargetArgs, any_time};
@@ -31,6 +32,9 @@ pub struct ConsumeArgs {
     /// Check the crc of every batch
     #[arg(long)]
     pub check_crc: bool,
+
+    #[command(flatten)]
+    pub login: LoginArgs,
 }
 
 /// How much consumers ask for. Each connection has one request in flight.

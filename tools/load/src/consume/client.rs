@@ -13,6 +13,7 @@ use hutong::kafka::record_batch::{BatchHeader, CODEC_NONE, batches, crc_matches}
 
 use super::requests::{Part, Requests};
 use crate::e2e::{Drain, Journey, read_stamp};
+use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
 use crate::net::connection::Connection;
 use crate::offsets::Positions;
 use crate::produce::STALE_ROUTES;
@@ -117,6 +118,7 @@ impl Consumer {
                 self.reset(part.partition, from);
                 return Got::Nothing;
             }
+            TOPIC_AUTHORIZATION_FAILED => return Got::Denied,
             code => {
                 interval.trouble(Trouble::Code(code), 1);
                 return if STALE_ROUTES.contains(&code) { Got::Elsewhere } else { Got::Nothing };
@@ -180,6 +182,7 @@ enum Got {
     Nothing,
     Records,
     Elsewhere,
+    Denied,
 }
 
 /// How many of a batch's records are at this offset or after it.
@@ -224,15 +227,19 @@ impl Client for Consumer {
             let Some(asked) = self.asked.take() else {
                 return Err(invalid("it answered a request that was never sent"));
             };
-            let mut got_records = false;
+            let (mut got_records, mut is_denied) = (false, false);
             self.expected = 0;
             let reading = self.reading.clone();
             let (correlation, error) =
                 reading.requests.read(frame, |part| match self.take_part(part, now, interval) {
                     Got::Records => got_records = true,
                     Got::Elsewhere => leads = Leads::Elsewhere,
+                    Got::Denied => is_denied = true,
                     Got::Nothing => {}
                 })?;
+            if is_denied {
+                return Err(io::Error::other(Denied::READ));
+            }
             if correlation != self.correlation {
                 return Err(invalid("it answered another request than the one that was sent"));
             }

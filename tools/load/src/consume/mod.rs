@@ -22,18 +22,19 @@ pub use requests::Requests;
 /// # Errors
 /// A message, if it couldn't begin.
 pub fn consume(args: &ConsumeArgs) -> anyhow::Result<Summary> {
+    let login = args.login.login()?;
     let mut place = Place::prepare(&args.target.place, &args.report.output)?;
-    let wish = args.target.wish_to_read();
+    let wish = args.target.wish_to_read(login);
     let name = wish.name.clone();
     let routes = Arc::new(prepare(&wish)?);
     let clients = at_least_one_each(args.target.connections, &routes);
     let threads = args.target.place.threads.min(clients);
-    let ends = args.until_end.then(|| offsets(&name, &routes, End::End)).transpose()?;
-    let version = fetch_version(&routes.brokers())?;
+    let ends = args.until_end.then(|| offsets(&wish, &routes, End::End)).transpose()?;
+    let version = fetch_version(&routes.brokers(), &wish.login)?;
     let reading = Arc::new(Reading {
         topic: 0,
         requests: Requests::new(&name, version, args.fetch.appetite())?,
-        positions: Positions::new(&offsets(&name, &routes, args.from)?),
+        positions: Positions::new(&offsets(&wish, &routes, args.from)?),
         until: ends,
         behind: None,
         check_crc: args.check_crc,

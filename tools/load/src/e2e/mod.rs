@@ -7,6 +7,7 @@ mod stamp;
 use std::sync::Arc;
 
 use clap::Args;
+use hutong::cli::login::LoginArgs;
 
 use crate::args::{NewTopicArgs, ReportArgs, SendArgs, TargetArgs, UsageError, at_least_one};
 use crate::compress::Codec;
@@ -50,6 +51,9 @@ pub struct E2eArgs {
 
     #[command(flatten)]
     pub fetch: FetchArgs,
+
+    #[command(flatten)]
+    pub login: LoginArgs,
 }
 
 /// Runs the workload and returns the results.
@@ -58,8 +62,9 @@ pub struct E2eArgs {
 /// A message, if it couldn't begin.
 pub fn e2e(args: &E2eArgs) -> anyhow::Result<Summary> {
     check_record_bytes(args.send.record_bytes)?;
+    let login = args.login.login()?;
     let mut place = Place::prepare(&args.target.place, &args.report.output)?;
-    let wish = args.target.wish(&args.created);
+    let wish = args.target.wish(&args.created, login);
     let routes = Arc::new(prepare(&wish)?);
     let producers = at_least_one_each(args.target.connections, &routes);
     let consumers = at_least_one_each(args.consumers, &routes);
@@ -72,11 +77,11 @@ pub fn e2e(args: &E2eArgs) -> anyhow::Result<Summary> {
     let journey = Journey::new(fastrand::u64(..), 1, None);
     let sending = sending(&args.send, &wish.name, pace, Codec::None, &routes)?;
     let sending = Arc::new(Sending { journey: Some(journey.clone()), ..sending });
-    let version = fetch_version(&routes.brokers())?;
+    let version = fetch_version(&routes.brokers(), &wish.login)?;
     let reading = Arc::new(Reading {
         topic: 0,
         requests: Requests::new(&wish.name, version, args.fetch.appetite())?,
-        positions: Positions::new(&offsets(&wish.name, &routes, End::End)?),
+        positions: Positions::new(&offsets(&wish, &routes, End::End)?),
         until: None,
         behind: None,
         check_crc: false,

@@ -6,15 +6,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use humantime::parse_duration;
-use hutong::cli::client::error_name;
+use hutong::cli::client::explained;
+use hutong::cli::login::LoginArgs;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitResponse, TopicName};
 
-use super::wire::{CORRELATION_AT, Links, answer, frame};
+use super::wire::Links;
 use super::{Cpu, TOPIC, create_topic, groups, text};
 use crate::args::Bootstrap;
+use crate::net::frames::{CORRELATION_AT, answer, frame};
 
 /// The version of the requests. Old brokers know it, too.
 const VERSION: i16 = 8;
@@ -46,6 +48,8 @@ pub struct CommitsArgs {
     /// The broker's process id, to tell what it uses of a core
     #[arg(long, value_name = "PID")]
     pid: Option<u32>,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 /// A group's request, and where its offset is.
@@ -59,11 +63,13 @@ pub fn commits(args: &CommitsArgs) -> anyhow::Result<()> {
     if args.groups == 0 || args.connections == 0 || args.window == 0 {
         bail!("--groups, --connections and --window must be 1 at least");
     }
-    create_topic(&args.bootstrap.brokers)?;
-    let mut links = Links::new()?;
+    let login = args.login.login()?;
+    create_topic(&args.bootstrap.brokers, &login)?;
+    let mut links = Links::new(login.clone())?;
     // For each connection, its coordinator's groups and whose turn it is.
     let mut turns: Vec<(Vec<Template>, usize)> = Vec::new();
-    for (coordinator, ids) in groups(&args.bootstrap.brokers, "load-commits", args.groups)? {
+    for (coordinator, ids) in groups(&args.bootstrap.brokers, &login, "load-commits", args.groups)?
+    {
         for _ in 0..args.connections {
             links.connect(&coordinator)?;
             turns.push((ids.iter().map(|id| template(id)).collect::<anyhow::Result<_>>()?, 0));
@@ -120,7 +126,7 @@ fn check(frame: &[u8]) -> anyhow::Result<()> {
     let mut codes = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
     match codes.next().context("an answer without a partition")? {
         0 => Ok(()),
-        code => bail!("a commit was refused: {}", error_name(code)),
+        code => bail!("a commit was refused: {}", explained(code)),
     }
 }
 

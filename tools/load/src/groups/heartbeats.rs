@@ -6,16 +6,18 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use humantime::parse_duration;
-use hutong::cli::client::error_name;
+use hutong::cli::client::explained;
+use hutong::cli::login::LoginArgs;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, GroupId, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest,
     TopicName,
 };
 
-use super::wire::{Links, answer, frame};
+use super::wire::Links;
 use super::{Cpu, TOPIC, create_topic, groups, text};
 use crate::args::Bootstrap;
+use crate::net::frames::{answer, frame};
 use crate::report::histogram;
 
 /// The last version in which a member can join with a single request. In later ones, it gets an id
@@ -60,6 +62,8 @@ pub struct HeartbeatsArgs {
     /// The broker's process id, to tell what it uses of a core
     #[arg(long, value_name = "PID")]
     pid: Option<u32>,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 /// A member. Its index is that of its connection.
@@ -84,11 +88,12 @@ pub fn heartbeats(args: &HeartbeatsArgs) -> anyhow::Result<()> {
     if args.groups == 0 || args.interval.is_zero() {
         bail!("--groups and --interval must be more than nothing");
     }
-    create_topic(&args.bootstrap.brokers)?;
-    let mut links = Links::new()?;
+    let login = args.login.login()?;
+    create_topic(&args.bootstrap.brokers, &login)?;
+    let mut links = Links::new(login.clone())?;
     let mut members = Vec::new();
     let name = format!("load-heartbeats-{}", std::process::id());
-    for (coordinator, ids) in groups(&args.bootstrap.brokers, &name, args.groups)? {
+    for (coordinator, ids) in groups(&args.bootstrap.brokers, &login, &name, args.groups)? {
         for group in ids {
             let link = links.connect(&coordinator)?;
             let id =
@@ -245,7 +250,7 @@ fn step(
     };
     match code {
         0 => Ok(next),
-        code => bail!("group {} can't be joined: {}", member.group, error_name(code)),
+        code => bail!("group {} can't be joined: {}", member.group, explained(code)),
     }
 }
 
@@ -258,6 +263,6 @@ fn check_beat(protocol: Protocol, answered: &[u8]) -> anyhow::Result<()> {
     };
     match code {
         0 => Ok(()),
-        code => bail!("a heartbeat was refused: {}", error_name(code)),
+        code => bail!("a heartbeat was refused: {}", explained(code)),
     }
 }

@@ -14,18 +14,16 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use hutong::cli::client::{Connection, Endpoint, error_name};
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{
-    CreateTopicsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId, TopicName,
-};
+use hutong::cli::client::{Connection, Endpoint, explained};
+use hutong::cli::login::Login;
+use kafka_protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, GroupId};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::routes::ANSWER_TIMEOUT;
+use crate::process::cpu_of;
+use crate::routes::{ANSWER_TIMEOUT, TopicWish, prepare};
 
 /// The topic that the groups subscribe to.
 const TOPIC: &str = "hutong-load-groups";
-const TOPIC_ALREADY_EXISTS: i16 = 36;
 /// How many groups one request names.
 const FOUND_AT_ONCE: usize = 1000;
 const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -42,29 +40,29 @@ fn text(text: &str) -> StrBytes {
 }
 
 /// Creates the topic with one partition, unless it exists.
-fn create_topic(brokers: &[Endpoint]) -> anyhow::Result<()> {
-    let topic = CreatableTopic::default()
-        .with_name(TopicName(text(TOPIC)))
-        .with_num_partitions(1)
-        .with_replication_factor(-1);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let answer = Connection::open_first(brokers, ANSWER_TIMEOUT)?.send(&request)?;
-    match answer.topics.first().map_or(0, |topic| topic.error_code) {
-        0 | TOPIC_ALREADY_EXISTS => Ok(()),
-        code => bail!("can't create topic {TOPIC}: {}", error_name(code)),
-    }
+fn create_topic(brokers: &[Endpoint], login: &Login) -> anyhow::Result<()> {
+    let wish = TopicWish {
+        brokers: brokers.to_vec(),
+        login: login.clone(),
+        name: TOPIC.to_owned(),
+        partitions: None,
+        create: true,
+        replication: -1,
+    };
+    prepare(&wish).map(drop)
 }
 
 /// Names `count` groups and returns them by their coordinators. Waits until these serve the groups,
 /// because a broker that is asked for the first time may have to create a topic for them.
 fn groups(
     brokers: &[Endpoint],
+    login: &Login,
     name: &str,
     count: usize,
 ) -> anyhow::Result<Vec<(Endpoint, Vec<String>)>> {
     let all: Vec<String> = (0..count).map(|number| format!("{name}-{number}")).collect();
     let mut found: BTreeMap<(String, u16), Vec<String>> = BTreeMap::new();
-    let mut connection = Connection::open_first(brokers, ANSWER_TIMEOUT)?;
+    let mut connection = Connection::open_first_as(brokers, ANSWER_TIMEOUT, login)?;
     let patience = Instant::now() + SERVED_TIMEOUT;
     for some in all.chunks(FOUND_AT_ONCE) {
         let keys: Vec<StrBytes> = some.iter().map(|id| text(id)).collect();
@@ -74,7 +72,7 @@ fn groups(
             let codes = answer.coordinators.iter().map(|it| it.error_code);
             Ok((first_error(codes), answer.coordinators))
         });
-        for coordinator in coordinators.context("the cluster knows no coordinator")? {
+        for coordinator in coordinators.context("can't find the groups' coordinators")? {
             let port = u16::try_from(coordinator.port).context("a port that is none")?;
             let at = (coordinator.host.to_string(), port);
             found.entry(at).or_default().push(coordinator.key.to_string());
@@ -83,7 +81,7 @@ fn groups(
     let found = found.into_iter().map(|((host, port), ids)| (Endpoint { host, port }, ids));
     let found: Vec<(Endpoint, Vec<String>)> = found.collect();
     for (coordinator, ids) in &found {
-        let mut connection = Connection::open(coordinator, ANSWER_TIMEOUT)?;
+        let mut connection = Connection::open_as(coordinator, ANSWER_TIMEOUT, login)?;
         for some in ids.chunks(FOUND_AT_ONCE) {
             let ids = some.iter().map(|id| GroupId(text(id))).collect();
             let request = DescribeGroupsRequest::default().with_groups(ids);
@@ -113,22 +111,9 @@ fn try_until<T>(
             (code, _) if NOT_YET.contains(&code) && Instant::now() < patience => {
                 std::thread::sleep(ASKED_AGAIN);
             }
-            (code, _) => bail!(error_name(code)),
+            (code, _) => bail!(explained(code)),
         }
     }
-}
-
-/// The CPU time that a process on this machine has used so far. The system counts it in steps of 10
-/// ms.
-fn cpu_of(pid: u32) -> anyhow::Result<Duration> {
-    let path = format!("/proc/{pid}/stat");
-    let stat = std::fs::read_to_string(&path)
-        .with_context(|| format!("can't read {path}: is {pid} the broker's process id?"))?;
-    // The fields follow the process name in parentheses, which may contain anything.
-    let (_, fields) = stat.rsplit_once(')').context("the system tells of processes otherwise")?;
-    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
-    let ticks: u64 = ticks.sum::<Result<u64, _>>()?;
-    Ok(Duration::from_millis(ticks * 10))
 }
 
 /// Measures how much of a core the broker uses.

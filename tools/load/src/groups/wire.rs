@@ -1,49 +1,19 @@
-//! Encodes requests and decodes responses, and watches many connections at once.
+//! Watches many connections at once.
 
 use std::io;
-use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::Context;
-use bytes::Bytes;
 use hutong::cli::client::Endpoint;
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use hutong::cli::login::Login;
 
+use crate::login::{is_refusal, open};
 use crate::net::connection::Connection;
 use crate::net::poller::Poller;
 
-/// Where the correlation id is in a request's frame. This counts the length prefix.
-pub const CORRELATION_AT: usize = 8;
-
-/// The complete frame of a request.
-pub fn frame<R: Request>(
-    version: i16,
-    correlation_id: i32,
-    request: &R,
-) -> anyhow::Result<Vec<u8>> {
-    let header = RequestHeader::default()
-        .with_request_api_key(R::KEY)
-        .with_request_api_version(version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(StrBytes::from_static_str("hutong-load")));
-    let mut frame = vec![0; 4];
-    header.encode(&mut frame, R::header_version(version))?;
-    request.encode(&mut frame, version)?;
-    let bytes = i32::try_from(frame.len() - 4)?;
-    frame[..4].copy_from_slice(&bytes.to_be_bytes());
-    Ok(frame)
-}
-
-/// Decodes a response from a frame without its length prefix.
-pub fn answer<R: Request>(version: i16, frame: &[u8]) -> anyhow::Result<R::Response> {
-    let mut bytes = Bytes::copy_from_slice(frame);
-    ResponseHeader::decode(&mut bytes, R::Response::header_version(version))?;
-    R::Response::decode(&mut bytes, version)
-}
-
 /// All connections, by their index.
 pub struct Links {
+    login: Login,
     poller: Poller,
     all: Vec<Connection>,
     writing: Vec<bool>,
@@ -51,8 +21,9 @@ pub struct Links {
 }
 
 impl Links {
-    pub fn new() -> anyhow::Result<Links> {
+    pub fn new(login: Login) -> anyhow::Result<Links> {
         Ok(Links {
+            login,
             poller: Poller::new()?,
             all: Vec::new(),
             writing: Vec::new(),
@@ -63,12 +34,10 @@ impl Links {
     /// Connects, and returns the connection's index.
     pub fn connect(&mut self, at: &Endpoint) -> anyhow::Result<usize> {
         let count = self.all.len();
-        let stream = TcpStream::connect((at.host.as_str(), at.port)).with_context(|| {
-            format!(
-                "can't reach {at} with connection {count} (`ulimit -n` bounds how many there are)"
-            )
+        let connection = open(at, &self.login).map_err(|error| match is_refusal(&error) {
+            true => error,
+            false => error.context(format!("connection {count} (`ulimit -n` bounds their number)")),
         })?;
-        let connection = Connection::new(stream)?;
         self.poller.add(connection.socket(), self.all.len())?;
         self.all.push(connection);
         self.writing.push(false);
@@ -110,12 +79,13 @@ impl Links {
         for link in writable {
             self.flush(link)?;
         }
-        for link in &self.ready {
-            let connection = &mut self.all[*link];
+        for place in 0..self.ready.len() {
+            let link = self.ready[place];
+            let connection = &mut self.all[link];
             let more = connection.read().context("the broker broke off")?;
             let mut failure = None;
             connection.frames(|frame| {
-                failure = failure.take().or(take(*link, frame).err());
+                failure = failure.take().or(take(link, frame).err());
                 Ok(())
             })?;
             if let Some(error) = failure {
@@ -124,6 +94,10 @@ impl Links {
             // If there is more to read, the next wait reports the connection again, because the
             // poller is level-triggered.
             let _ = more;
+            // A response may have been a step of a new login, for which requests wait.
+            if connection.unsent() > 0 {
+                self.flush(link)?;
+            }
         }
         Ok(())
     }

@@ -39,7 +39,7 @@ impl Cast {
         let (mut backlog, mut partitions) = (0, 0);
         let mut behind = Vec::new();
         for topic in topics {
-            let ends = offsets(&topic.wish.name, &topic.routes, End::End)?;
+            let ends = offsets(&topic.wish, &topic.routes, End::End)?;
             let here: Vec<u64> =
                 ends.iter().zip(&topic.begin).map(|(end, begin)| (end - begin) as u64).collect();
             backlog += here.iter().sum::<u64>() * subscriptions;
@@ -106,7 +106,7 @@ fn reading(
     behind: Option<Behind>,
     journey: Arc<Journey>,
 ) -> anyhow::Result<Reading> {
-    let version = fetch_version(&topic.routes.brokers())?;
+    let version = fetch_version(&topic.routes.brokers(), &topic.wish.login)?;
     Ok(Reading {
         topic: number,
         requests: Requests::new(&topic.wish.name, version, args.fetch.appetite())?,

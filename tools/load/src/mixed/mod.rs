@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use hutong::cli::login::{Login, LoginArgs};
 
 use crate::args::{Acks, OutputArgs, PlaceArgs, SendArgs};
 use crate::compress::Codec;
@@ -61,6 +62,9 @@ pub struct MixedArgs {
 
     #[command(flatten)]
     pub fetch: FetchArgs,
+
+    #[command(flatten)]
+    pub login: LoginArgs,
 }
 
 /// A topic of the workload.
@@ -80,8 +84,9 @@ struct Topic {
 /// A message, if it couldn't begin.
 pub fn mixed(args: &MixedArgs) -> anyhow::Result<Summary> {
     let workload = Workload::read(&args.workload)?;
+    let login = args.login.login()?;
     let mut place = Place::prepare(&args.place, &args.output)?;
-    let topics = (0..workload.topics).map(|number| Topic::prepare(args, &workload, number));
+    let topics = (0..workload.topics).map(|number| Topic::prepare(args, &login, &workload, number));
     let topics = topics.collect::<anyhow::Result<Vec<Topic>>>()?;
     if workload.backlog_bytes() > 0 {
         let built = build(args, &workload, &topics, &mut place)?;
@@ -93,9 +98,15 @@ pub fn mixed(args: &MixedArgs) -> anyhow::Result<Summary> {
 }
 
 impl Topic {
-    fn prepare(args: &MixedArgs, workload: &Workload, number: usize) -> anyhow::Result<Topic> {
+    fn prepare(
+        args: &MixedArgs,
+        login: &Login,
+        workload: &Workload,
+        number: usize,
+    ) -> anyhow::Result<Topic> {
         let wish = TopicWish {
             brokers: args.place.bootstrap.brokers.clone(),
+            login: login.clone(),
             name: format!("{}-{number}", args.topic),
             partitions: Some(workload.partitions_per_topic),
             create: true,
@@ -104,7 +115,7 @@ impl Topic {
         let routes = Arc::new(prepare(&wish)?);
         let producers = at_least_one_each(workload.producers_per_topic, &routes);
         let consumers = at_least_one_each(workload.consumers_per_subscription, &routes);
-        let begin = offsets(&wish.name, &routes, End::End)?;
+        let begin = offsets(&wish, &routes, End::End)?;
         Ok(Topic { wish, routes, producers, consumers, begin })
     }
 

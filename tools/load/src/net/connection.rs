@@ -1,9 +1,13 @@
 //! One non-blocking connection. It queues bytes to send, and splits what it receives into frames.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::cell::RefCell;
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
 
 use hutong::limits::FRAME_BYTES_MAX;
+use hutong::runtime::tls::session::Session;
+
+use super::renewal::Renewal;
 
 /// The least number of bytes that a read asks for.
 const READ_BYTES_MIN: usize = 16 << 10;
@@ -13,26 +17,49 @@ const READ_BYTES_MAX: usize = 512 << 10;
 /// there are more fields around the records.
 const ANSWER_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
+thread_local! {
+    /// TLS records between the socket and the session. All connections of a thread share this.
+    static RECORDS: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES_MAX]);
+}
+
 /// A connection. Its memory grows with the bytes in flight and isn't freed again.
-#[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
+    tls: Option<Session>,
+    /// The SASL session, if it has an end.
+    renewal: Option<Box<Renewal>>,
     out: Vec<u8>,
     sent: usize,
+    /// How many bytes of `out` may be sent. They are whole frames. The rest may have to wait for a
+    /// new login.
+    released: usize,
     input: Vec<u8>,
     /// How many bytes of `input` are filled.
     filled: usize,
 }
 
 impl Connection {
-    /// Takes over a connected socket.
+    /// Takes over a connected socket, whose handshake and login are done.
     ///
     /// # Errors
     /// The system's error, if the socket is closed.
-    pub fn new(stream: TcpStream) -> io::Result<Connection> {
+    pub fn new(
+        stream: TcpStream,
+        tls: Option<Session>,
+        renewal: Option<Renewal>,
+    ) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
-        Ok(Connection { stream, out: Vec::new(), sent: 0, input: Vec::new(), filled: 0 })
+        Ok(Connection {
+            stream,
+            tls,
+            renewal: renewal.map(Box::new),
+            out: Vec::new(),
+            sent: 0,
+            released: 0,
+            input: Vec::new(),
+            filled: 0,
+        })
     }
 
     /// The socket, so that a poller can watch it.
@@ -50,26 +77,60 @@ impl Connection {
         self.out.len() - self.sent
     }
 
-    /// Sends as much as the kernel accepts. Returns true if nothing is left.
+    /// Sends as much as the kernel accepts. Returns true if nothing waits for room in the socket.
     ///
     /// # Errors
     /// The connection is closed or broken.
     pub fn flush(&mut self) -> io::Result<bool> {
-        while self.sent < self.out.len() {
-            match self.stream.write(&self.out[self.sent..]) {
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(count) => self.sent += count,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.move_up();
-                    return Ok(false);
-                }
+        self.release()?;
+        let is_done = loop {
+            match self.write_released() {
+                Ok(()) => break true,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break false,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
+        };
+        self.move_up();
+        Ok(is_done)
+    }
+
+    /// Lets new requests go, unless a login must come first. An idle connection needs none: brokers
+    /// only mind the end of a session when the next request comes.
+    fn release(&mut self) -> io::Result<()> {
+        if let Some(renewal) = &mut self.renewal
+            && self.released < self.out.len()
+        {
+            if let Some(request) = renewal.next_request()? {
+                let at = self.released;
+                self.released += request.len();
+                self.out.splice(at..at, request);
+            }
+            if renewal.is_under_way() {
+                return Ok(());
+            }
         }
-        self.out.clear();
-        self.sent = 0;
-        Ok(true)
+        self.released = self.out.len();
+        Ok(())
+    }
+
+    /// Writes until the kernel has all released bytes. Many TLS records go with one system call.
+    fn write_released(&mut self) -> io::Result<()> {
+        loop {
+            if let Some(tls) = &mut self.tls {
+                tls.send(&mut self.stream)?;
+            }
+            let left = &self.out[self.sent..self.released];
+            let count = match &mut self.tls {
+                _ if left.is_empty() => return Ok(()),
+                Some(tls) => tls.write(&[IoSlice::new(left)])?,
+                None => self.stream.write(left)?,
+            };
+            if count == 0 {
+                return Err(ErrorKind::WriteZero.into());
+            }
+            self.sent += count;
+        }
     }
 
     /// Removes bytes that were sent from the front of the buffer once they are more than half of
@@ -78,6 +139,7 @@ impl Connection {
         if self.sent > self.out.len() / 2 {
             self.out.copy_within(self.sent.., 0);
             self.out.truncate(self.out.len() - self.sent);
+            self.released -= self.sent;
             self.sent = 0;
         }
     }
@@ -87,6 +149,12 @@ impl Connection {
     /// # Errors
     /// The connection is closed or broken. The error is `UnexpectedEof` if the broker closed it.
     pub fn read(&mut self) -> io::Result<bool> {
+        if let Some(tls) = &mut self.tls {
+            self.input.truncate(self.filled);
+            let more = read_records(&mut self.stream, tls, &mut self.input);
+            self.filled = self.input.len();
+            return more;
+        }
         // Whether these bytes can be a frame is for `frames` to say.
         let want = match next_frame_bytes(&self.input[..self.filled]) {
             Ok(Some(frame)) => frame.saturating_sub(self.filled),
@@ -114,7 +182,7 @@ impl Connection {
     }
 
     /// Passes each complete frame to `take`, without its length prefix, and removes it from the
-    /// buffer.
+    /// buffer. A flush must follow while bytes are unsent, because they may wait for a login.
     ///
     /// # Errors
     /// The bytes can't be a frame, or `take` returned an error. Both end the loop.
@@ -124,7 +192,14 @@ impl Connection {
             if self.filled - at < frame {
                 break;
             }
-            take(&self.input[at + 4..at + frame])?;
+            let response = &self.input[at + 4..at + frame];
+            let is_of_login = match &mut self.renewal {
+                Some(renewal) => renewal.takes(response)?,
+                None => false,
+            };
+            if !is_of_login {
+                take(response)?;
+            }
             at += frame;
         }
         self.remove(at);
@@ -153,6 +228,20 @@ impl Connection {
         self.input.copy_within(bytes..self.filled, 0);
         self.filled -= bytes;
     }
+}
+
+/// Reads TLS records once, and appends their plain text. Returns true if there may be more to read.
+fn read_records(stream: &mut TcpStream, tls: &mut Session, to: &mut Vec<u8>) -> io::Result<bool> {
+    RECORDS.with_borrow_mut(|records| match stream.read(records) {
+        Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
+        Ok(count) => {
+            tls.open(&records[..count], |plain| to.extend_from_slice(plain))?;
+            Ok(count == records.len())
+        }
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
+        Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
+        Err(error) => Err(error),
+    })
 }
 
 /// The size of the frame at the front, including its length prefix. `None` if the prefix isn't

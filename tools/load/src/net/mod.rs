@@ -4,4 +4,6 @@
 //! exactly when it sent a request, so nothing else may decide when its code runs.
 
 pub mod connection;
+pub mod frames;
 pub mod poller;
+pub mod renewal;

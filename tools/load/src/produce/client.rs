@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use super::Pace;
 use super::requests::{Answer, Requests};
 use crate::e2e::{Journey, stamp};
+use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
 use crate::net::connection::Connection;
 use crate::payload::Pool;
 use crate::report::{Flow, Interval, Kind, Trouble};
@@ -192,6 +193,9 @@ impl Client for Producer {
                 }
                 interval.trouble(Trouble::Code(answer.error), 1);
                 sending.lost(1);
+                if answer.error == TOPIC_AUTHORIZATION_FAILED {
+                    return Err(io::Error::other(Denied::WRITE));
+                }
                 return Ok(());
             }
             interval.produced.add(sending.one(bytes));

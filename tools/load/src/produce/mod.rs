@@ -44,8 +44,9 @@ impl Pace {
 /// # Errors
 /// A message, if it couldn't begin.
 pub fn produce(args: &ProduceArgs) -> anyhow::Result<Summary> {
+    let login = args.login.login()?;
     let mut place = Place::prepare(&args.target.place, &args.report.output)?;
-    let wish = args.target.wish(&args.created);
+    let wish = args.target.wish(&args.created, login);
     let routes = Arc::new(prepare(&wish)?);
     let clients = at_least_one_each(args.target.connections, &routes);
     let pace = match args.send.rate {

@@ -81,6 +81,9 @@ pub struct Summary {
     /// When the first request was due, in nanoseconds of the run's clock.
     #[serde(skip)]
     begin: u64,
+    /// Whether a fatal error has ended the run.
+    #[serde(skip)]
+    was_cut_short: bool,
     /// How long the measurement took, without the warm-up.
     pub seconds: f64,
     pub produced: Option<Throughput>,
@@ -116,6 +119,7 @@ impl Summary {
         let percentiles = |kind| Some((Kind::tag(kind), Percentiles::of(all.latency(kind)?)));
         let mut summary = Summary {
             begin,
+            was_cut_short: !failures.is_empty(),
             seconds,
             produced: throughput(all.produced, after_end.produced, seconds),
             consumed: throughput(all.consumed, after_end.consumed, seconds),
@@ -144,7 +148,7 @@ impl Summary {
     pub fn missing(&mut self, records: u64) {
         if records > 0 {
             self.errors.insert("never received".into(), records);
-            self.failures.push(format!("{} records were never received", count(records)));
+            self.fail_if_complete(format!("{} records were never received", count(records)));
         }
     }
 
@@ -152,7 +156,14 @@ impl Summary {
     pub fn drained(&mut self, backlog: Backlog) {
         self.backlog = Some(backlog);
         if backlog.drained_seconds.is_none() {
-            self.failures.push("the backlog was not drained before the end: run longer".into());
+            self.fail_if_complete("the backlog was not drained before the end: run longer".into());
+        }
+    }
+
+    /// Notes a failure, unless a fatal error has ended the run and so explains it.
+    fn fail_if_complete(&mut self, failure: String) {
+        if !self.was_cut_short {
+            self.failures.push(failure);
         }
     }
 
@@ -163,11 +174,11 @@ impl Summary {
 
     /// A reason why the run didn't do what was asked for.
     fn find_failures(&self, measured_nanos: u64) -> Option<String> {
-        if measured_nanos == 0 {
-            return Some("it ended before the warm-up was over: nothing was measured".into());
-        }
         if !self.failures.is_empty() {
             return None;
+        }
+        if measured_nanos == 0 {
+            return Some("it ended before the warm-up was over: nothing was measured".into());
         }
         let (wanted, flow) = (self.description.rate?, self.produced?);
         // A Poisson process is uneven by itself, so some deviation is allowed.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use hutong::cli::login::LoginArgs;
 
 use super::record::RECORD_BYTES_MIN;
 use crate::args::{Acks, Bootstrap, UsageError, at_least_one, rate, time};
@@ -97,6 +98,9 @@ pub struct VerifyArgs {
     /// Print the result as JSON
     #[arg(long)]
     pub json: bool,
+
+    #[command(flatten)]
+    pub login: LoginArgs,
 }
 
 impl VerifyArgs {

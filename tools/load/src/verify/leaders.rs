@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use hutong::cli::client::Endpoint;
+use hutong::cli::login::Login;
 
 use crate::routes::{Routes, look_up};
 
@@ -24,6 +25,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Leaders {
     routes: Mutex<Arc<Routes>>,
     stale: AtomicBool,
+    /// How to log in at each of them.
+    pub login: Login,
 }
 
 impl Leaders {
@@ -34,11 +37,12 @@ impl Leaders {
     /// The system can't start a thread.
     pub fn start(
         brokers: Vec<Endpoint>,
+        login: Login,
         topic: String,
         routes: Routes,
     ) -> anyhow::Result<Arc<Leaders>> {
         let routes = Mutex::new(Arc::new(routes));
-        let leaders = Arc::new(Leaders { routes, stale: AtomicBool::new(false) });
+        let leaders = Arc::new(Leaders { routes, stale: AtomicBool::new(false), login });
         let weak = Arc::downgrade(&leaders);
         thread::Builder::new()
             .name("leaders".into())
@@ -71,7 +75,7 @@ fn keep_asking(leaders: &Weak<Leaders>, mut brokers: Vec<Endpoint>, topic: &str)
         asked = Instant::now();
         // The broker that was asked last may be the one that is wrong.
         brokers.rotate_left(1);
-        match look_up(&brokers[0], topic, ANSWER_TIMEOUT) {
+        match look_up(&brokers[0], &leaders.login, topic, ANSWER_TIMEOUT) {
             Ok(Some(routes)) => {
                 for broker in routes.brokers() {
                     if !brokers.contains(broker) {

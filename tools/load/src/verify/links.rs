@@ -9,34 +9,42 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use hutong::cli::client::Endpoint;
+use hutong::cli::login::Login;
 
+use crate::login::{is_refusal, open};
 use crate::net::connection::Connection;
 use crate::net::poller::{Poller, Ready};
-use crate::routes::connect;
 
 /// The pause after the first failure.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between two tries.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// This many refused logins in a row end the run. A single one may come from a broker that has just
+/// started and doesn't know all users yet.
+const REFUSALS_MAX: u32 = 8;
 
 /// The connections of one thread. [`Links::to`] gives each broker's link a number.
 pub struct Links {
     poller: Poller,
     links: Vec<Link>,
     ready: Vec<Ready>,
+    login: Login,
+    /// The refusal that the next turn ends with.
+    refusal: Option<anyhow::Error>,
 }
 
 struct Link {
     at: Endpoint,
     state: State,
     pause: Duration,
+    refusals: u32,
 }
 
 enum State {
     Down { until: Instant },
-    Dialing(Receiver<Option<TcpStream>>),
+    Dialing(Receiver<anyhow::Result<Connection>>),
     Up { connection: Connection, watched_for_writing: bool },
 }
 
@@ -45,9 +53,9 @@ impl Links {
     ///
     /// # Errors
     /// The system has no descriptor left.
-    pub fn new() -> anyhow::Result<Links> {
+    pub fn new(login: Login) -> anyhow::Result<Links> {
         let poller = Poller::new().context("can't watch sockets")?;
-        Ok(Links { poller, links: Vec::new(), ready: Vec::new() })
+        Ok(Links { poller, links: Vec::new(), ready: Vec::new(), login, refusal: None })
     }
 
     /// The number of the link to a broker. A new link is created if there is none.
@@ -56,7 +64,7 @@ impl Links {
             return number;
         }
         let state = State::Down { until: Instant::now() };
-        self.links.push(Link { at: at.clone(), state, pause: PAUSE_MIN });
+        self.links.push(Link { at: at.clone(), state, pause: PAUSE_MIN, refusals: 0 });
         self.links.len() - 1
     }
 
@@ -69,15 +77,23 @@ impl Links {
     pub fn connection(&mut self, number: usize, now: Instant) -> Option<&mut Connection> {
         let link = &mut self.links[number];
         match &link.state {
-            State::Down { until } if now >= *until => link.state = dial(&link.at, now),
+            State::Down { until } if now >= *until => link.state = dial(&link.at, &self.login, now),
             State::Dialing(dialed) => match dialed.try_recv() {
-                Ok(Some(stream)) => {
-                    link.state = match watch(&self.poller, number, stream) {
-                        Ok(connection) => State::Up { connection, watched_for_writing: false },
+                Ok(Ok(connection)) => {
+                    link.refusals = 0;
+                    link.state = match self.poller.add(connection.socket(), number) {
+                        Ok(()) => State::Up { connection, watched_for_writing: false },
                         Err(_) => link.down(now),
                     }
                 }
-                Ok(None) | Err(TryRecvError::Disconnected) => link.state = link.down(now),
+                Ok(Err(error)) if is_refusal(&error) => {
+                    link.refusals += 1;
+                    link.state = link.down(now);
+                    if link.refusals >= REFUSALS_MAX {
+                        self.refusal = Some(error);
+                    }
+                }
+                Ok(Err(_)) | Err(TryRecvError::Disconnected) => link.state = link.down(now),
                 Err(TryRecvError::Empty) => {}
             },
             _ => {}
@@ -98,12 +114,15 @@ impl Links {
     /// `take` with its link's number. Returns the links that broke meanwhile.
     ///
     /// # Errors
-    /// The system can't wait for sockets.
+    /// The system can't wait for sockets, or a broker keeps refusing the login.
     pub fn turn(
         &mut self,
         timeout: Duration,
         mut take: impl FnMut(usize, &[u8]) -> io::Result<()>,
     ) -> anyhow::Result<Vec<usize>> {
+        if let Some(refusal) = self.refusal.take() {
+            return Err(refusal);
+        }
         let mut broken = Vec::new();
         for number in 0..self.links.len() {
             if self.flush(number).is_err() {
@@ -153,13 +172,16 @@ impl Link {
     }
 }
 
-fn dial(at: &Endpoint, now: Instant) -> State {
+fn dial(at: &Endpoint, login: &Login, now: Instant) -> State {
     let (dialed, result) = channel();
-    let at = at.clone();
+    let (at, login) = (at.clone(), login.clone());
     let dialer = thread::Builder::new().name("dialer".into()).spawn(move || {
-        let stream = connect(&at).ok().filter(|stream| !is_to_itself(stream));
+        let connection = open(&at, &login).and_then(|connection| {
+            ensure!(!is_to_itself(connection.socket()), "nobody listens at {at}");
+            Ok(connection)
+        });
         // The thread that wanted the connection may be gone.
-        let _ = dialed.send(stream);
+        let _ = dialed.send(connection);
     });
     match dialer {
         Ok(_) => State::Dialing(result),
@@ -172,10 +194,4 @@ fn dial(at: &Endpoint, now: Instant) -> State {
 /// start again, because its port is in use.
 fn is_to_itself(stream: &TcpStream) -> bool {
     matches!((stream.local_addr(), stream.peer_addr()), (Ok(here), Ok(there)) if here == there)
-}
-
-fn watch(poller: &Poller, number: usize, stream: TcpStream) -> io::Result<Connection> {
-    let connection = Connection::new(stream)?;
-    poller.add(connection.socket(), number)?;
-    Ok(connection)
 }

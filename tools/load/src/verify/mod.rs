@@ -32,6 +32,7 @@ use clap::Parser;
 use args::VerifyArgs;
 pub use checker::{Anomaly, Example, Found};
 use hutong::cli::bootstrap;
+use hutong::cli::login::Login;
 use hutong_hist::units::count;
 pub use report::Report;
 
@@ -96,16 +97,18 @@ impl Running {
     /// # Errors
     /// A message, if the arguments are wrong or the run can't begin.
     pub fn start<'a>(line: impl IntoIterator<Item = &'a str>) -> anyhow::Result<Running> {
-        Running::begin(bootstrap::parse::<Line>(line)?.args, Arc::default())
+        let args = bootstrap::parse::<Line>(line)?.args;
+        let login = args.login.login()?;
+        Running::begin(args, login, Arc::default())
     }
 
-    fn begin(args: VerifyArgs, stop: Arc<AtomicBool>) -> anyhow::Result<Running> {
+    fn begin(args: VerifyArgs, login: Login, stop: Arc<AtomicBool>) -> anyhow::Result<Running> {
         args.validate()?;
         let progress = Arc::new(Progress::default());
         let (of_run, stop_run) = (progress.clone(), stop.clone());
         let thread = thread::Builder::new()
             .name("verify".into())
-            .spawn(move || session::run(&args, &of_run, &stop_run))
+            .spawn(move || session::run(&args, login, &of_run, &stop_run))
             .context("can't start a thread")?;
         Ok(Running { progress, stop, thread })
     }
@@ -134,9 +137,11 @@ impl Running {
 /// # Errors
 /// A message, if the run couldn't begin or finish.
 pub(crate) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
+    // Ctrl-C must still end the process while it asks for a password.
+    let login = args.login.login()?;
     let stop = Arc::new(AtomicBool::new(false));
     crate::signals::stop_on_signal(stop.clone())?;
-    let running = Running::begin(args.clone(), stop)?;
+    let running = Running::begin(args.clone(), login, stop)?;
     show_progress(&running);
     let report = running.finish()?;
     if args.json {

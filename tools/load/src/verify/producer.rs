@@ -13,6 +13,7 @@ use super::leaders::Leaders;
 use super::links::Links;
 use super::outbox::{Ending, Outbox};
 use super::record::{Stamp, batch};
+use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
 use crate::produce::requests::Requests;
 
 /// How long to wait for sockets at most.
@@ -88,7 +89,7 @@ impl Producer {
         let timeout_ms = plan.request_timeout.as_millis() as i32;
         Ok(Producer {
             requests: Requests::new(&plan.topic, plan.acks, timeout_ms),
-            links: Links::new()?,
+            links: Links::new(leaders.login.clone())?,
             in_flight: Vec::new(),
             outboxes: (0..plan.partitions).map(|_| Outbox::new(plan.producer_id)).collect(),
             correlation_id: 0,
@@ -105,7 +106,7 @@ impl Producer {
     /// old to get one. Returns the outcomes for each partition.
     ///
     /// # Errors
-    /// The system can't wait for sockets.
+    /// The system can't wait for sockets, or the broker refuses the login or the right to write.
     pub fn run(mut self) -> anyhow::Result<Vec<Told>> {
         loop {
             let now = Instant::now();
@@ -191,7 +192,7 @@ impl Producer {
     fn turn(&mut self) -> anyhow::Result<()> {
         let wait = if self.plan.rate.is_some() { PACED_WAIT } else { IDLE_WAIT };
         let (in_flight, outboxes) = (&mut self.in_flight, &mut self.outboxes);
-        let (mut acknowledged, mut stale) = (0, false);
+        let (mut acknowledged, mut stale, mut is_denied) = (0, false, false);
         let broken = self.links.turn(wait, |link, frame| {
             let answer = self.requests.read(frame)?;
             let front = in_flight[link].front();
@@ -203,6 +204,7 @@ impl Producer {
                 return Err(io::Error::other("it answered something else"));
             };
             let ending = Ending::Answered { error: answer.error, base_offset: answer.base_offset };
+            is_denied |= answer.error == TOPIC_AUTHORIZATION_FAILED;
             stale |= answer.error != 0;
             let outbox = &mut outboxes[request.partition];
             acknowledged += outbox.ended(request.first, ending, Instant::now());
@@ -210,6 +212,10 @@ impl Producer {
             Ok(())
         })?;
         self.progress.count(acknowledged, 0);
+        // Once records are acknowledged, a denial is an outcome like others, and is checked.
+        if is_denied && self.progress.acknowledged() == 0 {
+            return Err(Denied::WRITE.into());
+        }
         if stale || !broken.is_empty() {
             self.leaders.are_stale();
         }

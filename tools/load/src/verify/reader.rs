@@ -13,6 +13,7 @@ use super::links::Links;
 use super::record::{Value, values};
 use super::runs::Run;
 use crate::consume::requests::{Appetite, Part, Requests};
+use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
 
 /// How long to wait for sockets at most.
 const IDLE_WAIT: Duration = Duration::from_millis(5);
@@ -63,6 +64,7 @@ struct Log {
     /// Whether the last response had an error that means that the leader may have changed.
     stale: bool,
     failed: bool,
+    is_denied: bool,
     records: u64,
 }
 
@@ -84,14 +86,22 @@ impl Reader {
         let views = begins.iter().map(view).collect();
         Ok(Reader {
             requests: Requests::new(topic, FETCH_VERSION, APPETITE)?,
+            links: Links::new(leaders.login.clone())?,
             leaders,
-            links: Links::new()?,
             request_timeout,
             asked: BTreeMap::new(),
             not_before: BTreeMap::new(),
             correlation_id: 0,
             first: 0,
-            log: Log { run, views, ends, stale: false, failed: false, records: 0 },
+            log: Log {
+                run,
+                views,
+                ends,
+                stale: false,
+                failed: false,
+                is_denied: false,
+                records: 0,
+            },
         })
     }
 
@@ -99,7 +109,7 @@ impl Reader {
     /// arrived. Returns how many records of the run they had.
     ///
     /// # Errors
-    /// The system can't wait for sockets.
+    /// The system can't wait for sockets, or the broker refuses the login or the right to read.
     pub fn turn(&mut self) -> anyhow::Result<u64> {
         let now = Instant::now();
         self.ask(now);
@@ -125,6 +135,9 @@ impl Reader {
             }
             Ok(())
         })?;
+        if self.log.is_denied {
+            return Err(Denied::READ.into());
+        }
         late.retain(|link| self.asked.contains_key(link));
         late.iter().for_each(|&link| self.links.cut(link, now));
         broken.extend(late);
@@ -216,6 +229,7 @@ impl Log {
                 view.until = part.log_start;
             }
             OFFSET_OUT_OF_RANGE => self.failed = true,
+            TOPIC_AUTHORIZATION_FAILED => self.is_denied = true,
             _ => (self.stale, self.failed) = (true, true),
         }
     }

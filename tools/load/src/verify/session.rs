@@ -7,7 +7,8 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
-use hutong::cli::client::{Connection, Endpoint, error_name};
+use hutong::cli::client::{Connection, Endpoint, explained};
+use hutong::cli::login::Login;
 use kafka_protocol::messages::InitProducerIdRequest;
 
 use super::Progress;
@@ -46,17 +47,19 @@ struct Session<'a> {
 /// A message, if the run couldn't begin or finish.
 pub fn run(
     args: &VerifyArgs,
+    login: Login,
     progress: &Arc<Progress>,
     stop: &Arc<AtomicBool>,
 ) -> anyhow::Result<Report> {
     match &args.check {
-        Some(file) => check_later(args, progress, State::load(file)?),
-        None => produce_and_check(args, progress, stop),
+        Some(file) => check_later(args, login, progress, State::load(file)?),
+        None => produce_and_check(args, login, progress, stop),
     }
 }
 
 fn produce_and_check(
     args: &VerifyArgs,
+    login: Login,
     progress: &Arc<Progress>,
     stop: &Arc<AtomicBool>,
 ) -> anyhow::Result<Report> {
@@ -72,17 +75,18 @@ fn produce_and_check(
         // If the file can't be written, it is better to know that now than after an hour.
         state.save(file)?;
     }
-    let session = Session::begin(args, progress, args.topic.clone(), run, args.partitions)?;
+    let session = Session::begin(args, login, progress, args.topic.clone(), run, args.partitions)?;
     // The consumers' start offsets are read before the first record of this run is written.
-    let begins = offsets(&session.brokers, &session.topic, session.partitions, END)?;
+    let begins =
+        offsets(&session.brokers, &session.leaders.login, &session.topic, session.partitions, END)?;
     let consumers_stop = Arc::new(AtomicBool::new(false));
     let consumers: Vec<_> = (0..args.consumers)
-        .map(|_| session.start_consumer(&begins, &consumers_stop))
+        .map(|_| session.start_consumer(&begins, &consumers_stop, stop))
         .collect::<anyhow::Result<_>>()?;
     let producers: Vec<_> = (0..args.producers)
         .map(|number| session.start_producer(number as u32, stop))
         .collect::<anyhow::Result<_>>()?;
-    state.told = producers.into_iter().map(joined).collect::<anyhow::Result<_>>()?;
+    state.told = stop_on_error(producers.into_iter().map(joined).collect(), &consumers_stop)?;
     let saved = args.state.as_ref().map_or(Ok(()), |file| state.save(file));
     let mut report = session.finish(&state, || {
         thread::sleep(if args.consumers > 0 { CATCH_UP } else { Duration::ZERO });
@@ -95,6 +99,7 @@ fn produce_and_check(
 
 fn check_later(
     args: &VerifyArgs,
+    login: Login,
     progress: &Arc<Progress>,
     state: State,
 ) -> anyhow::Result<Report> {
@@ -102,8 +107,14 @@ fn check_later(
         bail!("the run that kept this state did not get to the end of its sending");
     };
     let partitions = Some(told.len() as i32);
-    let session = Session::begin(args, progress, state.topic.clone(), state.run, partitions)?;
+    let session =
+        Session::begin(args, login, progress, state.topic.clone(), state.run, partitions)?;
     session.finish(&state, || Ok(Vec::new()))
+}
+
+/// Tells other threads to stop if one has failed, because the run can't have a result any more.
+fn stop_on_error<T>(result: anyhow::Result<T>, stop: &AtomicBool) -> anyhow::Result<T> {
+    result.inspect_err(|_| stop.store(true, Ordering::Relaxed))
 }
 
 fn joined<T>(thread: JoinHandle<anyhow::Result<T>>) -> anyhow::Result<T> {
@@ -113,6 +124,7 @@ fn joined<T>(thread: JoinHandle<anyhow::Result<T>>) -> anyhow::Result<T> {
 impl<'a> Session<'a> {
     fn begin(
         args: &'a VerifyArgs,
+        login: Login,
         progress: &'a Arc<Progress>,
         topic: String,
         run: u64,
@@ -121,6 +133,7 @@ impl<'a> Session<'a> {
         let wish = TopicWish {
             create: true,
             brokers: args.bootstrap.brokers.clone(),
+            login,
             name: topic.clone(),
             partitions,
             replication: args.replication,
@@ -133,7 +146,7 @@ impl<'a> Session<'a> {
                 brokers.push(broker.clone());
             }
         }
-        let leaders = Leaders::start(brokers.clone(), topic.clone(), routes)?;
+        let leaders = Leaders::start(brokers.clone(), wish.login, topic.clone(), routes)?;
         Ok(Session { args, topic, run, brokers, leaders, progress, partitions })
     }
 
@@ -164,9 +177,10 @@ impl<'a> Session<'a> {
             stop: stop.clone(),
         };
         let producer = Producer::new(plan, self.leaders.clone(), self.progress.clone())?;
+        let stop = stop.clone();
         thread::Builder::new()
             .name(format!("producer-{number}"))
-            .spawn(move || producer.run())
+            .spawn(move || stop_on_error(producer.run(), &stop))
             .context("can't start a thread")
     }
 
@@ -177,11 +191,11 @@ impl<'a> Session<'a> {
             .with_transactional_id(None)
             .with_transaction_timeout_ms(ID_TIMEOUT.as_millis() as i32);
         for broker in self.brokers.iter().cycle() {
-            let answer = Connection::open(broker, ID_TIMEOUT)
+            let answer = Connection::open_as(broker, ID_TIMEOUT, &self.leaders.login)
                 .and_then(|mut connection| connection.send(&request));
             let failure = match answer {
                 Ok(answer) if answer.error_code == 0 => return Ok(*answer.producer_id),
-                Ok(answer) => anyhow!("{broker}: {}", error_name(answer.error_code)),
+                Ok(answer) => anyhow!("{broker}: {}", explained(answer.error_code)),
                 Err(error) => error.into(),
             };
             if Instant::now() > deadline {
@@ -196,14 +210,16 @@ impl<'a> Session<'a> {
         &self,
         begins: &[i64],
         stop: &Arc<AtomicBool>,
+        stop_sending: &Arc<AtomicBool>,
     ) -> anyhow::Result<JoinHandle<anyhow::Result<Vec<View>>>> {
         let mut reader = self.reader(begins, vec![i64::MAX; self.partitions])?;
         let (stop, progress) = (stop.clone(), self.progress.clone());
+        let stop_sending = stop_sending.clone();
         thread::Builder::new()
             .name("consumer".into())
             .spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
-                    progress.consumed(reader.turn()?);
+                    progress.consumed(stop_on_error(reader.turn(), &stop_sending)?);
                 }
                 Ok(reader.finish())
             })
@@ -230,7 +246,8 @@ impl<'a> Session<'a> {
         let mut report = Report::new(&setting, &state.told);
         self.progress.next_phase();
         let acked_ends = state.acked_ends(self.partitions);
-        let settled = settle(&self.brokers, &self.topic, &acked_ends, self.args.settle);
+        let settled =
+            settle(&self.brokers, &self.leaders.login, &self.topic, &acked_ends, self.args.settle);
         let live = end_consumers()?;
         report.consumed(&live);
         self.progress.next_phase();

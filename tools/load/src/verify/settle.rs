@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use hutong::cli::client::{Endpoint, error_name};
 use hutong::cli::cluster::topic;
+use hutong::cli::login::Login;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
@@ -38,6 +39,7 @@ pub struct Span {
 /// Why some partition couldn't be asked for its end until the timeout.
 pub fn settle(
     brokers: &[Endpoint],
+    login: &Login,
     name: &str,
     acked_ends: &[i64],
     timeout: Duration,
@@ -45,7 +47,7 @@ pub fn settle(
     let deadline = Instant::now() + timeout;
     let mut still: Option<(Instant, Vec<i64>)> = None;
     loop {
-        let found = offsets(brokers, name, acked_ends.len(), END);
+        let found = offsets(brokers, login, name, acked_ends.len(), END);
         let now = Instant::now();
         match found {
             Ok(ends) => {
@@ -55,7 +57,7 @@ pub fn settle(
                 };
                 let holds_all = ends.iter().zip(acked_ends).all(|(end, acked)| end >= acked);
                 if (holds_all && now >= since + STABLE) || now >= deadline {
-                    let begins = offsets(brokers, name, acked_ends.len(), BEGINNING)?;
+                    let begins = offsets(brokers, login, name, acked_ends.len(), BEGINNING)?;
                     return Ok(Span { begins, ends });
                 }
                 still = Some((since, ends));
@@ -78,11 +80,12 @@ pub fn settle(
 /// A message about the first partition that can't be asked.
 pub fn offsets(
     brokers: &[Endpoint],
+    login: &Login,
     name: &str,
     partitions: usize,
     which: i64,
 ) -> anyhow::Result<Vec<i64>> {
-    let mut cluster = reach(brokers)?;
+    let mut cluster = reach(brokers, login)?;
     let metadata = cluster.metadata(Some(&[name.to_owned()]))?;
     let found = metadata.topics.first().filter(|topic| topic.error_code == 0);
     let found = found.with_context(|| format!("there is no topic {name} now"))?;

@@ -27,7 +27,7 @@ pub trait Client: Send {
     ///
     /// # Errors
     /// The broker sent something else than the next response, so the connection can't be used any
-    /// more.
+    /// more. An error with a [`crate::login::Denied`] inside ends the run.
     fn take(
         &mut self,
         from: &mut Connection,

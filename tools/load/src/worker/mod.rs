@@ -9,8 +9,10 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
 use anyhow::Context;
+use hutong::cli::login::Login;
 
 use crate::clock::{Clock, thread_cpu_nanos};
+use crate::login::Denied;
 use crate::net::poller::{Poller, Ready};
 use crate::pace::Arrivals;
 use crate::report::{Interval, Report, Span, Trouble};
@@ -68,10 +70,10 @@ impl Connected {
     ///
     /// # Errors
     /// A message, if a broker can't be reached or the system has no more sockets.
-    pub fn open(jobs: Vec<Job>) -> anyhow::Result<Connected> {
+    pub fn open(jobs: Vec<Job>, login: &Login) -> anyhow::Result<Connected> {
         let poller = Poller::new().context("can't watch sockets")?;
         let slots = jobs.into_iter().enumerate();
-        let slots = slots.map(|(token, job)| Slot::open(job, &poller, token));
+        let slots = slots.map(|(token, job)| Slot::open(job, login, &poller, token));
         let slots = slots.collect::<anyhow::Result<Vec<Slot>>>()?;
         Ok(Connected { poller, slots })
     }
@@ -212,7 +214,7 @@ impl Worker {
         }
         for ready in &ready {
             let now = match ready.readable {
-                true => self.read(ready.token),
+                true => self.read(ready.token)?,
                 false => self.plan.clock.nanos(),
             };
             self.send(ready.token, now);
@@ -295,17 +297,20 @@ impl Worker {
     }
 
     /// Reads responses, and returns the time when they were read.
-    fn read(&mut self, token: usize) -> u64 {
+    fn read(&mut self, token: usize) -> Result<u64, Denied> {
         let slot = &mut self.slots[token];
-        let Some(connection) = &mut slot.connection else { return self.plan.clock.nanos() };
+        let Some(connection) = &mut slot.connection else { return Ok(self.plan.clock.nanos()) };
         let read = connection.read();
         let now = self.plan.clock.nanos();
         match read.and_then(|_| slot.client.take(connection, now, &mut self.interval)) {
             Ok(Leads::AsBefore) => {}
             Ok(Leads::Elsewhere) => self.reroute(token),
-            Err(_) => self.disconnected(token),
+            Err(error) => match Denied::inside(&error) {
+                Some(denied) => return Err(denied),
+                None => self.disconnected(token),
+            },
         }
-        now
+        Ok(now)
     }
 
     fn disconnected(&mut self, token: usize) {
@@ -345,8 +350,8 @@ impl Worker {
             match reply {
                 Reply::Failed(reason) => anyhow::bail!(reason),
                 Reply::Moved { topic, routes } => self.share_again(topic, &routes),
-                Reply::Rerouted { token, routes, stream } => {
-                    self.slots[token].reopen(&routes, stream, &self.poller, token)?;
+                Reply::Rerouted { token, routes, connection } => {
+                    self.slots[token].reopen(&routes, connection, &self.poller, token)?;
                     self.send(token, self.plan.clock.nanos());
                 }
             }

@@ -1,15 +1,16 @@
 //! A client of a worker, with its connection.
 
 use std::io;
-use std::net::TcpStream;
 use std::sync::Arc;
 
 use anyhow::Context;
+use hutong::cli::login::Login;
 
 use super::client::Client;
+use crate::login::open;
 use crate::net::connection::Connection;
 use crate::net::poller::Poller;
-use crate::routes::{Routes, Share, connect};
+use crate::routes::{Routes, Share};
 use hutong::cli::client::Endpoint;
 
 /// A client before it is connected: what it does, and where it belongs.
@@ -41,11 +42,11 @@ impl Slot {
     ///
     /// # Errors
     /// A message, if the broker can't be reached or the system has no more sockets.
-    pub fn open(job: Job, poller: &Poller, token: usize) -> anyhow::Result<Slot> {
+    pub fn open(job: Job, login: &Login, poller: &Poller, token: usize) -> anyhow::Result<Slot> {
         let Job { mut client, topic, routes, share } = job;
         let (broker, partitions) =
             routes.pick(share).context("no partition of the topic has a leader")?;
-        let connection = watch(poller, token, connect(&broker)?)
+        let connection = watch(poller, token, open(&broker, login)?)
             .with_context(|| format!("can't use a connection to {broker}"))?;
         client.assign(partitions);
         Ok(Slot {
@@ -67,13 +68,13 @@ impl Slot {
     pub fn reopen(
         &mut self,
         routes: &Routes,
-        stream: TcpStream,
+        connection: Connection,
         poller: &Poller,
         token: usize,
     ) -> anyhow::Result<()> {
         let share = routes.pick(self.share);
         let (broker, partitions) = share.expect("the router has connected it to a leader");
-        self.connection = Some(watch(poller, token, stream).context("can't use a connection")?);
+        self.connection = Some(watch(poller, token, connection).context("can't use a connection")?);
         self.broker = broker;
         self.client.assign(partitions);
         Ok(())
@@ -94,8 +95,7 @@ impl Slot {
     }
 }
 
-fn watch(poller: &Poller, token: usize, stream: TcpStream) -> io::Result<Connection> {
-    let connection = Connection::new(stream)?;
+fn watch(poller: &Poller, token: usize, connection: Connection) -> io::Result<Connection> {
     poller.add(connection.socket(), token)?;
     Ok(connection)
 }

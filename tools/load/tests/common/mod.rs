@@ -47,21 +47,20 @@ impl Server {
         })
     }
 
-    /// Starts a broker, if its binary exists. Cargo only builds it for tests of the whole
-    /// workspace.
+    /// Starts a broker, if its binary exists.
     pub fn broker(data: &Path) -> Option<Server> {
-        let binary = Path::new(LOAD).with_file_name("hutong");
-        if !binary.exists() {
-            eprintln!("{} is not built: not tested", binary.display());
-            return None;
-        }
-        let mut command = Command::new(binary);
+        let mut command = Command::new(broker_binary()?);
         command.args(["serve", "--listen", "127.0.0.1:0", "--shards", "1", "--no-pin"]);
         command.args(["--segment-bytes", "32MiB", "--data-dir"]).arg(data);
-        Some(Server::start(command, |line| {
+        Some(Server::serve(command))
+    }
+
+    /// Runs a command line of `hutong serve`.
+    pub fn serve(command: Command) -> Server {
+        Server::start(command, |line| {
             let at = line.strip_prefix("hutong ready:")?.split(" at ").nth(1)?;
-            Some(at.split(',').next()?.to_owned())
-        }))
+            Some(at.split([',', ' ']).next()?.to_owned())
+        })
     }
 
     fn start(mut command: Command, address: impl Fn(&str) -> Option<String>) -> Server {
@@ -89,6 +88,16 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// The broker's binary, if it exists. Cargo only builds it for tests of the whole workspace.
+pub fn broker_binary() -> Option<PathBuf> {
+    let binary = Path::new(LOAD).with_file_name("hutong");
+    if !binary.exists() {
+        eprintln!("{} is not built: not tested", binary.display());
+        return None;
+    }
+    Some(binary)
 }
 
 /// Runs the load generator until it ends.

@@ -4,6 +4,9 @@
 //! response is limited by the frame's size only: `kafka-protocol` trusts the counts inside it. That
 //! is good enough for a tool whose user chooses the server.
 
+mod codes;
+mod secure;
+
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -18,6 +21,12 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Message, Request, StrBytes, VersionRange,
 };
+
+pub(super) use codes::check;
+pub use codes::{error_name, explained, server_error};
+
+use super::login::Login;
+use crate::runtime::tls::client::{ClientStream, is_tls_record};
 
 /// The largest response that is accepted.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -94,12 +103,27 @@ pub enum ClientError {
     /// The request can't be encoded in the version that the broker knows.
     #[error("{at} is too old for this {what} request: {cause}")]
     Unwritable { at: Endpoint, what: &'static str, cause: String },
+    /// The TLS handshake or the login failed, or was forgotten.
+    #[error("can't connect to {at}: {why}")]
+    Refused { at: Endpoint, why: String },
+}
+
+impl ClientError {
+    /// Whether the settings of TLS or of the login must change before another try.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self, ClientError::Refused { .. })
+    }
 }
 
 /// A connection, and the API versions that its broker knows.
 pub struct Connection {
     at: Endpoint,
-    stream: TcpStream,
+    stream: ClientStream,
+    login: Login,
+    /// When the session began and how long it lasts, if the broker limits it.
+    session: Option<(Instant, Duration)>,
+    /// Whether the broker has answered a request that a SASL listener takes only after a login.
+    is_admitted: bool,
     timeout: Duration,
     versions: Vec<ApiVersion>,
     correlation_id: i32,
@@ -108,15 +132,32 @@ pub struct Connection {
 impl Connection {
     /// Connects and asks for the API versions. Each later response must come within `timeout`.
     pub fn open(at: &Endpoint, timeout: Duration) -> Result<Connection, ClientError> {
-        let stream = dial(at, timeout.min(CONNECT_TIMEOUT))
+        Connection::open_as(at, timeout, &Login::default())
+    }
+
+    /// Like [`open`](Connection::open), with TLS and SASL as `login` has them.
+    pub fn open_as(
+        at: &Endpoint,
+        timeout: Duration,
+        login: &Login,
+    ) -> Result<Connection, ClientError> {
+        let socket = dial(at, timeout.min(CONNECT_TIMEOUT))
             .map_err(|cause| ClientError::Unreachable { at: at.clone(), cause })?;
-        let versions = Vec::new();
-        let mut connection =
-            Connection { at: at.clone(), stream, timeout, versions, correlation_id: 0 };
+        let mut connection = Connection {
+            at: at.clone(),
+            stream: secure::stream(socket, at, login)?,
+            login: login.clone(),
+            session: None,
+            is_admitted: false,
+            timeout,
+            versions: Vec::new(),
+            correlation_id: 0,
+        };
         connection.versions = connection.ask_versions().map_err(|error| match error {
             ClientError::Broken { at, .. } => ClientError::Starting { at },
             error => error,
         })?;
+        connection.log_in()?;
         Ok(connection)
     }
 
@@ -126,23 +167,46 @@ impl Connection {
     /// # Errors
     /// Why the last broker couldn't be reached.
     pub fn open_first(brokers: &[Endpoint], timeout: Duration) -> Result<Connection, ClientError> {
+        Connection::open_first_as(brokers, timeout, &Login::default())
+    }
+
+    /// Like [`open_first`](Connection::open_first), with TLS and SASL as `login` has them.
+    ///
+    /// # Errors
+    /// The first refusal, or else why the last broker couldn't be reached.
+    pub fn open_first_as(
+        brokers: &[Endpoint],
+        timeout: Duration,
+        login: &Login,
+    ) -> Result<Connection, ClientError> {
         let until = Instant::now() + timeout;
         loop {
             let (mut is_starting, mut problem) = (false, None);
             for at in brokers {
-                match Connection::open(at, timeout) {
+                match Connection::open_as(at, timeout, login) {
                     Ok(connection) => return Ok(connection),
                     Err(error) => {
                         is_starting |= matches!(error, ClientError::Starting { .. });
-                        problem = Some(error);
+                        problem = problem.filter(ClientError::is_refusal).or(Some(error));
                     }
                 }
             }
-            if !is_starting || Instant::now() >= until {
-                return Err(problem.expect("a broker is named"));
+            let problem = problem.expect("a broker is named");
+            if !is_starting || problem.is_refusal() || Instant::now() >= until {
+                return Err(problem);
             }
             std::thread::sleep(START_PAUSE);
         }
+    }
+
+    /// The lifetime of the session from its login on, if the broker limits it.
+    pub fn session(&self) -> Option<Duration> {
+        self.session.map(|(_, lifetime)| lifetime)
+    }
+
+    /// The stream, for a caller that writes its own frames.
+    pub fn into_stream(self) -> ClientStream {
+        self.stream
     }
 
     /// The version in which a request will be sent.
@@ -158,6 +222,18 @@ impl Connection {
 
     /// Sends a request and waits for its response.
     pub fn send<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+        self.renew()?;
+        let answer = self.ask(request).map_err(|error| match error {
+            ClientError::Broken { .. } if !self.is_admitted => {
+                Connection::find_forgotten(&self.at, &self.login).unwrap_or(error)
+            }
+            error => error,
+        })?;
+        self.is_admitted = true;
+        Ok(answer)
+    }
+
+    fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         let version = self.version::<R>()?;
         let mut body = self.exchange(request, version)?;
         R::Response::decode(&mut body, version).map_err(|cause| self.unreadable::<R>(cause))
@@ -220,7 +296,9 @@ impl Connection {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => {
                 ClientError::TimedOut { at, what, timeout }
             }
-            ErrorKind::InvalidData => self.unreadable::<R>(cause),
+            ErrorKind::FileTooLarge => self.unreadable::<R>(cause),
+            // This is the kind of all mistakes with TLS.
+            ErrorKind::InvalidData => self.refused(cause.to_string()),
             ErrorKind::UnexpectedEof => {
                 let cause = io::Error::other("it closed the connection");
                 ClientError::Broken { at, what, cause }
@@ -248,6 +326,7 @@ fn dial(at: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
         match TcpStream::connect_timeout(&address, timeout) {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
+                stream.set_read_timeout(Some(timeout))?;
                 stream.set_write_timeout(Some(timeout))?;
                 return Ok(stream);
             }
@@ -272,13 +351,16 @@ fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> anyhow:
     Ok(frame)
 }
 
-fn read_frame(stream: &mut TcpStream, deadline: Instant) -> io::Result<Bytes> {
+fn read_frame(stream: &mut ClientStream, deadline: Instant) -> io::Result<Bytes> {
     let mut prefix = [0; 4];
     read_until(stream, &mut prefix, deadline)?;
+    if !stream.is_tls() && is_tls_record(&prefix) {
+        return Err(io::Error::new(ErrorKind::InvalidData, secure::TLS_FORGOTTEN));
+    }
     let length = prefix.as_slice().get_u32() as usize;
     if length > RESPONSE_BYTES_MAX {
         let cause = format!("it has {length} bytes, and we take {RESPONSE_BYTES_MAX} at most");
-        return Err(io::Error::new(ErrorKind::InvalidData, cause));
+        return Err(io::Error::new(ErrorKind::FileTooLarge, cause));
     }
     let mut frame = vec![0; length];
     read_until(stream, &mut frame, deadline)?;
@@ -286,13 +368,13 @@ fn read_frame(stream: &mut TcpStream, deadline: Instant) -> io::Result<Bytes> {
 }
 
 /// Fills the buffer before the deadline. That holds even for a peer that sends a byte now and then.
-fn read_until(stream: &mut TcpStream, mut into: &mut [u8], deadline: Instant) -> io::Result<()> {
+fn read_until(stream: &mut ClientStream, mut into: &mut [u8], deadline: Instant) -> io::Result<()> {
     while !into.is_empty() {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Err(ErrorKind::TimedOut.into());
         }
-        stream.set_read_timeout(Some(left))?;
+        stream.socket().set_read_timeout(Some(left))?;
         match stream.read(into) {
             Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
             Ok(count) => into = &mut into[count..],
@@ -301,23 +383,4 @@ fn read_until(stream: &mut TcpStream, mut into: &mut [u8], deadline: Instant) ->
         }
     }
     Ok(())
-}
-
-/// Kafka's name of an error code, as its documentation spells it.
-pub fn error_name(code: i16) -> String {
-    use kafka_protocol::ResponseError;
-    let Some(error) = ResponseError::try_from_code(code) else {
-        return "NONE".to_owned();
-    };
-    if let ResponseError::Unknown(code) = error {
-        return format!("error code {code}");
-    }
-    let mut name = String::new();
-    for letter in error.to_string().chars() {
-        if letter.is_uppercase() && !name.is_empty() {
-            name.push('_');
-        }
-        name.push(letter.to_ascii_uppercase());
-    }
-    name
 }

@@ -6,7 +6,7 @@
 //! later requests of the connection. Produce requests don't, so a connection can have thousands of
 //! them in progress.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +17,9 @@ use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
-use crate::kafka::api::{FETCH_INDEX, PRODUCE_INDEX, api_index, encode_response};
+use crate::kafka::api::{
+    FETCH_INDEX, PRODUCE_INDEX, SASL_AUTHENTICATE_INDEX, api_index, encode_response,
+};
 use crate::kafka::frame::frame_at;
 use crate::kafka::header::RequestHeader;
 use crate::kafka::response_errors::ErrorCodes;
@@ -27,6 +29,10 @@ use crate::model::time::Time;
 use crate::shard::boundary::output::{Output, Part};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::counters::{Traffic, durations};
+
+mod throttle;
+
+pub use throttle::throttle_ms;
 
 /// Received bytes with complete frames, and how far these have been handled.
 #[derive(Clone, Debug)]
@@ -58,6 +64,8 @@ pub struct Connections<P> {
     dirty: Vec<ConnectionId>,
     /// Connections whose backlog may be handled now.
     runnable: Vec<ConnectionId>,
+    /// Connections that are over a quota, by the time when they may go on.
+    throttled: BTreeSet<(Time, ConnectionId)>,
     faults: Vec<String>,
     /// How many bytes the sockets of all connections still have to accept.
     unsent_bytes: usize,
@@ -108,6 +116,7 @@ struct Connection<P> {
     backlog: VecDeque<Read>,
     /// The request that holds up all later ones.
     held_by: Option<u64>,
+    throttled_until: Option<Time>,
     paused: bool,
     closing: bool,
     /// The number of the next request when the connection was last checked, and since when it has
@@ -127,6 +136,7 @@ impl<P> Connections<P> {
             last: None,
             dirty: Vec::new(),
             runnable: Vec::new(),
+            throttled: BTreeSet::new(),
             faults: Vec::new(),
             unsent_bytes: 0,
             traffic: Traffic::default(),
@@ -139,14 +149,22 @@ impl<P> Connections<P> {
     /// Begins a turn. `now` is used to measure how long responses wait for earlier ones.
     pub fn begin_turn(&mut self, now: Time) {
         self.order.now = now;
+        self.end_throttles(now);
         if now >= self.next_look {
             self.close_idle(now);
         }
     }
 
-    /// When connections are next checked for whether they are idle.
+    /// When this turn began.
+    pub fn now(&self) -> Time {
+        self.order.now
+    }
+
+    /// When connections are next checked for whether they are idle, or a throttled one may go on.
     pub fn next_deadline(&self) -> Option<Time> {
-        (self.idle_max.is_some() && !self.slots.is_empty()).then_some(self.next_look)
+        let look = (self.idle_max.is_some() && !self.slots.is_empty()).then_some(self.next_look);
+        let Some((until, _)) = self.throttled.first() else { return look };
+        Some(look.map_or(*until, |look| look.min(*until)))
     }
 
     /// Closes connections that have had no request and no pending response for a long time. It
@@ -189,7 +207,11 @@ impl<P> Connections<P> {
     fn remove(&mut self, id: ConnectionId) -> Option<Connection<P>> {
         self.last = None;
         let slot = self.by_id.remove(&id)?;
-        Some(self.slots.remove(slot))
+        let connection = self.slots.remove(slot);
+        if let Some(until) = connection.throttled_until {
+            self.throttled.remove(&(until, id));
+        }
+        Some(connection)
     }
 
     /// Removes a closed connection and drops its pending responses.
@@ -200,7 +222,10 @@ impl<P> Connections<P> {
     }
 
     /// Removes a connection that turned out to come from another node and not from a client.
-    pub fn hand_over(&mut self, id: ConnectionId) {
+    pub fn hand_over(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
+        if self.find(id).is_some_and(|connection| connection.paused) {
+            outputs.push_back(Output::ResumeReading { connection: id });
+        }
         self.closed(id);
     }
 
@@ -317,6 +342,11 @@ impl<P> Connections<P> {
         }
     }
 
+    /// Whether a request of the connection holds up the later ones.
+    pub fn is_held(&mut self, id: ConnectionId) -> bool {
+        self.find(id).is_some_and(|connection| connection.held_by.is_some())
+    }
+
     /// Stops reading from the socket while there is a backlog, and resumes it afterwards.
     pub fn settle_reading(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
         let Some(connection) = self.find(id) else { return };
@@ -334,6 +364,14 @@ impl<P> Connections<P> {
     /// Answers a Produce request. `encode` appends the frame to the connection's output.
     pub fn answer(&mut self, ticket: Ticket, encode: impl FnOnce(&mut Vec<u8>)) {
         self.answer_of(PRODUCE_INDEX, ticket, encode);
+    }
+
+    /// Answers a SASL token that came without a header.
+    pub fn answer_bare(&mut self, ticket: Ticket, token: &[u8]) {
+        self.answer_of(SASL_AUTHENTICATE_INDEX, ticket, |out| {
+            out.extend((token.len() as u32).to_be_bytes());
+            out.extend(token);
+        });
     }
 
     #[inline]
@@ -478,6 +516,7 @@ impl<P> Connection<P> {
             unsent_bytes: 0,
             backlog: VecDeque::new(),
             held_by: None,
+            throttled_until: None,
             paused: false,
             closing: false,
             looked_at: None,
@@ -503,6 +542,7 @@ impl<P> Connection<P> {
     fn may_go_on(&self) -> bool {
         self.held_by.is_none()
             && !self.closing
+            && self.throttled_until.is_none()
             && self.unsent_bytes + self.tail.len() <= CONNECTION_UNSENT_BYTES_MAX
     }
 

@@ -1,0 +1,119 @@
+//! The broker settings that say whether ACLs count and who the super users are.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+
+use super::client::check;
+use super::cluster::{Cluster, text};
+
+/// Whether ACLs count.
+pub const AUTHORIZER: &str = "hutong.authorizer";
+/// Whether a resource without any ACL is open to everybody.
+pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const SUPER_USERS: &str = "super.users";
+/// A node's own `--super-users`.
+const NODE_SUPER_USERS: &str = "hutong.node.super.users";
+
+/// The resource type of brokers in requests about configs. The empty name means all of them.
+const RESOURCE_BROKER: i8 = 4;
+
+/// The settings by name. Apache Kafka hides their values.
+#[derive(Default)]
+pub struct AccessSettings(pub BTreeMap<String, Option<String>>);
+
+impl AccessSettings {
+    /// Asks the controller for its own settings and those of the cluster.
+    pub fn read(cluster: &mut Cluster) -> Result<AccessSettings> {
+        let keys = [AUTHORIZER, ALLOW_EVERYONE, SUPER_USERS, NODE_SUPER_USERS].map(text);
+        let resource = |name: &str| {
+            DescribeConfigsResource::default()
+                .with_resource_type(RESOURCE_BROKER)
+                .with_resource_name(text(name))
+                .with_configuration_keys(Some(keys.to_vec()))
+        };
+        let id = cluster.controller_id()?;
+        let resources = vec![resource(&id.to_string()), resource("")];
+        let request = DescribeConfigsRequest::default().with_resources(resources);
+        let mut values = BTreeMap::new();
+        for result in cluster.broker(id)?.send(&request)?.results {
+            check(result.error_code, result.error_message.as_ref())
+                .context("can't read the cluster's settings (DESCRIBE_CONFIGS)")?;
+            for config in result.configs {
+                values.insert(config.name.to_string(), config.value.map(|it| it.to_string()));
+            }
+        }
+        Ok(AccessSettings(values))
+    }
+
+    /// Whether the cluster has told these settings, as Hutong does.
+    pub fn are_known(&self) -> bool {
+        self.0.contains_key(AUTHORIZER)
+    }
+
+    /// Fails unless clients can change these settings.
+    pub fn check_changeable(&self) -> Result<()> {
+        ensure!(
+            self.are_known(),
+            "the cluster has no setting {AUTHORIZER}; in Apache Kafka, set authorizer.class.name \
+             and {SUPER_USERS} in each broker's file"
+        );
+        Ok(())
+    }
+
+    /// Whether a setting has the value `true`.
+    pub fn is_on(&self, name: &str) -> bool {
+        self.value(name).eq_ignore_ascii_case("true")
+    }
+
+    /// Whether a principal is a super user of the cluster, or of the node that was asked.
+    pub fn is_super(&self, principal: &str) -> bool {
+        self.listed(SUPER_USERS).any(|it| it == principal) || self.is_super_of_node(principal)
+    }
+
+    /// Whether the node that was asked has a principal in its `--super-users`.
+    pub fn is_super_of_node(&self, principal: &str) -> bool {
+        self.listed(NODE_SUPER_USERS).any(|it| it == principal)
+    }
+
+    /// Whether a principal is the only super user of the cluster, and the node has no other.
+    pub fn is_last_super(&self, principal: &str) -> bool {
+        let mut all = self.listed(SUPER_USERS).chain(self.listed(NODE_SUPER_USERS));
+        self.is_super(principal) && all.all(|it| it == principal)
+    }
+
+    /// Adds a principal to the cluster's super users, or takes it out.
+    pub fn set_super(&self, cluster: &mut Cluster, principal: &str, is_super: bool) -> Result<()> {
+        let others = self.listed(SUPER_USERS).filter(|it| *it != principal);
+        let all: Vec<&str> = others.chain(is_super.then_some(principal)).collect();
+        self.set(cluster, SUPER_USERS, &all.join(";"))
+    }
+
+    /// Changes a setting for the whole cluster.
+    pub fn set(&self, cluster: &mut Cluster, name: &str, value: &str) -> Result<()> {
+        self.check_changeable()?;
+        let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(RESOURCE_BROKER)
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let answer = cluster.ask_controller(&request, |answer| {
+            answer.responses.iter().map(|resource| resource.error_code).collect()
+        })?;
+        let result = answer.responses.first().context("the answer names no setting")?;
+        check(result.error_code, result.error_message.as_ref())
+    }
+
+    fn value(&self, name: &str) -> &str {
+        self.0.get(name).and_then(Option::as_deref).unwrap_or_default()
+    }
+
+    fn listed(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.value(name).split(';').map(str::trim).filter(|principal| !principal.is_empty())
+    }
+}

@@ -1,0 +1,178 @@
+//! The commands `hutong acl allow`, `deny`, `produce` and `consume`.
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use kafka_protocol::messages::CreateAclsRequest;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+
+use super::list::report;
+use super::words::{Resources, check_operation, operation, principal};
+use crate::cli::UsageError;
+use crate::cli::client::check;
+use crate::cli::cluster::{Cluster, text};
+use crate::security::acl::Operation::{Create, Describe, Read, Write};
+use crate::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
+
+// What all ACLs of a command have in common.
+#[derive(Debug, Args)]
+struct Common {
+    /// Whom it is about: NAME, User:NAME, or '*' for every user
+    #[arg(value_parser = principal)]
+    principal: String,
+    /// Each name stands for all names that begin with it
+    #[arg(long)]
+    prefixed: bool,
+    /// Only for clients at these IP addresses or in these networks
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = WILDCARD)]
+    from: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct RuleArgs {
+    #[command(flatten)]
+    common: Common,
+    /// read, write, create, delete, alter, describe, describe-configs, alter-configs,
+    /// cluster-action, idempotent-write or all
+    #[arg(value_name = "OPERATION", required = true, requires = "Resources",
+          value_delimiter = ',', value_parser = operation)]
+    operations: Vec<Operation>,
+    #[command(flatten)]
+    resources: Resources,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Allow what a producer needs",
+    long_about = "Allow what a producer needs: WRITE, DESCRIBE and CREATE on its topics.\n\n\
+                  Example:\n\n  hutong acl produce alice --topic orders"
+)]
+pub struct ProduceArgs {
+    #[command(flatten)]
+    common: Common,
+    /// A topic, or '*' for all; may be given again for others
+    #[arg(long, value_name = "NAME", required = true)]
+    topic: Vec<String>,
+    /// Allow WRITE and DESCRIBE on this transactional id as well
+    #[arg(long, value_name = "NAME")]
+    transactional_id: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Allow what a consumer needs",
+    long_about = "Allow what a consumer needs: READ and DESCRIBE on its topics, and READ on its \
+                  group.\n\n\
+                  Example:\n\n  hutong acl consume bob --topic orders --group billing"
+)]
+pub struct ConsumeArgs {
+    #[command(flatten)]
+    common: Common,
+    /// A topic, or '*' for all; may be given again for others
+    #[arg(long, value_name = "NAME", required = true)]
+    topic: Vec<String>,
+    /// A consumer group, or '*' for all; may be given again for others
+    #[arg(long, value_name = "NAME", required = true)]
+    group: Vec<String>,
+}
+
+/// A resource, and the operations on it.
+type Right<'a> = (ResourceKind, &'a str, &'a [Operation]);
+
+impl RuleArgs {
+    /// The ACLs that the command stands for.
+    pub fn acls(&self, permission: Permission) -> Result<Vec<Acl>> {
+        let resources = self.resources.all().into_iter();
+        self.common.acls(permission, resources.map(|(kind, name)| (kind, name, &*self.operations)))
+    }
+}
+
+impl ProduceArgs {
+    /// The ACLs that the command stands for.
+    pub fn acls(&self) -> Result<Vec<Acl>> {
+        let topics = rights(ResourceKind::Topic, &self.topic, &[Write, Describe, Create]);
+        let ids = rights(ResourceKind::TransactionalId, &self.transactional_id, &[Write, Describe]);
+        self.common.acls(Permission::Allow, topics.chain(ids))
+    }
+}
+
+impl ConsumeArgs {
+    /// The ACLs that the command stands for.
+    pub fn acls(&self) -> Result<Vec<Acl>> {
+        let topics = rights(ResourceKind::Topic, &self.topic, &[Read, Describe]);
+        let groups = rights(ResourceKind::Group, &self.group, &[Read]);
+        self.common.acls(Permission::Allow, topics.chain(groups))
+    }
+}
+
+fn rights<'a>(
+    kind: ResourceKind,
+    names: &'a [String],
+    operations: &'a [Operation],
+) -> impl Iterator<Item = Right<'a>> {
+    names.iter().map(move |name| (kind, name.as_str(), operations))
+}
+
+impl Common {
+    fn acls<'a>(
+        &self,
+        permission: Permission,
+        rights: impl Iterator<Item = Right<'a>>,
+    ) -> Result<Vec<Acl>> {
+        let mut acls = Vec::new();
+        for (kind, name, operations) in rights {
+            let pattern = self.pattern(kind, name)?;
+            for &operation in operations {
+                check_operation(operation, kind)?;
+                acls.extend(self.from.iter().map(|host| {
+                    let (principal, name, host) =
+                        (self.principal.clone(), name.into(), host.into());
+                    Acl { principal, kind, pattern, name, host, operation, permission }
+                }));
+            }
+        }
+        acls.iter().try_for_each(Acl::check).map_err(|why| UsageError(why.into()))?;
+        acls.sort();
+        acls.dedup();
+        Ok(acls)
+    }
+
+    /// Refuses names that would silently match nothing.
+    fn pattern(&self, kind: ResourceKind, name: &str) -> Result<Pattern> {
+        if name == WILDCARD || kind == ResourceKind::Cluster {
+            return Ok(Pattern::Literal);
+        }
+        if name.ends_with('*') || (kind == ResourceKind::Topic && name.contains(['*', ','])) {
+            bail!(UsageError(format!(
+                "{name:?} would be taken as one name, letter for letter: repeat the option for \
+                 each name, or give the beginning of the names with --prefixed"
+            )));
+        }
+        Ok(if self.prefixed { Pattern::Prefixed } else { Pattern::Literal })
+    }
+}
+
+/// Adds the ACLs, and prints those that the cluster took. Fails if it refused one.
+pub fn run(acls: &[Acl], cluster: &mut Cluster) -> Result<()> {
+    let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.results.iter().map(|result| result.error_code).collect()
+    })?;
+    ensure!(answer.results.len() == acls.len(), "the answer doesn't name each ACL");
+    let mut results = acls.iter().zip(&answer.results);
+    report(results.clone().filter(|(_, it)| it.error_code == 0).map(|(acl, _)| acl), "added")?;
+    results.try_for_each(|(acl, result)| {
+        check(result.error_code, result.error_message.as_ref())
+            .with_context(|| format!("can't add the ACL '{acl}'"))
+    })
+}
+
+fn creation(acl: &Acl) -> AclCreation {
+    AclCreation::default()
+        .with_principal(text(&acl.principal))
+        .with_resource_type(acl.kind.code())
+        .with_resource_pattern_type(acl.pattern.code())
+        .with_resource_name(text(&acl.name))
+        .with_host(text(&acl.host))
+        .with_operation(acl.operation.code())
+        .with_permission_type(acl.permission.code())
+}

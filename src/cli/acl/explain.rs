@@ -1,0 +1,180 @@
+//! The `hutong acl explain` command. It applies the broker's rules to the ACLs that it reads.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use anyhow::Result;
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::list::{AclsOff, read, to_json};
+use super::words::{Resources, check_operation, operation, operations_on, principal};
+use crate::cli::FoundBad;
+use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
+use crate::cli::cluster::Cluster;
+use crate::cli::output::{print, print_json, printable};
+use crate::security::acl::{
+    Acl, CLUSTER_NAME, Decision, Operation, Question, ResourceKind, WILDCARD, explain,
+};
+use crate::security::names::EVERYONE;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Tell whether a principal may do something, and which ACL decides that",
+    long_about = "Tell whether a principal may do something, and which ACL decides that. Exits \
+                  with 1 if anything is denied.\n\n\
+                  Examples:\n\n  \
+                  hutong acl explain bob read --topic orders --group billing\n  \
+                  hutong acl explain alice all --topic orders --from 10.0.0.7"
+)]
+pub struct ExplainArgs {
+    /// Who wants to do it: NAME or User:NAME
+    #[arg(value_parser = principal)]
+    principal: String,
+    /// What it wants to do; 'all' explains each operation
+    #[arg(value_name = "OPERATION", required = true, requires = "Resources",
+          value_delimiter = ',', value_parser = operation)]
+    operations: Vec<Operation>,
+    #[command(flatten)]
+    resources: Resources,
+    /// The client's IP address; without it, only ACLs for every host count
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<IpAddr>,
+    /// Print JSON: an array with an object for each operation on each resource
+    #[arg(long)]
+    json: bool,
+}
+
+/// The answer to one question.
+struct Verdict<'a> {
+    asked: Question<'a>,
+    is_allowed: bool,
+    reason: String,
+    acl: Option<&'a Acl>,
+}
+
+/// Prints a verdict for each operation on each resource.
+pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
+    let resources = args.resources.all();
+    let acls = acls_on(cluster, &resources)?;
+    // The settings need another right than the ACLs do.
+    let settings = AccessSettings::read(cluster).unwrap_or_default();
+    let (principal, host) =
+        (&args.principal, &args.from.map_or(String::new(), |it| it.to_string()));
+    let wants_all = args.operations.contains(&Operation::All);
+    let mut verdicts = Vec::new();
+    for (kind, name) in resources {
+        for &operation in if wants_all { operations_on(kind) } else { &args.operations[..] } {
+            check_operation(operation, kind)?;
+            let asked = Question { principal, host, operation, kind, name };
+            verdicts.push(judge(asked, acls.as_ref(), &settings));
+        }
+    }
+    if args.json {
+        print_json(&verdicts.iter().map(Verdict::to_json).collect())?;
+    } else {
+        print(&verdicts.iter().map(Verdict::to_text).collect::<String>())?;
+    }
+    if verdicts.iter().all(|it| it.is_allowed) { Ok(()) } else { Err(FoundBad.into()) }
+}
+
+/// The ACLs on these resources and on the cluster. `None` if ACLs are off.
+fn acls_on(
+    cluster: &mut Cluster,
+    resources: &[(ResourceKind, &str)],
+) -> Result<Option<BTreeSet<Acl>>> {
+    let mut acls = BTreeSet::new();
+    for resource in resources.iter().chain(&[(ResourceKind::Cluster, CLUSTER_NAME)]) {
+        match read(cluster, None, Some(*resource)) {
+            Err(error) if error.is::<AclsOff>() => return Ok(None),
+            found => acls.extend(found?),
+        }
+    }
+    Ok(Some(acls))
+}
+
+fn judge<'a>(
+    asked: Question<'a>,
+    acls: Option<&'a BTreeSet<Acl>>,
+    settings: &AccessSettings,
+) -> Verdict<'a> {
+    let allowed = |reason: String| Verdict { asked, is_allowed: true, reason, acl: None };
+    let Some(acls) = acls else { return allowed(AclsOff.to_string()) };
+    if settings.is_super(asked.principal) {
+        return allowed("it is a super user".to_owned());
+    }
+    // CREATE on the cluster is enough for any topic.
+    if (asked.kind, asked.operation) == (ResourceKind::Topic, Operation::Create) {
+        let wider = Question { kind: ResourceKind::Cluster, name: CLUSTER_NAME, ..asked };
+        let wider = judge(wider, Some(acls), settings);
+        if wider.is_allowed {
+            return Verdict { asked, ..wider };
+        }
+    }
+    let (is_allowed, mut reason, acl) = match explain(acls, asked) {
+        Decision::Allowed(acl) => (true, format!("the ACL '{acl}' allows it"), Some(acl)),
+        Decision::Denied(acl) => (false, format!("the ACL '{acl}' denies it"), Some(acl)),
+        Decision::NoAcl if settings.is_on(ALLOW_EVERYONE) => {
+            (true, format!("the {} has no ACL, and {ALLOW_EVERYONE} is true", asked.kind), None)
+        }
+        Decision::NoAcl | Decision::NotAllowed => (false, "no ACL allows it".to_owned(), None),
+    };
+    if asked.host.is_empty() && acls.iter().any(|acl| counts_for_some_hosts(acl, asked)) {
+        reason.push_str("; some ACLs depend on the client's address, so give --from");
+    }
+    if !is_allowed && !settings.are_known() {
+        reason.push_str(&format!("; the cluster doesn't tell super.users and {ALLOW_EVERYONE}"));
+    }
+    Verdict { asked, is_allowed, reason, acl }
+}
+
+fn counts_for_some_hosts(acl: &Acl, asked: Question<'_>) -> bool {
+    acl.host != WILDCARD
+        && acl.is_on(asked.kind, asked.name)
+        && (acl.principal == asked.principal || acl.principal == EVERYONE)
+        && acl.operations() & asked.operation.bit() != 0
+}
+
+impl Verdict<'_> {
+    fn to_text(&self) -> String {
+        let Question { principal, operation, kind, name, .. } = self.asked;
+        let verdict = if self.is_allowed { "allowed" } else { "denied" };
+        let line =
+            format!("{principal} is {verdict} {operation} on {kind} {name}: {}", self.reason);
+        printable(&line) + "\n"
+    }
+
+    fn to_json(&self) -> Value {
+        json!({
+            "principal": self.asked.principal,
+            "operation": self.asked.operation.name(),
+            "resource": self.asked.kind.name(),
+            "name": self.asked.name,
+            "allowed": self.is_allowed,
+            "reason": self.reason,
+            "acl": self.acl.map(to_json),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_decide_where_no_acl_does_unless_they_are_hidden() {
+        let (operation, kind, none) = (Operation::Read, ResourceKind::Topic, BTreeSet::new());
+        let asked = Question { principal: "User:ann", host: "", operation, kind, name: "t" };
+        for (name, value, is_allowed, reason) in [
+            (ALLOW_EVERYONE, Some("true"), true, "has no ACL"),
+            ("hutong.node.super.users", Some("User:b; User:ann"), true, "a super user"),
+            ("super.users", Some("User:anna"), false, "no ACL allows it"),
+            ("super.users", None, false, "doesn't tell super.users"),
+        ] {
+            let settings = AccessSettings([(name.to_owned(), value.map(str::to_owned))].into());
+            let verdict = judge(asked, Some(&none), &settings);
+            assert_eq!(verdict.is_allowed, is_allowed, "{name}");
+            assert!(verdict.reason.contains(reason), "{}", verdict.reason);
+        }
+    }
+}

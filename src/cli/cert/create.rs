@@ -1,0 +1,198 @@
+//! The commands `hutong cert create-ca`, `create-node` and `create-client`.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Error, Result, bail, ensure};
+use clap::Args;
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use time::{Duration, OffsetDateTime};
+
+use super::files::Pair;
+use crate::cli::login::random;
+use crate::cli::output::print;
+use crate::cli::user;
+use crate::runtime::tls::pem::Pem;
+
+/// The name of a CA's files.
+const CA: &str = "ca";
+/// The longest common name that X.509 allows.
+const NAME_CHARS_MAX: usize = 64;
+/// A certificate is valid from this long ago, because the clocks of hosts differ.
+const CLOCK_SKEW: Duration = Duration::hours(1);
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Make a CA, which signs the other certificates",
+    long_about = "Make a CA, which signs the other certificates: DIR/ca.crt and DIR/ca.key.\n\n\
+                  Give ca.crt to everybody. Keep ca.key to yourself, since no node and no client \
+                  needs it. For --peer-ca, make a second CA in another directory.\n\n\
+                  Example:\n\n  hutong cert create-ca tls"
+)]
+pub struct CaArgs {
+    /// The directory for the files; it is made if it is missing
+    dir: PathBuf,
+    /// For how many days the CA is valid
+    #[arg(long, value_name = "N", default_value_t = 3650,
+          value_parser = clap::value_parser!(u16).range(1..))]
+    days: u16,
+}
+
+#[derive(Debug, Args)]
+struct Signing {
+    /// The directory with ca.crt and ca.key, and for the new files
+    dir: PathBuf,
+    /// For how many days the certificate is valid, unless the CA ends before
+    #[arg(long, value_name = "N", default_value_t = 730,
+          value_parser = clap::value_parser!(u16).range(1..))]
+    days: u16,
+    /// Replace the files if they exist, to renew a certificate
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Make the certificate of a node",
+    long_about = "Make the certificate of a node: DIR/NAME.crt and DIR/NAME.key. It serves for \
+                  --ssl-certificate or for --peer-certificate.\n\n\
+                  Examples:\n\n  \
+                  hutong cert create-node tls --host localhost --host 127.0.0.1\n  \
+                  hutong cert create-node peers --name node2 --host 10.0.0.8"
+)]
+pub struct NodeArgs {
+    #[command(flatten)]
+    signing: Signing,
+    /// The name of the files, and the common name in the certificate
+    #[arg(long, default_value = "node", value_parser = name)]
+    name: String,
+    /// Each name and IP address by which the node is reached; may be given again for others
+    #[arg(long, value_name = "HOST,...", required = true, value_delimiter = ',',
+          value_parser = host)]
+    host: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Make the certificate of a client",
+    long_about = "Make the certificate of a client: DIR/NAME.crt and DIR/NAME.key. Its principal \
+                  is User:CN=NAME, unless the node has mapping rules.\n\n\
+                  Example:\n\n  hutong cert create-client tls alice"
+)]
+pub struct ClientArgs {
+    #[command(flatten)]
+    signing: Signing,
+    /// The name of the files, and the common name in the certificate
+    #[arg(value_parser = name)]
+    name: String,
+}
+
+/// Makes a CA. It never replaces one, because its key couldn't be got back.
+pub fn ca(args: &CaArgs) -> Result<()> {
+    let files = Pair::new(&args.dir, CA);
+    if let Some(path) = files.existing() {
+        bail!("{} exists: make a new CA in another directory", path.display());
+    }
+    // Clients find a CA by its name, so two CAs in one file must not have the same.
+    let name = format!("Hutong CA {:08x}", u32::from_be_bytes(random().map_err(Error::msg)?));
+    let mut params = params(&name, &[], args.days)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyCertSign, CrlSign];
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    std::fs::create_dir_all(&args.dir)
+        .with_context(|| format!("can't make the directory {}", args.dir.display()))?;
+    files.write(&params.self_signed(&key)?.pem(), &key.serialize_pem())?;
+    report(&files, &params)
+}
+
+/// Makes the certificate of a node, which both accepts connections and dials other nodes.
+pub fn node(args: &NodeArgs) -> Result<()> {
+    let mut params = params(&args.name, &args.host, args.signing.days)?;
+    params.extended_key_usages = vec![ServerAuth, ClientAuth];
+    args.signing.sign(&args.name, params)
+}
+
+/// Makes the certificate of a client.
+pub fn client(args: &ClientArgs) -> Result<()> {
+    let mut params = params(&args.name, &[], args.signing.days)?;
+    params.extended_key_usages = vec![ClientAuth];
+    args.signing.sign(&args.name, params)
+}
+
+impl Signing {
+    fn sign(&self, name: &str, mut params: CertificateParams) -> Result<()> {
+        let files = Pair::new(&self.dir, name);
+        if let Some(path) = files.existing().filter(|_| !self.force) {
+            bail!("{} exists: use another name, or replace it with --force", path.display());
+        }
+        let (issuer, end) = issuer(&self.dir)?;
+        params.not_after = params.not_after.min(end);
+        // Strict clients, such as Python's, insist on these extensions.
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        files.write(&params.signed_by(&key, &issuer)?.pem(), &key.serialize_pem())?;
+        report(&files, &params)
+    }
+}
+
+fn params(name: &str, hosts: &[String], days: u16) -> Result<CertificateParams> {
+    let (mut params, now) = (CertificateParams::new(hosts)?, OffsetDateTime::now_utc());
+    params.distinguished_name.push(DnType::CommonName, name);
+    (params.not_before, params.not_after) = (now - CLOCK_SKEW, now + Duration::days(days.into()));
+    Ok(params)
+}
+
+/// The CA of a directory, and when it ends.
+fn issuer(dir: &Path) -> Result<(Issuer<'static, KeyPair>, OffsetDateTime)> {
+    let files = Pair::new(dir, CA);
+    let (dir, file, key_file) = (dir.display(), files.certificate.display(), files.key.display());
+    ensure!(files.existing().is_some(), "{dir} has no CA: 'hutong cert create-ca {dir}' makes one");
+    let key = KeyPair::from_pem(Pem::read(&files.key)?.text()).ok();
+    let key = key.with_context(|| format!("{key_file} must be a key in PEM, not encrypted"))?;
+    // While a CA is being replaced, the file has two.
+    for der in Pem::read(&files.certificate)?.certificates_der()? {
+        let Ok((_, ca)) = x509_parser::parse_x509_certificate(&der) else { continue };
+        if ca.is_ca() && *ca.public_key().subject_public_key.data == *key.public_key_raw() {
+            let end = ca.validity().not_after.to_datetime();
+            ensure!(end > OffsetDateTime::now_utc(), "{file} has expired: make a new CA");
+            return Ok((Issuer::from_ca_cert_der(&der.as_slice().into(), key)?, end));
+        }
+    }
+    bail!("{file} has no CA that {key_file} belongs to: use the two files that were made together")
+}
+
+fn report(files: &Pair, params: &CertificateParams) -> Result<()> {
+    let (certificate, key) = (files.certificate.display(), files.key.display());
+    print(&format!("{certificate} and {key} created, valid until {}\n", params.not_after.date()))
+}
+
+fn name(text: &str) -> Result<String, String> {
+    let name = user::name(text)?;
+    if name.contains('/') || name.eq_ignore_ascii_case(CA) || name.chars().count() > NAME_CHARS_MAX
+    {
+        return Err(format!(
+            "a name has up to {NAME_CHARS_MAX} characters, no /, and isn't '{CA}'"
+        ));
+    }
+    Ok(name)
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    let host = text.trim().trim_matches(['[', ']']).trim_end_matches('.');
+    let is_label = |label: &str| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+        !label.is_empty() && label.chars().all(is_allowed)
+    };
+    // Digits alone are a mistyped address.
+    let is_name = host.strip_prefix("*.").unwrap_or(host).split('.').all(is_label)
+        && host.contains(char::is_alphabetic);
+    match host.parse::<IpAddr>() {
+        Ok(address) if address.is_unspecified() => Err("name the addresses that clients dial"),
+        Err(_) if !is_name => Err("write a host name in ASCII or an IP address, without a port"),
+        _ => Ok(host.to_ascii_lowercase()),
+    }
+}

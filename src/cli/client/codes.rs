@@ -1,0 +1,63 @@
+//! Kafka's error codes as parts of sentences.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+
+use crate::cli::output::printable;
+
+/// Kafka's name of an error code, as its documentation spells it.
+pub fn error_name(code: i16) -> String {
+    let Some(error) = ResponseError::try_from_code(code) else {
+        return "NONE".to_owned();
+    };
+    if let ResponseError::Unknown(code) = error {
+        return format!("error code {code}");
+    }
+    let mut name = String::new();
+    for letter in error.to_string().chars() {
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_uppercase());
+    }
+    name
+}
+
+/// The name of an error code, with the cure if the code is about ACLs.
+pub fn explained(code: i16) -> String {
+    server_error(code, None)
+}
+
+/// The server's error: its name, its message if there is one, and the cure if it is about ACLs.
+pub fn server_error(code: i16, message: Option<&StrBytes>) -> String {
+    let name = error_name(code);
+    let said = match message.map(|message| printable(message.trim())) {
+        Some(message) if !message.is_empty() => format!("{name}: {message}"),
+        _ => name,
+    };
+    // A message of Hutong may name the command itself.
+    match cure(code).filter(|_| !said.contains("hutong acl")) {
+        Some(cure) => format!("{}; {cure}", said.trim_end_matches('.')),
+        None => said,
+    }
+}
+
+/// Turns the error code of a response into a result.
+pub(in crate::cli) fn check(code: i16, message: Option<&StrBytes>) -> anyhow::Result<()> {
+    anyhow::ensure!(code == 0, "{}", server_error(code, message));
+    Ok(())
+}
+
+fn cure(code: i16) -> Option<String> {
+    let resource = match ResponseError::try_from_code(code)? {
+        ResponseError::TopicAuthorizationFailed => "--topic NAME",
+        ResponseError::GroupAuthorizationFailed => "--group NAME",
+        ResponseError::ClusterAuthorizationFailed => "--cluster",
+        ResponseError::SecurityDisabled => return Some("'hutong acl enable' turns ACLs on".into()),
+        _ => return None,
+    };
+    Some(format!(
+        "the user lacks a right, which an administrator gives with 'hutong acl allow USER \
+         OPERATION {resource}'"
+    ))
+}

@@ -1,0 +1,269 @@
+//! The `hutong quota` command: sets, lists and removes quotas over the Kafka protocol.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, Subcommand};
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use serde_json::json;
+
+use super::client::check;
+use super::cluster::{Cluster, ConnectArgs, text};
+use super::output::{Table, human_bytes, plural, print, print_json, printable};
+use super::user::bare;
+use crate::config::ByteSize;
+
+/// Whom a quota is for: a name for each of Kafka's entity types. `None` is the type's default.
+type Entity = BTreeMap<String, Option<String>>;
+/// Rates by Kafka's keys.
+type Quotas = BTreeMap<String, f64>;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Limit the rates of users, client ids and addresses",
+    long_about = "Limit the rates of users, client ids and addresses, here or in any Kafka \
+                  cluster. A quota counts for each node.\n\n\
+                  --for-user names whom a quota is for, and --user who logs in. With ACLs, reading \
+                  quotas needs DESCRIBE_CONFIGS on the cluster, and changing them needs \
+                  ALTER_CONFIGS.\n\n\
+                  Examples:\n\n  \
+                  hutong quota set --for-user alice --producer-byte-rate 10MiB\n  \
+                  hutong quota list\n  \
+                  hutong quota remove --for-user alice"
+)]
+pub struct QuotaArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(subcommand)]
+    command: QuotaCommand,
+}
+
+// Each command is described at its arguments, because a doc comment on a variant would replace
+// that.
+#[derive(Debug, Subcommand)]
+enum QuotaCommand {
+    Set(SetArgs),
+    List(ListArgs),
+    Remove(RemoveArgs),
+}
+
+#[derive(Debug, Args)]
+struct Whom {
+    /// The clients of this user
+    #[arg(long, value_name = "NAME", conflicts_with = "default_user")]
+    for_user: Option<String>,
+    /// Each user that has no quota of its own
+    #[arg(long)]
+    default_user: bool,
+    /// The clients with this client id
+    #[arg(long, value_name = "ID", conflicts_with = "default_client_id")]
+    client_id: Option<String>,
+    /// Each client id that has no quota of its own
+    #[arg(long)]
+    default_client_id: bool,
+    /// The connections from this IP address
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "default_ip")]
+    ip: Option<IpAddr>,
+    /// Each address that has no quota of its own
+    #[arg(long)]
+    default_ip: bool,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true)]
+struct Rates {
+    /// Bytes produced in a second, such as 10MiB
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    producer_byte_rate: Option<f64>,
+    /// Bytes fetched in a second
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    consumer_byte_rate: Option<f64>,
+    /// Partitions created or deleted in a second
+    #[arg(long, value_name = "N", value_parser = count)]
+    controller_mutation_rate: Option<f64>,
+    /// New connections in a second; only for addresses
+    #[arg(long, value_name = "N", value_parser = count)]
+    connection_creation_rate: Option<f64>,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    mut_group("Whom", |group| group.required(true)),
+    about = "Set quotas",
+    long_about = "Set quotas for a user, a client id, a pair of both, or an address. Rates that \
+                  are not named stay as they are.\n\n\
+                  Examples:\n\n  \
+                  hutong quota set --for-user alice --client-id etl --consumer-byte-rate 50MiB\n  \
+                  hutong quota set --default-user --producer-byte-rate 1MiB\n  \
+                  hutong quota set --default-ip --connection-creation-rate 100"
+)]
+struct SetArgs {
+    #[command(flatten)]
+    whom: Whom,
+    #[command(flatten)]
+    rates: Rates,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    about = "List quotas",
+    long_about = "List all quotas, or those that name a user, a client id or an address.\n\n\
+                  Examples:\n\n  hutong quota list\n  hutong quota list --for-user alice --json"
+)]
+struct ListArgs {
+    #[command(flatten)]
+    whom: Whom,
+    /// Print JSON: an array of entities with their quotas; the name of a default is null
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    mut_group("Whom", |group| group.required(true)),
+    about = "Remove quotas",
+    long_about = "Remove quotas. Name whom they are for as when they were set.\n\n\
+                  Examples:\n\n  \
+                  hutong quota remove --for-user alice\n  \
+                  hutong quota remove --default-user producer_byte_rate"
+)]
+struct RemoveArgs {
+    #[command(flatten)]
+    whom: Whom,
+    /// Only these quotas, such as producer_byte_rate [default: all]
+    #[arg(value_name = "QUOTA", value_delimiter = ',')]
+    keys: Vec<String>,
+    /// Succeed also if there is no such quota
+    #[arg(long)]
+    if_exists: bool,
+}
+
+/// Runs one of the quota commands.
+pub fn run(args: &QuotaArgs) -> Result<()> {
+    let cluster = &mut args.connect.connect()?;
+    match &args.command {
+        QuotaCommand::Set(args) => set(cluster, args),
+        QuotaCommand::List(args) => list(cluster, args),
+        QuotaCommand::Remove(args) => remove(cluster, args),
+    }
+}
+
+fn set(cluster: &mut Cluster, SetArgs { whom, rates }: &SetArgs) -> Result<()> {
+    let rates = [
+        ("producer_byte_rate", rates.producer_byte_rate),
+        ("consumer_byte_rate", rates.consumer_byte_rate),
+        ("controller_mutation_rate", rates.controller_mutation_rate),
+        ("connection_creation_rate", rates.connection_creation_rate),
+    ];
+    let given = |(key, rate): (_, Option<_>)| Some(operation(key).with_value(rate?));
+    alter(cluster, &whom.entity(), rates.into_iter().filter_map(given).collect(), "set")
+}
+
+fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
+    let (mut all, asked) = (read(cluster)?, args.whom.entity());
+    all.retain(|entity, _| asked.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
+    if args.json {
+        let items = all.iter().map(|(entity, quotas)| json!({"entity": entity, "quotas": quotas}));
+        return print_json(&items.collect());
+    }
+    if all.is_empty() {
+        return print("no quota was found\n");
+    }
+    let mut table = Table::new(0, &["FOR", "QUOTA", "PER SECOND"]);
+    for (entity, quotas) in &all {
+        for (key, rate) in quotas {
+            let is_size = key.ends_with("byte_rate");
+            let rate = if is_size { human_bytes(*rate as u64) } else { rate.to_string() };
+            table.row([shown(entity), printable(key), rate]);
+        }
+    }
+    print(&table.render())
+}
+
+fn remove(cluster: &mut Cluster, args: &RemoveArgs) -> Result<()> {
+    let entity = args.whom.entity();
+    let mut quotas = read(cluster)?.remove(&entity).unwrap_or_default();
+    let keys: Vec<_> = args.keys.iter().map(|it| it.replace('-', "_").to_lowercase()).collect();
+    quotas.retain(|key, _| keys.is_empty() || keys.contains(key));
+    let has_all = !quotas.is_empty() && keys.iter().all(|key| quotas.contains_key(key));
+    let missing = format!("{} has no such quota", shown(&entity));
+    ensure!(has_all || args.if_exists, "{missing}: 'hutong quota list' shows all");
+    if quotas.is_empty() {
+        return print(&format!("{missing}\n"));
+    }
+    let removals = quotas.keys().map(|key| operation(key).with_remove(true));
+    alter(cluster, &entity, removals.collect(), "removed")
+}
+
+fn read(cluster: &mut Cluster) -> Result<BTreeMap<Entity, Quotas>> {
+    // The controller is the first to know of a change.
+    let answer = cluster.controller()?.send(&DescribeClientQuotasRequest::default())?;
+    check(answer.error_code, answer.error_message.as_ref())
+        .context("can't read the quotas (DESCRIBE_CONFIGS)")?;
+    let entries = answer.entries.iter().flatten().map(|entry| {
+        let entity = entry.entity.iter().map(|part| {
+            (part.entity_type.to_string(), part.entity_name.as_deref().map(str::to_owned))
+        });
+        (entity.collect(), entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect())
+    });
+    Ok(entries.collect())
+}
+
+fn alter(cluster: &mut Cluster, entity: &Entity, changes: Vec<OpData>, done: &str) -> Result<()> {
+    let (count, whom) = (plural(changes.len(), "quota"), shown(entity));
+    let parts = entity.iter().map(|(kind, name)| {
+        let name = name.as_deref().map(text);
+        EntityData::default().with_entity_type(text(kind)).with_entity_name(name)
+    });
+    let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.entries.iter().map(|entry| entry.error_code).collect()
+    })?;
+    let result = answer.entries.first().context("the answer names no quota")?;
+    check(result.error_code, result.error_message.as_ref())
+        .with_context(|| format!("can't change the quotas of {whom}"))?;
+    print(&format!("{whom}: {count} {done}\n"))
+}
+
+impl Whom {
+    fn entity(&self) -> Entity {
+        let parts = [
+            ("user", self.for_user.as_deref().map(|it| bare(it).to_owned()), self.default_user),
+            ("client-id", self.client_id.clone(), self.default_client_id),
+            ("ip", self.ip.map(|ip| ip.to_string()), self.default_ip),
+        ];
+        let given = parts.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
+        given.map(|(kind, name, _)| (kind.to_owned(), name)).collect()
+    }
+}
+
+fn operation(key: &str) -> OpData {
+    OpData::default().with_key(text(key))
+}
+
+/// Such as `user alice, default client-id`.
+fn shown(entity: &Entity) -> String {
+    let parts = entity.iter().rev().map(|(kind, name)| match name {
+        Some(name) => format!("{kind} {name}"),
+        None => format!("default {kind}"),
+    });
+    printable(&parts.collect::<Vec<_>>().join(", "))
+}
+
+fn bytes(text: &str) -> Result<f64, String> {
+    positive(text.trim_end_matches("/s").parse::<ByteSize>()?.0 as f64)
+}
+
+fn count(text: &str) -> Result<f64, String> {
+    positive(text.parse().map_err(|_| "write a number, such as 100 or 0.5")?)
+}
+
+fn positive(rate: f64) -> Result<f64, String> {
+    match rate > 0.0 && rate.is_finite() {
+        true => Ok(rate),
+        false => Err("a rate is a number above 0; 'hutong quota remove' ends a limit".into()),
+    }
+}

@@ -1,0 +1,94 @@
+//! The requests that read and change SCRAM credentials. The password never leaves this process.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Error, Result};
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
+use kafka_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+};
+
+use crate::cli::client::check;
+use crate::cli::cluster::{Cluster, text};
+use crate::cli::login::random;
+use crate::security::scram::{Hash, SALT_BYTES};
+use crate::security::secret::Secret;
+
+const RESOURCE_NOT_FOUND: i16 = 91;
+const DUPLICATE_RESOURCE: i16 = 92;
+
+/// The mechanisms of a user, each with its iterations.
+pub type Mechanisms = BTreeMap<Hash, u32>;
+
+/// The user with this name, or all users.
+pub fn read(cluster: &mut Cluster, name: Option<&str>) -> Result<BTreeMap<String, Mechanisms>> {
+    const FAILED: &str = "can't read the users (DESCRIBE)";
+    let named = name.map(|name| vec![UserName::default().with_name(text(name))]);
+    let request = DescribeUserScramCredentialsRequest::default().with_users(named);
+    // The controller is the first to know of a change.
+    let answer = cluster.controller()?.send(&request)?;
+    check(answer.error_code, answer.error_message.as_ref()).context(FAILED)?;
+    let mut users = BTreeMap::new();
+    for user in answer.results.iter().filter(|user| user.error_code != RESOURCE_NOT_FOUND) {
+        check(user.error_code, user.error_message.as_ref()).context(FAILED)?;
+        let mechanisms = user.credential_infos.iter().filter_map(|info| {
+            Some((Hash::from_code(info.mechanism)?, u32::try_from(info.iterations).ok()?))
+        });
+        users.insert(user.user.to_string(), mechanisms.collect());
+    }
+    Ok(users)
+}
+
+/// The mechanisms of a user, if it exists.
+pub fn of(cluster: &mut Cluster, name: &str) -> Result<Option<Mechanisms>> {
+    Ok(read(cluster, Some(name))?.remove(name))
+}
+
+/// Gives a user the credentials `after`, and deletes its others.
+pub fn replace(
+    cluster: &mut Cluster,
+    name: &str,
+    (before, after): (&Mechanisms, &Mechanisms),
+    password: &Secret,
+) -> Result<()> {
+    let empty = AlterUserScramCredentialsRequest::default;
+    let mut request = empty();
+    for (hash, &iterations) in after {
+        let salt = random::<SALT_BYTES>().map_err(Error::msg)?;
+        let salted = hash.salted_password(password, &salt, iterations);
+        let upsertion = ScramCredentialUpsertion::default()
+            .with_name(text(name))
+            .with_mechanism(hash.code())
+            .with_iterations(iterations.try_into()?)
+            .with_salt(salt.to_vec().into())
+            .with_salted_password(salted.expose().to_vec().into());
+        request.upsertions.push(upsertion);
+    }
+    for hash in before.keys().filter(|hash| !after.contains_key(hash)) {
+        let deletion = ScramCredentialDeletion::default().with_name(text(name));
+        request.deletions.push(deletion.with_mechanism(hash.code()));
+    }
+    let (code, result) = send(cluster, &request)?;
+    if code != DUPLICATE_RESOURCE {
+        return result;
+    }
+    // Apache Kafka takes only one change of a user in a request.
+    let upsertions = request.upsertions.into_iter().map(|it| empty().with_upsertions(vec![it]));
+    let deletions = request.deletions.into_iter().map(|it| empty().with_deletions(vec![it]));
+    upsertions.chain(deletions).try_for_each(|single| send(cluster, &single)?.1)
+}
+
+/// Returns the error code for the request's user, and what that code means.
+fn send(
+    cluster: &mut Cluster,
+    request: &AlterUserScramCredentialsRequest,
+) -> Result<(i16, Result<()>)> {
+    let answer = cluster.ask_controller(request, |answer| {
+        answer.results.iter().map(|user| user.error_code).collect()
+    })?;
+    let user = answer.results.first().context("the answer names no user")?;
+    Ok((user.error_code, check(user.error_code, user.error_message.as_ref())))
+}

@@ -1,0 +1,72 @@
+//! The `hutong user` command: manages the SCRAM credentials of users over the Kafka protocol.
+
+mod change;
+mod credentials;
+mod show;
+
+use clap::{Args, Subcommand};
+
+use super::cluster::ConnectArgs;
+use crate::limits::USER_NAME_BYTES_MAX;
+use crate::security::names::{USER_PREFIX, is_user_name};
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Make, show and delete users, and change their passwords",
+    long_about = "Make, show and delete users, and change their passwords, here or in any Kafka \
+                  cluster.\n\n\
+                  With ACLs, showing users needs DESCRIBE on the cluster, and changing them needs \
+                  ALTER.\n\n\
+                  Examples:\n\n  \
+                  hutong user create alice --user admin --ssl-ca tls/ca.crt\n  \
+                  hutong user password alice --new-password-file alice.txt\n  \
+                  hutong user list"
+)]
+pub struct UserArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(subcommand)]
+    command: UserCommand,
+}
+
+// Each command is described at its arguments, because a doc comment on a variant would replace
+// that.
+#[derive(Debug, Subcommand)]
+enum UserCommand {
+    Create(change::CreateArgs),
+    Password(change::PasswordArgs),
+    Super(change::SuperArgs),
+    List(show::ListArgs),
+    Describe(show::DescribeArgs),
+    Delete(change::DeleteArgs),
+}
+
+/// Runs one of the user commands.
+pub fn run(args: &UserArgs) -> anyhow::Result<()> {
+    let cluster = &mut args.connect.connect()?;
+    match &args.command {
+        UserCommand::Create(args) => change::create(cluster, args),
+        UserCommand::Password(args) => change::password(cluster, args),
+        UserCommand::Super(args) => change::make_super(cluster, args),
+        UserCommand::List(args) => show::list(cluster, args),
+        UserCommand::Describe(args) => show::describe(cluster, args),
+        UserCommand::Delete(args) => change::delete(cluster, args),
+    }
+}
+
+/// A user's name, which may be typed as its principal.
+pub fn bare(text: &str) -> &str {
+    let parts = text.split_at_checked(USER_PREFIX.len());
+    parts.filter(|(kind, _)| kind.eq_ignore_ascii_case(USER_PREFIX)).map_or(text, |(_, name)| name)
+}
+
+/// Reads the name of a user who can log in.
+pub fn name(text: &str) -> Result<String, String> {
+    match bare(text) {
+        name if is_user_name(name) => Ok(name.to_owned()),
+        _ => Err(format!(
+            "a name has 1 to {USER_NAME_BYTES_MAX} bytes and no control characters, and is neither \
+             * nor ANONYMOUS"
+        )),
+    }
+}

@@ -1,0 +1,56 @@
+//! The thread that checks passwords and tokens. It only computes, and never waits for a file or a
+//! network.
+
+use anyhow::{Context, Result};
+
+use crate::model::ids::ConnectionId;
+use crate::runtime::access::keys::Keys;
+use crate::runtime::host;
+use crate::runtime::mesh::ShardMail;
+use crate::security::check::{LoginCheck, Verdict, check_password};
+
+/// The connection that waits for a verdict, and the mailbox of its shard.
+pub(super) struct Asker {
+    pub connection: ConnectionId,
+    pub mailbox: flume::Sender<ShardMail>,
+}
+
+impl Asker {
+    pub fn answer(self, verdict: Verdict) {
+        // A shard that no longer receives messages has stopped.
+        let _ = self.mailbox.send(ShardMail::LoginChecked { connection: self.connection, verdict });
+    }
+}
+
+/// The thread's queue. It needs no limit, since each shard has at most `LOGIN_CHECKS_MAX` in it.
+#[derive(Clone, Debug)]
+pub(super) struct Logins(flume::Sender<(Asker, Box<LoginCheck>)>);
+
+impl Logins {
+    pub fn start(keys: Option<Keys>) -> Result<Logins> {
+        let (sender, checks) = flume::unbounded::<(Asker, Box<LoginCheck>)>();
+        let work = move || {
+            // Strangers can keep this thread busy, and every CPU may have a shard.
+            host::lower_thread_priority();
+            for (asker, check) in checks {
+                match (*check, &keys) {
+                    (LoginCheck::Password { password, credential }, _) => {
+                        asker.answer(check_password(&password, &credential));
+                    }
+                    (LoginCheck::Token { token, now }, Some(keys)) => keys.check(asker, token, now),
+                    (LoginCheck::Token { .. }, None) => {
+                        asker.answer(Verdict::Refused("this node has no keys for tokens".into()));
+                    }
+                }
+            }
+        };
+        let thread = std::thread::Builder::new().name("logins".into());
+        thread.spawn(work).context("can't start the thread for logins")?;
+        Ok(Logins(sender))
+    }
+
+    pub fn check(&self, asker: Asker, check: Box<LoginCheck>) {
+        // The thread runs as long as there is a sender.
+        let _ = self.0.send((asker, check));
+    }
+}

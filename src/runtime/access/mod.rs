@@ -1,0 +1,160 @@
+//! The work for security that a shard can't do in a turn, each on a thread of its own: [`logins`]
+//! checks passwords and tokens, [`keys`] reads the identity provider's keys, and [`audit_log`]
+//! writes the audit log. [`exposure`] warns of open listeners. A shard never waits for any of them.
+
+use anyhow::Result;
+
+use crate::config::Config;
+use crate::config::security::exposure::Exposure;
+use crate::config::security::{BootstrapUser, Security};
+use crate::model::ids::ConnectionId;
+use crate::runtime::data_dir::random;
+use crate::runtime::mesh::ShardMail;
+use crate::runtime::tls::NodeTls;
+use crate::security::audit::AuditEvent;
+use crate::security::check::{LoginCheck, Verdict};
+use crate::security::names::Mechanism;
+use crate::security::scram::{Credential, Hash, ITERATIONS_DEFAULT, SALT_BYTES};
+use crate::security::secret::Secret;
+use crate::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess};
+
+pub mod audit_log;
+pub mod exposure;
+pub mod keys;
+pub mod logins;
+
+use audit_log::AuditLog;
+use keys::Keys;
+use logins::{Asker, Logins};
+
+/// What the shards, the metrics and the signal thread of a node share for its security.
+#[derive(Clone, Debug, Default)]
+pub struct NodeSecurity {
+    pub tls: NodeTls,
+    pub helpers: AccessHelpers,
+    pub exposure: Exposure,
+}
+
+impl NodeSecurity {
+    /// Opens the files that the settings name, and starts the threads that they need. These inherit
+    /// the CPUs of the calling thread, so that must not be a shard's.
+    ///
+    /// # Errors
+    /// If a file can't be used, or the system refuses a thread.
+    pub fn start(config: &Config) -> Result<NodeSecurity> {
+        let tls = NodeTls::load(config)?;
+        let helpers = AccessHelpers::start(config)?;
+        tls.watch()?;
+        Ok(NodeSecurity { tls, helpers, exposure: Exposure::of(config) })
+    }
+
+    /// Asks the threads to open their files again.
+    pub fn reload(&self) {
+        self.tls.reload();
+        self.helpers.keys.iter().for_each(Keys::reload);
+        self.helpers.audit_log.iter().for_each(AuditLog::reopen);
+    }
+}
+
+/// The way to the threads of this module. The default has none, for a node without security.
+#[derive(Clone, Debug, Default)]
+pub struct AccessHelpers {
+    logins: Option<Logins>,
+    keys: Option<Keys>,
+    audit_log: Option<AuditLog>,
+}
+
+impl AccessHelpers {
+    fn start(config: &Config) -> Result<AccessHelpers> {
+        let Security { listeners, oauth, audit_log, .. } = &config.security;
+        let keys = oauth.clone().map(Keys::start).transpose()?;
+        let has_plain = listeners.iter().any(|it| it.mechanisms.contains(&Mechanism::Plain));
+        let logins = (has_plain || keys.is_some()).then(|| Logins::start(keys.clone()));
+        let audit_log = audit_log.clone().map(|target| AuditLog::start(target, config.node_id));
+        Ok(AccessHelpers { logins: logins.transpose()?, keys, audit_log: audit_log.transpose()? })
+    }
+
+    /// Begins a check. The mailbox gets exactly one verdict for it.
+    pub fn check_login(
+        &self,
+        connection: ConnectionId,
+        check: Box<LoginCheck>,
+        mailbox: flume::Sender<ShardMail>,
+    ) {
+        let asker = Asker { connection, mailbox };
+        match &self.logins {
+            Some(logins) => logins.check(asker, check),
+            None => asker.answer(Verdict::Refused("no listener has this mechanism".into())),
+        }
+    }
+
+    /// Hands an event to the audit log.
+    pub fn audit(&self, event: Box<AuditEvent>) {
+        if let Some(log) = &self.audit_log {
+            log.write(event);
+        }
+    }
+
+    /// Waits a limited time until the audit log has all events so far.
+    pub fn flush(&self) {
+        self.audit_log.iter().for_each(AuditLog::flush);
+    }
+
+    /// How many lines the audit log has lost.
+    pub fn audit_lines_lost(&self) -> u64 {
+        self.audit_log.as_ref().map_or(0, AuditLog::lost)
+    }
+
+    /// How often the identity provider's keys couldn't be read.
+    pub fn key_failures(&self) -> u64 {
+        self.keys.as_ref().map_or(0, Keys::failures)
+    }
+}
+
+/// What each shard is told about security. Each has a secret of its own.
+///
+/// # Errors
+/// If the system gives no random bytes.
+pub fn of_shards(config: &Config) -> Result<Vec<AccessConfig>> {
+    let security = &config.security;
+    let first_user = security.bootstrap_user.as_ref().map(first_user).transpose()?;
+    let listeners = security.listeners.iter().map(|listener| ListenerAccess {
+        protocol: listener.protocol,
+        mechanisms: listener.mechanisms.clone(),
+        session_max: listener.session_max,
+    });
+    let of_shard = |_| {
+        Ok(AccessConfig {
+            listeners: listeners.clone().collect(),
+            super_users: security.super_users.clone(),
+            peers: security.peers,
+            first_user: first_user.clone(),
+            secret: Secret::new(random::<32>()?),
+            audit: security.audit_log.is_some(),
+            connections_per_address_max: security.connections_per_address_max,
+            insecure: security.insecure,
+        })
+    };
+    (0..config.shards).map(of_shard).collect()
+}
+
+fn first_user(user: &BootstrapUser) -> Result<FirstUser> {
+    let password = user.password.expose();
+    if password.trim_ascii().len() < password.len() {
+        tracing::warn!(
+            "the password of --bootstrap-user begins or ends with a space, which counts"
+        );
+    }
+    if !password.is_ascii() {
+        tracing::warn!(
+            "the password of --bootstrap-user isn't ASCII: clients that normalize passwords may \
+             fail to log in with it"
+        );
+    }
+    let mut credentials = Vec::new();
+    for hash in Hash::ALL {
+        let salt = random::<SALT_BYTES>()?.to_vec();
+        credentials.push(Credential::from_password(hash, &user.password, salt, ITERATIONS_DEFAULT));
+    }
+    Ok(FirstUser { name: user.name.clone(), credentials })
+}

@@ -1,0 +1,258 @@
+//! The side of TLS that connects, and a stream for threads that may block.
+
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
+
+use super::mistakes::{explain, is_hang_up, mistake};
+use super::pem::Pem;
+use super::server::Handshake;
+use super::session::{RECORD_BYTES, Session};
+use super::verifiers::AnyHost;
+use super::{NODE_ALPN, provider};
+use crate::runtime::socket::Sender;
+
+/// Whom a client trusts, and who it is.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSettings {
+    /// The CAs to trust. `None` means those of the system.
+    pub ca: Option<Pem>,
+    /// The client's certificate chain, and its key.
+    pub identity: Option<(Pem, Pem)>,
+    /// Whether a certificate for another host will do. Its CA is still checked.
+    pub skips_host_check: bool,
+    /// Whether a connection may continue the session of an earlier one.
+    pub resumes: bool,
+}
+
+/// Checked settings, from which connections are made.
+#[derive(Clone, Debug)]
+pub struct ClientTls(Arc<ClientConfig>);
+
+impl ClientTls {
+    /// Checks the settings.
+    ///
+    /// # Errors
+    /// A sentence that names the file with the mistake.
+    pub fn new(settings: &ClientSettings) -> Result<ClientTls> {
+        let roots = settings.ca.as_ref().map_or_else(system_roots, Pem::roots)?;
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build()?;
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?;
+        let builder = match settings.skips_host_check {
+            true => {
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHost(verifier)))
+            }
+            false => builder.with_webpki_verifier(verifier),
+        };
+        let mut config = match &settings.identity {
+            Some((chain, key)) => {
+                let identity = SingleCertAndKey::from(chain.with_key(key)?);
+                builder.with_client_cert_resolver(Arc::new(identity))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        if !settings.resumes {
+            config.resumption = Resumption::disabled();
+        }
+        Ok(ClientTls(Arc::new(config)))
+    }
+
+    /// The same settings, for connections that ask to be taken as those of a node.
+    pub fn as_node(&self) -> ClientTls {
+        let mut config = ClientConfig::clone(&self.0);
+        config.alpn_protocols = vec![NODE_ALPN.to_vec()];
+        ClientTls(Arc::new(config))
+    }
+
+    /// Begins a handshake with a host, whose name must be in its certificate.
+    pub fn begin(&self, host: &str) -> io::Result<Session> {
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+            .map_err(|_| mistake(format!("no certificate can be for the host {host:?}")))?;
+        let tls = ClientConnection::new(self.0.clone(), name);
+        tls.map(Session::new).map_err(|error| mistake(explain(&error)))
+    }
+}
+
+fn system_roots() -> Result<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    ensure!(!roots.is_empty(), "this system trusts no CA: name the broker's CA with --ssl-ca");
+    Ok(roots)
+}
+
+/// Whether these first bytes of a connection are a TLS handshake or alert. As the length of a
+/// frame, they would mean more than 300 MB.
+pub fn is_tls_record(first: &[u8]) -> bool {
+    matches!(first, [0x15 | 0x16, 3, ..])
+}
+
+/// A connection in plain text or with TLS.
+///
+/// After the handshake, the socket may be made non-blocking. Then `flush` must be called while
+/// [`ClientStream::wants_write`], and a read that has filled its buffer may have more to give.
+#[derive(Debug)]
+pub struct ClientStream {
+    socket: TcpStream,
+    session: Option<Session>,
+}
+
+impl ClientStream {
+    /// Connects. `patience` limits that, the handshake, and each later read and write.
+    ///
+    /// # Errors
+    /// A sentence with the address. Its cause is an `io::Error`.
+    pub fn connect(
+        (host, port): (&str, u16),
+        tls: Option<&ClientTls>,
+        patience: Duration,
+    ) -> Result<ClientStream> {
+        let socket = connect((host, port), patience)
+            .with_context(|| format!("can't reach {host}:{port}: does a node run there?"))?;
+        match tls {
+            Some(tls) => ClientStream::secure(socket, host, tls),
+            None => Ok(ClientStream::plain(socket)),
+        }
+    }
+
+    /// Uses a socket as it is.
+    pub fn plain(socket: TcpStream) -> ClientStream {
+        ClientStream { socket, session: None }
+    }
+
+    /// Does the handshake on a blocking socket. In TLS 1.3 the server looks at the client's
+    /// certificate afterwards, so its refusal is the error of the first read.
+    ///
+    /// # Errors
+    /// A sentence with the address. Its cause is an `io::Error`.
+    pub fn secure(socket: TcpStream, host: &str, tls: &ClientTls) -> Result<ClientStream> {
+        let port = socket.peer_addr().map_or(String::new(), |peer| format!(":{}", peer.port()));
+        let shaken = tls.begin(host).and_then(|mut session| {
+            converse(&socket, |wire, reply| {
+                session.shake(wire, reply)?;
+                Ok((!session.is_handshaking()).then_some(()))
+            })?;
+            Ok(session)
+        });
+        let hung_up = "it has closed the connection: does that listener expect plain text?";
+        let session = shaken
+            .map_err(|error| match error.kind() {
+                kind if is_hang_up(&error) => io::Error::new(kind, hung_up),
+                ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
+                _ => error,
+            })
+            .with_context(|| format!("the TLS handshake with {host}{port} failed"))?;
+        Ok(ClientStream { socket, session: Some(session) })
+    }
+
+    /// Does the server's side of a handshake on a blocking socket.
+    pub(super) fn accept(socket: TcpStream, mut handshake: Handshake) -> io::Result<ClientStream> {
+        let (session, _) = converse(&socket, |wire, reply| handshake.step(wire, reply))?;
+        Ok(ClientStream { socket, session: Some(session) })
+    }
+
+    /// The socket itself.
+    pub fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+
+    /// The socket and its session, for a caller that does the I/O itself from now on.
+    pub fn into_parts(self) -> (TcpStream, Option<Session>) {
+        (self.socket, self.session)
+    }
+
+    /// Whether the connection has TLS.
+    pub fn is_tls(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// Whether the handshake has continued an earlier session.
+    pub fn is_resumed(&self) -> bool {
+        self.session.as_ref().is_some_and(Session::is_resumed)
+    }
+
+    /// Whether written bytes wait for room in the socket.
+    pub fn wants_write(&self) -> bool {
+        self.session.as_ref().is_some_and(Session::wants_write)
+    }
+}
+
+impl Read for ClientStream {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        match &mut self.session {
+            Some(session) => session.read(into, |wire| self.socket.read(wire)),
+            None => self.socket.read(into),
+        }
+    }
+}
+
+impl Write for ClientStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        let mut socket = Sender(&self.socket);
+        let Some(session) = &mut self.session else { return socket.write_vectored(pieces) };
+        session.send(&mut socket)?;
+        let taken = session.write(pieces)?;
+        match session.send(&mut socket) {
+            Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
+            _ => Ok(taken),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.session.as_mut().map_or(Ok(()), |session| session.send(&mut Sender(&self.socket)))
+    }
+}
+
+/// Sends what `step` replies and gives it what arrives, until it has a result. The socket's read
+/// timeout counts for all steps together, so that single bytes can't prolong a handshake for ever.
+fn converse<T>(
+    mut socket: &TcpStream,
+    mut step: impl FnMut(&[u8], &mut Vec<u8>) -> io::Result<Option<T>>,
+) -> io::Result<T> {
+    let (began, patience) = (Instant::now(), socket.read_timeout()?);
+    let (mut wire, mut received) = (vec![0; RECORD_BYTES], 0);
+    while patience.is_none_or(|patience| began.elapsed() < patience) {
+        let mut reply = Vec::new();
+        let result = step(&wire[..received], &mut reply);
+        let sent = Sender(socket).write_all(&reply);
+        let result = result?;
+        sent?;
+        if let Some(result) = result {
+            return Ok(result);
+        }
+        received = match socket.read(&mut wire) {
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            Err(error) if error.kind() == ErrorKind::Interrupted => 0,
+            read => read?,
+        };
+    }
+    Err(ErrorKind::TimedOut.into())
+}
+
+fn connect(at: (&str, u16), patience: Duration) -> io::Result<TcpStream> {
+    let mut problem = io::Error::other("the host has no address");
+    for place in at.to_socket_addrs()? {
+        match TcpStream::connect_timeout(&place, patience) {
+            Ok(socket) => {
+                socket.set_read_timeout(Some(patience))?;
+                socket.set_write_timeout(Some(patience))?;
+                socket.set_nodelay(true)?;
+                return Ok(socket);
+            }
+            Err(error) => problem = error,
+        }
+    }
+    Err(problem)
+}

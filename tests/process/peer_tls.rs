@@ -1,0 +1,188 @@
+//! Tests mutual TLS between nodes: who counts as a node, and how a running cluster turns it on.
+
+use std::fs::{self, File};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+
+use hutong::kafka::record_batch::batches;
+use hutong::model::ids::NodeId;
+use hutong::runtime::node_connection::{Dialer, NodeConnection};
+use hutong::runtime::tls::client::{ClientStream, ClientTls};
+use hutong::shard::peers::hello::Hello;
+use nix::sys::signal::Signal;
+
+use crate::broker::{Broker, Scratch, wait_until};
+use crate::nodes::Nodes;
+use crate::raw::{RawClient, numbered};
+use crate::tls::{
+    Ca, Issued, PATIENCE, assert_no_start, assert_refused, connect, ssl_flags, wait_for_line,
+};
+
+/// More than may be in flight, so that the first ones are known to have been on disk.
+const RECORDS: i64 = 110;
+
+fn peer_flags<'a>(ca: &'a Ca, own: &'a Issued) -> [&'a str; 6] {
+    ["--peer-ca", ca.path(), "--peer-certificate", &own.certificate, "--peer-key", &own.key]
+}
+
+fn dialer(tls: Option<ClientTls>) -> Dialer {
+    Dialer::new(move |host, port, patience| {
+        ClientStream::connect((host, port), tls.as_ref(), patience)
+    })
+}
+
+fn visit(node: &Broker, tls: Option<ClientTls>) -> anyhow::Result<NodeConnection> {
+    NodeConnection::open_by(&dialer(tls), ("127.0.0.1", node.port()), "", PATIENCE)
+}
+
+fn value(number: i64) -> String {
+    format!("record {number:03} {}", "filling ".repeat(100))
+}
+
+/// Repeats `act` on each running node until it succeeds on the leader.
+fn at_leader(nodes: &Nodes, mut act: impl FnMut(&mut RawClient) -> bool) {
+    wait_until("the leader answers", PATIENCE, || {
+        let mut running = nodes.all.iter().filter(|node| node.runs());
+        running.any(|node| act(&mut RawClient::connect(&node.address())))
+    });
+}
+
+fn write(nodes: &Nodes, numbers: Range<i64>) {
+    for number in numbers {
+        let batch = numbered(value(number).as_bytes(), number);
+        at_leader(nodes, |client| client.produce("t", 0, batch.clone()).0 == 0);
+    }
+}
+
+fn assert_kept(nodes: &Nodes, count: i64) {
+    let mut next = 0;
+    at_leader(nodes, |client| {
+        let records = client.fetch("t", 0, next).3;
+        for (range, _) in batches(&records) {
+            assert!(String::from_utf8_lossy(&records[range]).contains(&value(next)), "{next}");
+            next += 1;
+        }
+        next == count
+    });
+}
+
+/// Damages a record of a node that is down, so that its next start finds that.
+fn damage(node: &Broker, number: i64) {
+    let wanted = value(number);
+    let found = (0..3).find_map(|group| {
+        let dir = node.data_dir().join(format!("group-{group}"));
+        let path = dir.join(format!("segment-{:020}.journal", 0));
+        let held = fs::read(&path).ok()?;
+        let at = held.windows(wanted.len()).take(1 << 20).position(|it| it == wanted.as_bytes())?;
+        Some((dir, path, at as u64))
+    });
+    let (dir, path, at) = found.expect("the node has the record");
+    File::options().write(true).open(path).unwrap().write_all_at(b"?", at).unwrap();
+    let _ = fs::remove_file(dir.join("checkpoint"));
+}
+
+#[test]
+fn a_running_cluster_turns_tls_on_node_by_node() {
+    let dir = Scratch::new();
+    let ca = Ca::new(&dir.path, "nodes");
+    let own = ca.issue("node");
+    let mut nodes = Nodes::start(3, &[]);
+    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    let mut written = 0;
+    for step in ["accept", "required"] {
+        // Lower ids dial higher ones. So the middle node meets the former setting in both roles.
+        for number in [1, 0, 2] {
+            assert!(nodes.all[number].stop().0.success());
+            // This record needs both other nodes, whose settings may differ.
+            write(&nodes, written..written + 1);
+            written += 1;
+            let node = &mut nodes.all[number];
+            peer_flags(&ca, &own).chunks(2).for_each(|flag| node.set_flag(flag[0], flag[1]));
+            node.set_flag("--peer-security", step);
+            node.restart();
+            assert_eq!(visit(node, None).is_ok(), step == "accept");
+            visit(node, Some(ca.client(Some(&own)).as_node())).unwrap();
+        }
+    }
+    assert_kept(&nodes, written);
+}
+
+#[test]
+fn damaged_nodes_mend_each_other_and_answer_no_stranger() {
+    let dir = Scratch::new();
+    let (ca, other) = (Ca::new(&dir.path, "nodes"), Ca::new(&dir.path, "other"));
+    let own = ca.issue("node");
+    // Of two nodes, both have each acknowledged record.
+    let mut nodes = Nodes::start(2, &peer_flags(&ca, &own));
+    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    write(&nodes, 0..RECORDS);
+    nodes.all.iter_mut().for_each(Broker::kill);
+    damage(&nodes.all[0], 12);
+    damage(&nodes.all[1], 20);
+
+    let waits = &mut nodes.all[0];
+    waits.spawn();
+    wait_for_line(waits, "this node takes part in nothing before");
+    visit(waits, Some(ca.client(Some(&own)).as_node())).unwrap();
+    assert!(visit(waits, None).is_err());
+    assert!(visit(waits, Some(ca.client(None))).is_err());
+    assert!(visit(waits, Some(ca.client(None).as_node())).is_err());
+    assert!(visit(waits, Some(ca.client(Some(&other.issue("foreign"))).as_node())).is_err());
+
+    nodes.all[1].restart();
+    nodes.all.iter().for_each(|node| wait_for_line(node, "are whole again"));
+    assert_kept(&nodes, RECORDS);
+}
+
+#[test]
+fn the_certificate_of_a_client_never_makes_a_node() {
+    let dir = Scratch::new();
+    let ca = Ca::new(&dir.path, "nodes");
+    let between = ca.below("between");
+    // The files of the two CAs don't show that this one stands below the other.
+    let clients = between.below("clients");
+    let (own, alice) = (ca.issue("node"), clients.issue("alice"));
+    let trusting = |clients| {
+        let auth = ["--ssl-client-auth", "required", "--ssl-ca", clients];
+        [&ssl_flags(&own)[..], &peer_flags(&ca, &own), &auth].concat()
+    };
+    assert_no_start(&trusting(ca.path()), "a client could act as a node");
+    assert_no_start(&trusting(between.path()), "a client could act as a node");
+    assert_no_start(&peer_flags(&clients, &own), "node.crt: its certificate isn't signed by");
+
+    let nodes = Nodes::start(2, &trusting(clients.path()));
+    let (node, client) = (&nodes.all[1], ca.client(Some(&alice)));
+    connect(node, &client).unwrap();
+    assert_refused(visit(node, Some(client.as_node())), "refuses this side's certificate");
+    assert_refused(visit(node, None), "it expects TLS");
+
+    // The hello of the other node counts on a node's connection, and not on a client's.
+    let as_node = ca.client(Some(&own)).as_node();
+    let hello: Hello = visit(&nodes.all[0], Some(as_node.clone())).unwrap().hello;
+    assert_eq!(hello.node, NodeId(1));
+    let greet = |tls| {
+        let at = ("127.0.0.1", node.port());
+        NodeConnection::greet_by(&dialer(Some(tls)), at, hello.clone(), PATIENCE).unwrap()
+    };
+    assert!(greet(client).is_err());
+    assert!(greet(as_node).is_ok());
+
+    fs::copy(ca.path(), clients.path()).unwrap();
+    node.signal(Signal::SIGHUP);
+    wait_for_line(node, "keeps the old certificates: the nodes' CA");
+}
+
+#[test]
+fn neither_a_ticket_nor_a_hello_gets_the_place_of_a_node() {
+    let dir = Scratch::new();
+    let ca = Ca::new(&dir.path, "nodes");
+    let own = ca.issue("node");
+    let limit = ["--connections-max", "1", "--segment-bytes", "32MiB"];
+    let node = Broker::start(1, &[&ssl_flags(&own)[..], &peer_flags(&ca, &own), &limit].concat());
+    let with_ticket = ca.client(None);
+    let _takes_the_place = connect(&node, &with_ticket).unwrap();
+    assert!(visit(&node, Some(ca.client(None))).is_err());
+    wait_for_line(&node, "turned a client away");
+    assert_refused(visit(&node, Some(with_ticket.as_node())), "requires a client certificate");
+    visit(&node, Some(ca.client(Some(&own)).as_node())).unwrap();
+}

@@ -1,0 +1,57 @@
+//! Makes connections that are logged in, and tells a broker's refusal from a broken connection.
+//! Only the second is worth another try.
+
+use std::io;
+
+use anyhow::Context;
+use hutong::cli::client::{ClientError, Endpoint};
+use hutong::cli::login::Login;
+use hutong::security::names::Protocol;
+
+use crate::net::connection::Connection;
+use crate::net::renewal::Renewal;
+use crate::routes::{ANSWER_TIMEOUT, connect};
+
+/// Kafka's error code for a missing right on a topic.
+pub const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+
+/// The broker's ACLs don't allow this operation on the topic of the run.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "this user may not {0} the topic (TOPIC_AUTHORIZATION_FAILED): log in as another one, or give \
+     the right with `hutong acl`"
+)]
+pub struct Denied(&'static str);
+
+impl Denied {
+    pub const CREATE: Denied = Denied("create");
+    pub const DESCRIBE: Denied = Denied("describe");
+    pub const READ: Denied = Denied("read");
+    pub const WRITE: Denied = Denied("write to");
+
+    /// The denial that a client has wrapped into this error, if it is one.
+    pub fn inside(error: &io::Error) -> Option<Denied> {
+        error.get_ref()?.downcast_ref().copied()
+    }
+}
+
+/// Connects and logs in. This blocks, but the connection that it returns doesn't.
+///
+/// # Errors
+/// A message that names the broker.
+pub fn open(at: &Endpoint, login: &Login) -> anyhow::Result<Connection> {
+    let connection = if login.protocol() == Protocol::Plaintext {
+        // Nothing is sent, because the server may speak another protocol than Kafka's.
+        Connection::new(connect(at)?, None, None)
+    } else {
+        let (stream, lifetime) = login.connect(at, ANSWER_TIMEOUT)?;
+        let (socket, tls) = stream.into_parts();
+        Connection::new(socket, tls, lifetime.map(|time| Renewal::new(login.clone(), time)))
+    };
+    connection.with_context(|| format!("can't use a connection to {at}"))
+}
+
+/// Whether the broker has refused the login or a right.
+pub fn is_refusal(error: &anyhow::Error) -> bool {
+    error.is::<Denied>() || error.downcast_ref().is_some_and(ClientError::is_refusal)
+}
