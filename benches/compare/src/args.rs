@@ -16,6 +16,7 @@ use crate::workload;
     about = "Hutong, Kafka and NATS under the same load, on the same cores and the same disk",
     after_long_help = "Needs mvn (to get Kafka), java 17 or later, go (to get NATS), taskset, and \
                        about 20 GiB on the disk of --work-dir. A full run takes about 30 minutes.\n\
+                       If HUTONG_BIN names a broker with the tools beside it, nothing is built.\n\
                        Exit codes: 0 done (a workload that failed for a system is a result), 1 \
                        failed, 2 asked wrongly, 130 interrupted."
 )]
@@ -42,7 +43,14 @@ pub struct Args {
     /// Which systems
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_enum)]
     #[arg(default_value = "hutong,kafka,kafka-flush,nats,nats-always")]
+    #[arg(default_value_if("tls", "true", "hutong,kafka,hutong-tls,kafka-tls"))]
     pub systems: Vec<System>,
+
+    /// Short for --systems hutong,kafka,hutong-tls,kafka-tls. With a system that has TLS, the page
+    /// is benchmarks-tls.md
+    #[arg(long, conflicts_with = "systems")]
+    #[serde(skip)]
+    pub tls: bool,
 
     /// Where benchmarks.md goes, and a folder benchmarks beside it
     #[arg(long, value_name = "DIR", default_value = "docs")]
@@ -75,6 +83,11 @@ pub struct Args {
 }
 
 impl Args {
+    /// Whether a system with TLS is compared.
+    pub fn has_tls(&self) -> bool {
+        self.systems.iter().any(|system| system.has_tls())
+    }
+
     /// The folder in which the other systems are kept between runs.
     ///
     /// # Errors
@@ -107,7 +120,8 @@ mod tests {
         let parse = |args: &[&str]| Args::try_parse_from([&["compare"], args].concat());
         let args = parse(&["--only", "single", "--only", "half", "--systems", "kafka"]).unwrap();
         assert_eq!((args.only.len(), args.systems.as_slice()), (2, &[System::Kafka][..]));
-        assert_eq!(parse(&[]).unwrap().systems, System::ALL);
+        assert_eq!(parse(&[]).unwrap().systems, System::DEFAULT);
+        assert_eq!(parse(&["--tls"]).unwrap().systems, System::OF_TLS_PAGE);
         for wrong in [["--only", "nothing"], ["--seconds", "0"], ["--systems", "pulsar"]] {
             assert!(parse(&wrong).is_err(), "{wrong:?}");
         }

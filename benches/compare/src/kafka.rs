@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
+use crate::certificate::Certificate;
 use crate::child::output_of;
 
 /// Which Kafka, by the names of artifacts.
@@ -68,10 +69,15 @@ impl Kafka {
     ///
     /// # Errors
     /// A sentence: Kafka refuses, or no port is free.
-    pub fn prepare(&self, folder: &Path, each_flushed: bool) -> anyhow::Result<(Command, u16)> {
+    pub fn prepare(
+        &self,
+        folder: &Path,
+        each_flushed: bool,
+        tls: Option<&Certificate>,
+    ) -> anyhow::Result<(Command, u16)> {
         let [port, controller] = free_ports()?;
         let properties = folder.join("server.properties");
-        let text = properties_of(port, controller, &folder.join("kafka"), each_flushed);
+        let text = properties_of(port, controller, &folder.join("kafka"), each_flushed, tls);
         fs::write(&properties, text)
             .with_context(|| format!("can't write {}", properties.display()))?;
         let id = output_of(self.java(&[]).args(["kafka.tools.StorageTool", "random-uuid"]))?;
@@ -108,13 +114,20 @@ pub fn jvm_options() -> String {
 }
 
 /// What is set, and nothing else: the rest is as Kafka comes.
-pub fn properties_of(port: u16, controller: u16, data: &Path, each_flushed: bool) -> String {
+pub fn properties_of(
+    port: u16,
+    controller: u16,
+    data: &Path,
+    each_flushed: bool,
+    tls: Option<&Certificate>,
+) -> String {
+    let protocol = if tls.is_some() { "SSL" } else { "PLAINTEXT" };
     let mut text = format!(
         "process.roles=broker,controller\n\
          node.id=1\n\
          controller.quorum.bootstrap.servers=127.0.0.1:{controller}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
+         listeners={protocol}://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
+         advertised.listeners={protocol}://127.0.0.1:{port}\n\
          controller.listener.names=CONTROLLER\n\
          log.dirs={}\n\
          offsets.topic.replication.factor=1\n\
@@ -124,6 +137,20 @@ pub fn properties_of(port: u16, controller: u16, data: &Path, each_flushed: bool
     );
     if each_flushed {
         text.push_str("log.flush.interval.messages=1\n");
+    }
+    if let Some(certificate) = tls {
+        // The cipher is the one that Hutong prefers, so that both have the same work.
+        text.push_str(&format!(
+            "listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT\n\
+             inter.broker.listener.name=SSL\n\
+             ssl.cipher.suites=TLS_AES_128_GCM_SHA256\n\
+             ssl.keystore.type=PEM\n\
+             ssl.keystore.location={}\n\
+             ssl.truststore.type=PEM\n\
+             ssl.truststore.location={}\n",
+            certificate.key_and_chain(),
+            certificate.ca()
+        ));
     }
     text
 }
@@ -159,8 +186,8 @@ mod tests {
 
     #[test]
     fn only_one_of_the_two_flushes_each_record() {
-        let as_it_comes = properties_of(1, 2, Path::new("/data"), false);
-        let flushed = properties_of(1, 2, Path::new("/data"), true);
+        let as_it_comes = properties_of(1, 2, Path::new("/data"), false, None);
+        let flushed = properties_of(1, 2, Path::new("/data"), true, None);
         assert!(!as_it_comes.contains("flush"));
         assert_eq!(flushed, format!("{as_it_comes}log.flush.interval.messages=1\n"));
     }

@@ -68,7 +68,7 @@ impl Place<'_> {
             ],
         };
         for (step, (part, load)) in steps.into_iter().enumerate() {
-            let mut words = self.words(&load, &broker.at, &format!("warm-up-{step}"));
+            let mut words = self.words(&load, broker, &format!("warm-up-{step}"));
             let seconds = self.args.warmup * part;
             words.extend(["--warmup".into(), "0s".into()]);
             words.extend(["--duration".into(), format!("{seconds}s")]);
@@ -93,7 +93,7 @@ impl Place<'_> {
         rate: Option<f64>,
         hlog: &Path,
     ) -> anyhow::Result<Run> {
-        let words = self.command(workload, system, &broker.at, rate, hlog)?;
+        let words = self.command(workload, system, broker, rate, hlog)?;
         let command = shown(&words);
         let before = (Instant::now(), broker.process.cpu_seconds(), busy_cpu_seconds());
         let mut load = self.start(&words)?;
@@ -133,18 +133,19 @@ impl Place<'_> {
     pub fn delete_topic(&self, broker: &Broker, topic: &str) {
         for name in [topic.to_owned(), format!("{topic}-0")] {
             let mut delete = self.tools.command("hutong");
-            delete.args(["topic", "delete", &name, "--bootstrap", &broker.at]);
+            delete.args(["topic", "delete", &name, "--bootstrap", &broker.at]).args(&broker.login);
             // It isn't there when the run failed early; what is left goes with the directory.
             let _ = delete.output();
         }
     }
 
     /// The words that all commands begin with.
-    fn words(&self, load: &[&str], at: &str, topic: &str) -> Vec<String> {
+    fn words(&self, load: &[&str], broker: &Broker, topic: &str) -> Vec<String> {
         let mut words: Vec<String> = load.iter().map(|word| (*word).to_owned()).collect();
-        for (option, value) in [("--topic", topic), ("--brokers", at)] {
+        for (option, value) in [("--topic", topic), ("--brokers", &broker.at)] {
             words.extend([option.to_owned(), value.to_owned()]);
         }
+        words.extend_from_slice(&broker.login);
         words.extend(["--cpus".into(), self.args.load_cpu.to_string()]);
         words
     }
@@ -160,12 +161,12 @@ impl Place<'_> {
         &self,
         workload: &Workload,
         system: System,
-        at: &str,
+        broker: &Broker,
         rate: Option<f64>,
         hlog: &Path,
     ) -> anyhow::Result<Vec<String>> {
         let load = workload.load_for(system).unwrap_or(workload.load);
-        let mut words = self.words(load, at, workload.name);
+        let mut words = self.words(load, broker, workload.name);
         let seconds = self.seconds(workload, system);
         if let Some(text) = workload.file {
             let file = self.work.join(format!("{}.toml", workload.name));

@@ -3,11 +3,13 @@
 //! `cargo run --release -p hutong-compare` gets Kafka with Maven and NATS with Go, starts them and
 //! Hutong in turn, drives each with the same load from `hutong-load`, and writes
 //! `docs/benchmarks.md`, its plots and its raw results. `-- --help` tells what can be changed.
+//! With `--tls` it writes `docs/benchmarks-tls.md` instead.
 //!
 //! Nothing is left out because it is bad: a workload that fails for a system is written down as
 //! failed, with its reason. Processes and data end with the run, however it ends.
 
 mod args;
+mod certificate;
 mod child;
 mod host;
 mod kafka;
@@ -26,10 +28,12 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::Parser;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser};
 
 use args::Args;
 use results::Results;
+use system::System;
 
 /// As a shell has it for a run that Ctrl-C ended.
 const EXIT_INTERRUPTED: u8 = 130;
@@ -47,17 +51,23 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> anyhow::Result<()> {
-    let raw = args.out.join("benchmarks/results.json");
+    let suffix = if args.has_tls() { "-tls" } else { "" };
+    let raw = args.out.join(format!("benchmarks/results{suffix}.json"));
+    let page = args.out.join(format!("benchmarks{suffix}.md"));
     if args.render {
         let text = fs::read(&raw).with_context(|| format!("can't read {}", raw.display()))?;
         let results = serde_json::from_slice(&text)
             .with_context(|| format!("{} doesn't hold results", raw.display()))?;
-        return write(&args.out.join("benchmarks.md"), &markdown::page(&results));
+        return write(&page, &markdown::page(&results));
+    }
+    if args.has_tls() && !args.systems.iter().all(|system| System::OF_TLS_PAGE.contains(system)) {
+        let why = "beside a system with TLS, --systems takes only hutong and kafka";
+        Args::command().error(ErrorKind::ArgumentConflict, why).exit();
     }
     let results = rounds::run(args)?;
     write(&raw, &to_json(&results))?;
-    write(&args.out.join("benchmarks.md"), &markdown::page(&results))?;
-    eprintln!("{} and its plots are written", args.out.join("benchmarks.md").display());
+    write(&page, &markdown::page(&results))?;
+    eprintln!("{} is written", page.display());
     Ok(())
 }
 

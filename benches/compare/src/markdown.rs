@@ -1,10 +1,13 @@
 //! The page: what was measured, in words, tables and pictures.
 
+mod tls;
+
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use hutong_hist::units::{count, duration};
 
+use crate::args::Args;
 use crate::plots::middle;
 use crate::results::{Figures, Results, Run, SHOWN, Spread};
 use crate::system::System;
@@ -12,6 +15,9 @@ use crate::workload::{self, Workload};
 
 /// The whole page.
 pub fn page(results: &Results) -> String {
+    if results.args.has_tls() {
+        return tls::page(results);
+    }
     let mut text = String::new();
     head(&mut text, results);
     overview(&mut text, results);
@@ -38,8 +44,8 @@ const NATS_DIFFERS: &str = "NATS JetStream speaks a protocol of its own, in whic
     are kept to the end of a round, and with `sync_interval: always` its highest load is measured \
     five times as long, since acknowledgements come in bursts. ";
 
-fn head(text: &mut String, results: &Results) {
-    let args = &results.args;
+/// The command that measures the same again.
+fn command(args: &Args) -> String {
     let mut command = format!(
         "cargo run --release -p hutong-compare -- --seconds {} --rounds {} --warmup {}",
         args.seconds, args.rounds, args.warmup
@@ -47,10 +53,17 @@ fn head(text: &mut String, results: &Results) {
     for only in &args.only {
         command.push_str(&format!(" --only {only}"));
     }
-    if args.systems != System::ALL {
+    if args.systems == System::OF_TLS_PAGE {
+        command.push_str(" --tls");
+    } else if args.systems != System::DEFAULT {
         let keys: Vec<&str> = args.systems.iter().map(|system| system.key()).collect();
         command.push_str(&format!(" --systems {}", keys.join(",")));
     }
+    command
+}
+
+fn head(text: &mut String, results: &Results) {
+    let command = command(&results.args);
     let nats = results.compared().into_iter().any(System::is_nats);
     let (who, getting, differs) = match nats {
         false => ("Hutong and Apache Kafka", "Kafka with Maven", ""),
@@ -149,7 +162,7 @@ fn set_up(text: &mut String, results: &Results) {
             described.version, described.command
         );
         match described.system {
-            System::Hutong => {}
+            System::Hutong | System::HutongTls => {}
             _ => {
                 let _ = write!(text, "```properties\n{}```\n\n", described.settings);
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use clap::ValueEnum;
 use hutong_hist::summary::Summary as Percentiles;
 use serde::{Deserialize, Serialize};
 
@@ -129,7 +130,11 @@ impl Results {
 
     /// Who was compared, in the order in which they are shown.
     pub fn compared(&self) -> Vec<System> {
-        System::ALL.into_iter().filter(|system| self.args.systems.contains(system)).collect()
+        System::value_variants()
+            .iter()
+            .copied()
+            .filter(|system| self.args.systems.contains(system))
+            .collect()
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use crate::args::Args;
+use crate::certificate::Certificate;
 use crate::child::{Interrupted, Scratch, output_of, stop_on_signal};
 use crate::host::{Findings, Host};
 use crate::kafka::{self, Kafka};
@@ -25,7 +26,7 @@ pub fn run(args: &Args) -> anyhow::Result<Results> {
     let tools = Tools::build()?;
     let asked = |system| args.systems.contains(&system);
     let (kafka, nats) = (
-        asked(System::Kafka) || asked(System::KafkaFlush),
+        asked(System::Kafka) || asked(System::KafkaFlush) || asked(System::KafkaTls),
         asked(System::Nats) || asked(System::NatsAlways),
     );
     let others = Others {
@@ -36,11 +37,14 @@ pub fn run(args: &Args) -> anyhow::Result<Results> {
     stop_on_signal()?;
     let work = args.work_dir.clone().unwrap_or_else(|| tools.folder().join("compare"));
     let work = Scratch::new(work.join(format!("run-{}", std::process::id())))?;
+    if args.has_tls() {
+        Certificate::below(work.path()).create(&tools)?;
+    }
     let before = Findings::ask(&tools, work.path())?;
     let mut results = Results {
         host: Host::look(&before),
         args: args.clone(),
-        systems: describe(args, others.kafka.as_ref())?,
+        systems: describe(args, &tools, others.kafka.as_ref())?,
         probes: vec![before.probe("before")],
         runs: Vec::new(),
     };
@@ -53,7 +57,10 @@ pub fn run(args: &Args) -> anyhow::Result<Results> {
     }
     results.runs = comparison.runs;
     results.probes.push(Findings::ask(&tools, work.path())?.probe("after"));
-    plots::draw(&results, &tools, work.path(), &args.out.join("benchmarks"))?;
+    // The page about TLS has no plots, and those in the folder belong to the other page.
+    if !args.has_tls() {
+        plots::draw(&results, &tools, work.path(), &args.out.join("benchmarks"))?;
+    }
     Ok(results)
 }
 
@@ -157,27 +164,30 @@ fn failed(why: &str) -> Run {
     Run { failures: vec![why.to_owned()], ..Run::default() }
 }
 
-fn describe(args: &Args, kafka: Option<&Kafka>) -> anyhow::Result<Vec<Described>> {
+fn describe(args: &Args, tools: &Tools, kafka: Option<&Kafka>) -> anyhow::Result<Vec<Described>> {
     let commit = output_of(
         std::process::Command::new("git")
             .args(["rev-parse", "--short", "HEAD"])
             .current_dir(env!("CARGO_MANIFEST_DIR")),
     );
+    let commit = commit.ok().filter(|_| tools.are_of_tree);
     let commit = commit.map_or(String::new(), |commit| format!(", commit {commit}"));
     let java = kafka.map_or("", |kafka| &kafka.java);
     let describe = |&system: &System| {
+        let dir = Path::new("DIR");
+        let tls = system.certificate(dir);
         let (version, settings) = match system {
-            System::Hutong => (
+            System::Hutong | System::HutongTls => (
                 format!("{}{commit}", env!("CARGO_PKG_VERSION")),
                 "none: durable is the default".to_owned(),
             ),
-            System::Kafka | System::KafkaFlush => (
+            System::Kafka | System::KafkaFlush | System::KafkaTls => (
                 format!("{}, Java {java}", kafka::version()),
-                kafka::properties_of(0, 0, Path::new("DIR"), system == System::KafkaFlush),
+                kafka::properties_of(0, 0, dir, system == System::KafkaFlush, tls.as_ref()),
             ),
             System::Nats | System::NatsAlways => (
                 nats::version().to_owned(),
-                nats::settings_of(0, Path::new("DIR"), system == System::NatsAlways),
+                nats::settings_of(0, dir, system == System::NatsAlways),
             ),
         };
         Ok(Described { system, version, command: command_line(system, args), settings })

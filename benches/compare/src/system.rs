@@ -10,6 +10,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use crate::args::Args;
+use crate::certificate::Certificate;
 use crate::child::{Process, Scratch, go_on, output_of};
 use crate::kafka::{self, Kafka};
 use crate::nats::Nats;
@@ -36,6 +37,10 @@ pub enum System {
     Nats,
     /// NATS JetStream with sync_interval: always: it promises what Hutong does
     NatsAlways,
+    /// Hutong with a TLS listener
+    HutongTls,
+    /// Kafka as it comes, with a TLS listener and the same certificate
+    KafkaTls,
 }
 
 /// The other systems, once they are installed.
@@ -46,8 +51,23 @@ pub struct Others {
 }
 
 impl System {
-    pub const ALL: [System; 5] =
+    /// The systems of `benchmarks.md`.
+    pub const DEFAULT: [System; 5] =
         [System::Hutong, System::Kafka, System::KafkaFlush, System::Nats, System::NatsAlways];
+
+    /// The systems of `benchmarks-tls.md`.
+    pub const OF_TLS_PAGE: [System; 4] =
+        [System::Hutong, System::Kafka, System::HutongTls, System::KafkaTls];
+
+    /// Whether its clients come by TLS.
+    pub fn has_tls(self) -> bool {
+        matches!(self, System::HutongTls | System::KafkaTls)
+    }
+
+    /// Its certificate below the directory of a run, if it has one.
+    pub fn certificate(self, work: &Path) -> Option<Certificate> {
+        self.has_tls().then(|| Certificate::below(work))
+    }
 
     /// Whether it speaks NATS's protocol instead of Kafka's.
     pub fn is_nats(self) -> bool {
@@ -62,6 +82,8 @@ impl System {
             System::KafkaFlush => "kafka-flush",
             System::Nats => "nats",
             System::NatsAlways => "nats-always",
+            System::HutongTls => "hutong-tls",
+            System::KafkaTls => "kafka-tls",
         }
     }
 
@@ -73,6 +95,8 @@ impl System {
             System::KafkaFlush => "Kafka, flushing",
             System::Nats => "NATS",
             System::NatsAlways => "NATS, syncing",
+            System::HutongTls => "Hutong with TLS",
+            System::KafkaTls => "Kafka with TLS",
         }
     }
 }
@@ -82,6 +106,8 @@ pub struct Broker {
     pub process: Process,
     /// Host and port.
     pub at: String,
+    /// The options that a client needs besides the address.
+    pub login: Vec<String>,
     // Behind the process: what it writes to must outlive it.
     _data: Scratch,
 }
@@ -99,11 +125,15 @@ impl Broker {
         work: &Path,
     ) -> anyhow::Result<Broker> {
         let data = Scratch::new(work.join(system.key()))?;
+        let tls = system.certificate(work);
+        let tls = tls.as_ref();
         let (mut command, port) = match system {
-            System::Hutong => (hutong(args, tools, &data.path().join("hutong")), None),
-            System::Kafka | System::KafkaFlush => {
+            System::Hutong | System::HutongTls => {
+                (hutong(args, tools, &data.path().join("hutong"), tls), None)
+            }
+            System::Kafka | System::KafkaFlush | System::KafkaTls => {
                 let kafka = others.kafka.as_ref().context("Kafka wasn't installed")?;
-                let (java, port) = kafka.prepare(data.path(), system == System::KafkaFlush)?;
+                let (java, port) = kafka.prepare(data.path(), system == System::KafkaFlush, tls)?;
                 (pinned(args.broker_cpu, &java), Some(port))
             }
             System::Nats | System::NatsAlways => {
@@ -113,7 +143,8 @@ impl Broker {
             }
         };
         let process = Process::start(&mut command, &data.path().join("log"))?;
-        let mut broker = Broker { process, at: String::new(), _data: data };
+        let login = tls.map_or(Vec::new(), |tls| vec!["--ssl-ca".into(), tls.ca()]);
+        let mut broker = Broker { process, at: String::new(), login, _data: data };
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             broker.at = match port {
@@ -145,7 +176,8 @@ impl Broker {
         }
         let mut create = tools.command("hutong");
         create.args(["topic", "create", "ready", "--partitions", "1", "--if-not-exists"]);
-        output_of(create.args(["--timeout", "5", "--bootstrap", &self.at])).is_ok()
+        output_of(create.args(["--timeout", "5", "--bootstrap", &self.at]).args(&self.login))
+            .is_ok()
     }
 }
 
@@ -153,10 +185,10 @@ impl Broker {
 pub fn command_line(system: System, args: &Args) -> String {
     let (cpu, dir) = (args.broker_cpu, Path::new("DIR"));
     match system {
-        System::Hutong => {
-            format!("hutong {}", serve(cpu, dir).join(" "))
+        System::Hutong | System::HutongTls => {
+            format!("hutong {}", serve(cpu, dir, system.certificate(dir).as_ref()).join(" "))
         }
-        System::Kafka | System::KafkaFlush => format!(
+        System::Kafka | System::KafkaFlush | System::KafkaTls => format!(
             "taskset -c {cpu} java {} -cp LIBS kafka.Kafka server.properties",
             kafka::jvm_options()
         ),
@@ -166,16 +198,23 @@ pub fn command_line(system: System, args: &Args) -> String {
     }
 }
 
-fn serve(cpu: usize, data: &Path) -> Vec<String> {
+fn serve(cpu: usize, data: &Path, tls: Option<&Certificate>) -> Vec<String> {
     let (cpu, data) = (cpu.to_string(), data.display().to_string());
-    ["serve", "--data-dir", &data, "--listen", "127.0.0.1:0", "--shards", "1", "--cpus", &cpu]
-        .map(str::to_owned)
-        .to_vec()
+    let (listen, at) = match tls {
+        Some(_) => ("--listeners", "SSL://127.0.0.1:0"),
+        None => ("--listen", "127.0.0.1:0"),
+    };
+    let words = ["serve", "--data-dir", &data, listen, at, "--shards", "1", "--cpus", &cpu];
+    let mut words = words.map(str::to_owned).to_vec();
+    if let Some(tls) = tls {
+        words.extend(["--ssl-certificate".into(), tls.chain(), "--ssl-key".into(), tls.key()]);
+    }
+    words
 }
 
-fn hutong(args: &Args, tools: &Tools, data: &Path) -> Command {
+fn hutong(args: &Args, tools: &Tools, data: &Path, tls: Option<&Certificate>) -> Command {
     let mut command = tools.command("hutong");
-    command.args(serve(args.broker_cpu, data));
+    command.args(serve(args.broker_cpu, data, tls));
     command
 }
 
@@ -189,7 +228,7 @@ fn pinned(cpu: usize, command: &Command) -> Command {
 /// Where Hutong says that it listens.
 fn told(said: &str) -> Option<String> {
     let line = said.lines().find(|line| line.contains("hutong ready:"))?;
-    let at = line.split_whitespace().find(|word| word.starts_with("127.0.0.1:"))?;
+    let at = line.split([' ', '/']).find(|word| word.starts_with("127.0.0.1:"))?;
     Some(at.trim_end_matches(',').to_owned())
 }
 

@@ -9,14 +9,22 @@ use anyhow::{Context, bail};
 #[derive(Clone, Debug)]
 pub struct Tools {
     folder: PathBuf,
+    /// Whether they are known to be built from the sources as they are now.
+    pub are_of_tree: bool,
 }
 
 impl Tools {
-    /// Builds them as they are in the tree, so that nothing old is measured.
+    /// Builds them as they are in the tree, so that nothing old is measured. If `HUTONG_BIN`
+    /// names a broker, that one is taken, with the tools beside it.
     ///
     /// # Errors
     /// A sentence: they can't be built, or this program itself isn't a release build.
     pub fn build() -> anyhow::Result<Tools> {
+        if let Some(broker) = std::env::var_os("HUTONG_BIN").filter(|name| !name.is_empty()) {
+            let broker = std::path::absolute(broker).context("HUTONG_BIN names no file")?;
+            let folder = broker.parent().context("HUTONG_BIN names no file")?.to_owned();
+            return Ok(Tools { folder, are_of_tree: false });
+        }
         let me = std::env::current_exe().context("can't tell where this program is")?;
         let folder = me.parent().context("a program lies in a folder")?.to_owned();
         if cfg!(debug_assertions) {
@@ -31,7 +39,7 @@ impl Tools {
         if !status.success() {
             bail!("hutong, hutong-load and hutong-hist can't be built");
         }
-        Ok(Tools { folder })
+        Ok(Tools { folder, are_of_tree: true })
     }
 
     /// One of them, by name.
@@ -41,7 +49,12 @@ impl Tools {
 
     /// One of them, to be run.
     pub fn command(&self, name: &str) -> Command {
-        Command::new(self.path(name))
+        let mut command = Command::new(self.path(name));
+        // A login for another cluster must not count here.
+        for variable in ["HUTONG_COMMAND_CONFIG", "HUTONG_USER", "HUTONG_SSL_CA"] {
+            command.env_remove(variable);
+        }
+        command
     }
 
     /// Where data goes unless somebody says otherwise: beside the programs, on a real disk.

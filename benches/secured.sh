@@ -1,0 +1,49 @@
+# What tls.sh and quotas.sh share. Sourced in the project's folder. Gives what built.sh gives, and $data, a directory that goes at the end.
+# shellcheck shell=bash
+# shellcheck source=benches/built.sh
+source benches/built.sh
+# Numbers have a decimal point, and a login for another cluster must not count here.
+export LC_ALL=C
+unset HUTONG_COMMAND_CONFIG HUTONG_USER HUTONG_PASSWORD HUTONG_SSL_CA
+data=$(mktemp -d)
+stop_all() {
+    local pid
+    for pid in $(jobs -p); do
+        kill "$pid" 2>/dev/null || true
+        { wait "$pid" || true; } 2>/dev/null
+    done
+}
+trap 'stop_all; rm -rf "$data"' EXIT
+trap 'exit 130' INT TERM
+
+# serve OPTION...: ends the last broker, and starts one on an empty directory.
+serve() {
+    local i
+    stop_all
+    rm -rf "$data/broker"
+    : >"$data/log"
+    "$hutong" serve --data-dir "$data/broker" "$@" 2>"$data/log" &
+    broker_pid=$!
+    for ((i = 0; i < 600; i++)); do
+        (($(ready_count "$data/log") == 0)) || return 0
+        broker_is_alive || break
+        sleep 0.1
+    done
+    cat "$data/log" >&2
+    exit 1
+}
+
+# number FILTER: of the JSON on standard input.
+number() {
+    python3 -c "import json, sys; it = json.load(sys.stdin); print($1)"
+}
+
+# fill BYTES OPTION...: writes at least so many bytes for consumers to read. The options are those of `hutong-load produce`.
+fill() {
+    local left=$1 written
+    while ((left > 0)); do
+        written=$("$bin/hutong-load" produce --batch-records 64 --record-bytes 1024 --connections 4 --in-flight 16 \
+            --warmup 0s --duration 300ms --json "${@:2}" | number 'it["produced"]["bytes"]')
+        left=$((left - written))
+    done
+}
