@@ -8,12 +8,14 @@ mod journal_recover;
 mod kafka_decode;
 mod pending_responses_ops;
 mod record_lookup;
+mod sasl_messages;
 
 pub use group_records::group_records;
 pub use journal_recover::journal_recover;
 pub use kafka_decode::kafka_decode;
 pub use pending_responses_ops::pending_responses_ops;
 pub use record_lookup::record_lookup;
+pub use sasl_messages::sasl_messages;
 
 /// Takes numbers off the front of an input. An input that has ended goes on with zeros.
 pub(crate) struct Numbers<'a>(pub &'a [u8]);

@@ -101,6 +101,11 @@ fn group_records() {
 }
 
 #[test]
+fn sasl_messages() {
+    fuzz(hutong_fuzz::sasl_messages, &seeds::sasl(), 20_000, 100);
+}
+
+#[test]
 fn journal_recover() {
     fuzz(hutong_fuzz::journal_recover, &[], 4_000, 2_000);
 }

@@ -25,6 +25,7 @@ use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, S
 use hutong::model::position::Position;
 use hutong::model::release::{Level, Release};
 use hutong::model::time::{Now, Time, Wallclock};
+use hutong::shard::boundary::access::AccessConfig;
 use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::output::{Output, Part};
 use hutong::shard::peers::visit::{self, Change, Visit};
@@ -191,6 +192,7 @@ impl Cluster {
                 release: Release::this(),
                 formed_level: Level::NEWEST,
                 marked_level: Level::NEWEST,
+                access: AccessConfig::default(),
             };
             change(node, &mut config);
             Node::with(config)

@@ -15,6 +15,7 @@ use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, S
 use hutong::model::position::Term;
 use hutong::model::release::{Level, Release};
 use hutong::model::time::{Now, Time, Wallclock};
+use hutong::shard::boundary::access::AccessConfig;
 use hutong::shard::input::{DiskSpace, Input};
 use hutong::shard::message::{Leader, ShardMessage};
 use hutong::shard::output::{Output, Part};
@@ -75,6 +76,7 @@ pub fn config() -> ShardConfig {
         release: Release::this(),
         formed_level: Level::NEWEST,
         marked_level: Level::NEWEST,
+        access: AccessConfig::default(),
     }
 }
 

@@ -58,6 +58,7 @@ use hutong::model::ids::{
 use hutong::model::position::Term;
 use hutong::model::release::{Level, Release};
 use hutong::model::time::{Now, Time, Wallclock};
+use hutong::shard::boundary::access::AccessConfig;
 use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::message::{Leader, ShardMessage};
 use hutong::shard::output::{Output, Part};
@@ -731,6 +732,7 @@ fn open(shards: u16, disk: &mut Disk, now: Now) -> Shard<MemoryPage> {
         release: Release::this(),
         formed_level: Level::NEWEST,
         marked_level: Level::NEWEST,
+        access: AccessConfig::default(),
     };
     Shard::open(config, vec![disk.files()], disk, now).expect("it opens")
 }

@@ -50,6 +50,17 @@ pub fn requests() -> Vec<Vec<u8>> {
         15 messages::DescribeGroupsRequest::default(),
         42 messages::DeleteGroupsRequest::default(),
         47 messages::OffsetDeleteRequest::default(),
+        17 messages::SaslHandshakeRequest::default(),
+        36 messages::SaslAuthenticateRequest::default(),
+        29 messages::DescribeAclsRequest::default(),
+        30 messages::CreateAclsRequest::default().with_creations(vec![Default::default()]),
+        31 messages::DeleteAclsRequest::default().with_filters(vec![Default::default()]),
+        48 messages::DescribeClientQuotasRequest::default()
+            .with_components(vec![Default::default()]),
+        49 messages::AlterClientQuotasRequest::default().with_entries(vec![Default::default()]),
+        50 messages::DescribeUserScramCredentialsRequest::default(),
+        51 messages::AlterUserScramCredentialsRequest::default()
+            .with_upsertions(vec![Default::default()]),
         68 heartbeat(),
         69 messages::ConsumerGroupDescribeRequest::default()
             .with_group_ids(vec![messages::GroupId(StrBytes::from_static_str("group"))]),
@@ -57,6 +68,20 @@ pub fn requests() -> Vec<Vec<u8>> {
     }
     assert!(seeds.len() > APIS.len());
     seeds
+}
+
+/// A message of each kind in SASL. The proofs have the right form, and are wrong.
+pub fn sasl() -> Vec<Vec<u8>> {
+    let zeros = "A".repeat(43);
+    let messages = [
+        "n,a=a=2Cü,n=a=2Cü,r=01,more=1",
+        "r=0102,s=AQ==,i=4096",
+        &format!("c=biws,r=0102,p={zeros}="),
+        &format!("v={zeros}="),
+        "ann\0ann\0password",
+        "n,a=ann,\x01auth=Bearer a.b.c\x01more=1\x01\x01",
+    ];
+    messages.map(Vec::from).into()
 }
 
 fn add(seeds: &mut Vec<Vec<u8>>, key: i16, request: &impl Encodable) {

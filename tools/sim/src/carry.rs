@@ -165,6 +165,7 @@ impl World {
                 self.trace.event(self.now, &[5], || format!("  {place:?} says: {line}"));
                 consensus::alarm(place.node, &line)
             }
+            Output::Admit { .. } | Output::Audit(_) => Ok(()),
             Output::Ready => self.ready(place),
             Output::Stopped => {
                 if let Some(running) = self.running(place) {

@@ -61,6 +61,8 @@ pub enum What {
         name: String,
     },
     Configure,
+    /// A step of a login, or a request about users, ACLs or quotas.
+    Access,
     /// Adds or removes nodes or groups.
     Change(Change),
     /// Raises the cluster to the newest level.
@@ -145,6 +147,8 @@ pub enum Reply {
     Beaten { code: i16, member: String, epoch: i32, owns: Option<Vec<PartitionId>> },
     /// The error code of a heartbeat, a commit, an OffsetFetch or a LeaveGroup.
     Told { code: i16 },
+    /// A response that the client decodes and checks by itself.
+    Frame(Bytes),
     /// Any other response. The client only needs to know that it has arrived.
     Done,
 }

@@ -10,10 +10,12 @@
 //! - `host`, `node`, `disk` and `network` are the simulated machines.
 //! - `carry` and `storage` do the driver's part.
 //! - `faults`, `rot` and `membership` have the faults, and add and remove nodes.
+//! - `access` has the settings of runs with security.
 //! - `clients`, `replies` and `group_replies` are the load.
 //! - `checkers` has the rules that must always hold.
 //! - `lie` plants bugs, to test the checkers.
 
+pub mod access;
 pub mod carry;
 pub mod checkers;
 pub mod clients;
@@ -104,6 +106,10 @@ pub struct Report {
     pub wipes: u64,
     /// How often the cluster's level rose.
     pub rises: u64,
+    /// Logins by SASL that were accepted or refused.
+    pub logins: u64,
+    /// Acknowledged changes of users, ACLs and quotas.
+    pub access_changes: u64,
 }
 
 impl Report {
@@ -134,6 +140,8 @@ impl Report {
         self.groups_moved += other.groups_moved;
         self.wipes += other.wipes;
         self.rises += other.rises;
+        self.logins += other.logins;
+        self.access_changes += other.access_changes;
     }
 }
 

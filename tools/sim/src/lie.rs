@@ -49,6 +49,10 @@ pub enum Lie {
     /// While there are faults, members of the classic protocol get no errors for their heartbeats.
     /// So they don't learn that they must join again, or that they were expelled.
     SaysAllIsWell,
+    /// A user's new password reaches the node as the first one. So a revoked password still works.
+    KeepsOldPassword,
+    /// An ACL for one user reaches the node as one for all users.
+    GrantsToAll,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.

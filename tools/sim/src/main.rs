@@ -17,7 +17,9 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --nodes N     of clusters of so many nodes, 1 to 9 (default 3)
   --jobs N      so many seeds at a time, each in a thread of its own (default 1)
   --keep-going  run the other seeds too when one fails; a panic ends all in a release build
-  --trace       write all that happens to standard error";
+  --trace       write all that happens to standard error
+
+Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
 /// No real cluster has more nodes.
 const NODES_MAX: usize = 9;
@@ -131,7 +133,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
          lost, {} network troubles, {} elections, {} requests, {} records acknowledged, {} \
          fetched, {} journal reads, {} checkpoints, {} snapshots, {} segments removed, {} group \
          assignments, {} group commits, {} live switches of a group's protocol, {} rises of the \
-         level; trace {:016x}",
+         level, {} logins, {} changes of access; trace {:016x}",
         simulated / seconds,
         total.crashes,
         total.clean_stops,
@@ -155,6 +157,8 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
         total.commits,
         total.switches,
         total.rises,
+        total.logins,
+        total.access_changes,
         total.trace_hash
     );
 }

@@ -14,8 +14,10 @@ use bytes::Bytes;
 use hutong::kafka::frame::whole_frames;
 use hutong::limits::FRAME_BYTES_MAX;
 use hutong::model::ids::{ConnectionId, ListenerId};
+use hutong::shard::boundary::access::TlsPeer;
 use hutong::shard::input::Input;
 
+use crate::access::FIRST_LISTENER;
 use crate::events::Event;
 use crate::host::Place;
 use crate::lie;
@@ -166,14 +168,7 @@ impl World {
         link.ends[1].connection = accepted;
         link.ends[1].state = State::Open;
         self.network.ends.insert((to, accepted), (id, 1));
-        self.input(
-            to,
-            Input::ConnectionOpened {
-                connection: ConnectionId(accepted),
-                host: String::new(),
-                listener: ListenerId(0),
-            },
-        );
+        self.accept(to, accepted, FIRST_LISTENER, TlsPeer::Node);
         self.ship(id, 0, Parcel::Opened);
     }
 

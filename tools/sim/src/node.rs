@@ -9,10 +9,12 @@ use hutong::metadata::placement::replicas;
 use hutong::model::ids::{CATALOG_GROUP, GroupId, NodeId, ShardId, shard_of_group};
 use hutong::model::release::{Level, Release};
 use hutong::model::time::Now;
+use hutong::shard::boundary::access::AccessConfig;
 use hutong::shard::input::Input;
 use hutong::shard::message::ShardMessage;
 use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 
+use crate::access;
 use crate::disk::Disk;
 use crate::plan::Plan;
 use crate::releases;
@@ -110,6 +112,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         release: releases::newest(),
         formed_level: Level::NEWEST,
         marked_level: Level::NEWEST,
+        access: AccessConfig::default(),
     }
 }
 
@@ -140,6 +143,9 @@ impl Node {
             let mut config = config(plan, node, shards, shard, seed);
             (config.release, config.formed_level) = (release.clone(), formed_level);
             config.marked_level = disk.marked();
+            if plan.secured {
+                access::secure(&mut config);
+            }
             if !disk.known_nodes().is_empty() {
                 config.nodes = disk.known_nodes().to_vec();
             }

@@ -100,6 +100,8 @@ pub struct Plan {
     pub vote_crash_percent: u64,
     /// How far the speeds of clocks may differ from normal, in millionths.
     pub drift: u64,
+    /// Whether nodes and clients must prove who they are: see `access`.
+    pub secured: bool,
 }
 
 impl Plan {
@@ -158,6 +160,7 @@ impl Plan {
             power_percent: 0,
             vote_crash_percent: 0,
             drift: 0,
+            secured: false,
         };
         if nodes > 1 {
             plan.becomes_cluster(random);

@@ -116,6 +116,7 @@ impl World {
                 Ok(Reply::Done)
             }
             What::Change(change) => self.changed(change, frame),
+            What::Access => Ok(Reply::Frame(frame.clone())),
             What::Raise => self.raised(frame),
             What::DeleteTopic { name } => {
                 let response: DeleteTopicsResponse = wire::response(version, frame)?;

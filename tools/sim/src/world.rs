@@ -7,9 +7,12 @@ use hutong::model::ids::{ConnectionId, GroupId};
 use hutong::model::time::Now;
 use hutong::shard::input::Input;
 
+use crate::access::{self, FIRST_PASSWORD, FIRST_USER};
+use crate::checkers::access::Fact;
 use crate::checkers::{Checks, groups, liveness};
 use crate::clients::auditor::Auditor;
 use crate::clients::offset_auditor::OffsetAuditor;
+use crate::clients::warden::Warden;
 use crate::clients::{Client, Kind};
 use crate::connection::{Connection, PartitionId};
 use crate::disk::Disk;
@@ -79,6 +82,7 @@ impl World {
     pub fn new(options: &Options) -> World {
         let mut random = Random::new(options.seed);
         let mut plan = Plan::new(&mut random, options.nodes);
+        plan.secured = access::is_secured(options);
         if options.lie == Lie::SaysAllIsWell {
             // This bug only shows in such groups.
             plan.mixed_groups = 2;
@@ -111,7 +115,7 @@ impl World {
             last_owned: Vec::new(),
             configured: false,
             operations: Operations::default(),
-            releases: Releases::new(options.seed),
+            releases: Releases::new(options.seed, plan.secured),
             plan,
         };
         let nodes = node_ids(&world.plan);
@@ -164,6 +168,10 @@ impl World {
         if self.plan.consumer_groups > 0 {
             let kind = Kind::solo(0, &mut self.random);
             self.add_client(kind);
+        }
+        if self.plan.secured {
+            self.checks.access.sent(Fact::Password(FIRST_USER), FIRST_PASSWORD);
+            self.add_client(Kind::Warden(Warden::default()));
         }
         let plan = self.plan.clone();
         for (every, event) in [
@@ -331,6 +339,7 @@ impl World {
                 let done = self.clients.iter().flatten().all(|client| match &client.kind {
                     Kind::Auditor(auditor) => auditor.is_done(),
                     Kind::OffsetAuditor(auditor) => auditor.is_done(),
+                    Kind::Warden(warden) => warden.is_done(),
                     _ => true,
                 });
                 if !done {
@@ -397,6 +406,9 @@ impl World {
         self.add_client(Kind::Auditor(Auditor::new(round)));
         let committed = self.checks.groups.places();
         self.add_client(Kind::OffsetAuditor(OffsetAuditor::new(committed)));
+        if self.plan.secured {
+            self.add_client(Kind::Warden(Warden::auditing(self)));
+        }
         self.events.push(self.now + SECOND, Event::Check);
     }
 

@@ -8,12 +8,13 @@
 use hutong_sim::lie::Lie;
 use hutong_sim::{Options, run};
 
-fn is_caught(lie: Lie, nodes: usize) {
+/// Returns the rule that was broken.
+fn is_caught(lie: Lie, nodes: usize) -> String {
     for seed in 1..=200 {
         let options = Options { seed, nodes, lie, print: false };
         if let Err(why) = run(&options) {
             println!("{lie:?} of {nodes} nodes: seed {seed} caught it: {why:.300}");
-            return;
+            return why;
         }
     }
     panic!("{lie:?} was not caught in 200 seeds");
@@ -76,6 +77,21 @@ mod groups {
     #[test]
     fn never_telling_a_member_to_join_again() {
         is_caught(Lie::SaysAllIsWell, 3);
+    }
+}
+
+/// Bugs in who may do what.
+mod access {
+    use super::*;
+
+    #[test]
+    fn a_revoked_password_that_still_works() {
+        assert!(is_caught(Lie::KeepsOldPassword, 3).contains(": Password("));
+    }
+
+    #[test]
+    fn a_right_that_was_never_given() {
+        assert!(is_caught(Lie::GrantsToAll, 3).contains(": Right("));
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hasher};
 use std::path::Path;
 
+use hutong_sim::access::SECURED_FROM;
 use hutong_sim::{Options, run};
 
 fn all_pass(seeds: impl Iterator<Item = u64>, nodes: usize) {
@@ -114,6 +115,14 @@ fn fresh_seeds_of_three_nodes_pass() {
 #[test]
 fn fresh_seeds_of_five_nodes_pass() {
     all_pass(fresh(2), 5);
+}
+
+#[test]
+fn a_seed_with_security_changes_users_and_runs_the_same_each_time() {
+    let options = Options::new(SECURED_FROM + 1, 3);
+    let report = run(&options).expect("it passes");
+    assert!(report.access_changes > 1 && report.logins > 20, "{report:?}");
+    assert_eq!(run(&options), Ok(report));
 }
 
 #[test]

@@ -3,8 +3,10 @@
 //! `durability`, `offsets`, `idempotence`, `order`, `visibility` and `groups` check what clients
 //! are told. `progress`, `queues`, `consensus` and `majority` check the state of the shards after
 //! each turn. `responses`, `deadlines` and `liveness` check when clients get responses. `placement`
-//! isn't a rule. It tells the others which group holds a partition.
+//! isn't a rule. It tells the others which group holds a partition. `access` checks passwords,
+//! rights and quotas.
 
+pub mod access;
 pub mod consensus;
 pub mod deadlines;
 pub mod durability;
@@ -31,6 +33,7 @@ use crate::wire::Fetched;
 /// All checks that need a state.
 #[derive(Debug, Default)]
 pub struct Checks {
+    pub access: access::Access,
     pub durability: durability::Durability,
     pub offsets: offsets::Offsets,
     pub idempotence: idempotence::Idempotence,

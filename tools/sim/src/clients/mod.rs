@@ -1,6 +1,7 @@
 //! The load: clients that send requests, wait for responses, and reconnect when they lose their
 //! connection.
 
+pub mod access_requests;
 pub mod admin;
 pub mod auditor;
 pub mod consumer;
@@ -9,12 +10,15 @@ pub mod member;
 pub mod offset_auditor;
 pub mod operator;
 pub mod producer;
+pub mod warden;
 
 use bytes::Bytes;
 use hutong::model::ids::{ConnectionId, ListenerId};
+use hutong::shard::boundary::access::TlsPeer;
 use hutong::shard::input::Input;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};
 
+use crate::access::{FIRST_LISTENER, LOAD_USER};
 use crate::clients::admin::Admin;
 use crate::clients::auditor::Auditor;
 use crate::clients::consumer::Consumer;
@@ -22,6 +26,7 @@ use crate::clients::member::Member;
 use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::operator::Operator;
 use crate::clients::producer::Producer;
+use crate::clients::warden::Warden;
 use crate::connection::{Asked, Connection, Reply, What};
 use crate::events::Event;
 use crate::host::Place;
@@ -48,6 +53,7 @@ pub enum Kind {
     Member(Member),
     Auditor(Auditor),
     OffsetAuditor(OffsetAuditor),
+    Warden(Warden),
     /// Sends random bytes.
     Vandal,
 }
@@ -111,7 +117,7 @@ impl Client {
             Kind::Member(member) => member.disconnected(),
             Kind::Auditor(auditor) => auditor.disconnected(),
             Kind::OffsetAuditor(auditor) => auditor.disconnected(),
-            Kind::Vandal => {}
+            Kind::Warden(_) | Kind::Vandal => {}
         }
     }
 }
@@ -131,6 +137,7 @@ impl World {
             Kind::Member(member) => member.step(self, &mut client.connection, number),
             Kind::Auditor(auditor) => auditor.step(self, &mut client.connection, number)?,
             Kind::OffsetAuditor(auditor) => auditor.step(self, &mut client.connection, number),
+            Kind::Warden(warden) => warden.step(self, &mut client.connection, number)?,
             Kind::Vandal => self.step_vandal(&mut client.connection, number),
         };
         self.clients[number] = Some(client);
@@ -150,6 +157,7 @@ impl World {
             Kind::Member(member) => member.told(self, reply),
             Kind::Auditor(auditor) => auditor.told(self, reply)?,
             Kind::OffsetAuditor(auditor) => auditor.told(reply),
+            Kind::Warden(warden) => warden.told(reply),
             Kind::Vandal => {}
         }
         self.clients[number] = Some(client);
@@ -159,6 +167,17 @@ impl World {
     /// Connects a client to a shard, if that accepts connections. In a cluster, a shard accepts
     /// them before it can answer.
     pub(crate) fn connect(&mut self, number: usize, place: Place) -> Option<u64> {
+        self.connect_as(number, place, FIRST_LISTENER, TlsPeer::User(LOAD_USER.into()))
+    }
+
+    /// Like `connect`, but to this listener and with this certificate.
+    pub(crate) fn connect_as(
+        &mut self,
+        number: usize,
+        place: Place,
+        listener: ListenerId,
+        peer: TlsPeer,
+    ) -> Option<u64> {
         let early = self.is_cluster() && self.random.chance(20);
         let process = self.hosts[place.node].node.as_ref();
         let shard = process.and_then(|node| node.shards.get(usize::from(place.shard)));
@@ -170,14 +189,7 @@ impl World {
         let id = self.next_connection;
         self.next_connection += 1;
         self.connections.insert(id, Connection::new(number, place));
-        self.input(
-            place,
-            Input::ConnectionOpened {
-                connection: ConnectionId(id),
-                host: String::new(),
-                listener: ListenerId(0),
-            },
-        );
+        self.accept(place, id, listener, peer);
         Some(id)
     }
 

@@ -2,8 +2,10 @@
 //! cluster`, it sends each request of the peer protocol on a separate connection.
 
 use hutong::duplex::{Kind, Serial, put};
+use hutong::shard::boundary::access::TlsPeer;
 use hutong::shard::peers::visit::{Change, Visit};
 
+use crate::access::FIRST_LISTENER;
 use crate::connection::{Asked, What};
 use crate::plan::{MS, SECOND};
 use crate::world::World;
@@ -64,7 +66,11 @@ impl Operator {
                 (world.random_place(), Visit::Change(change))
             }
         };
-        *connection = world.connect(number, place);
+        // A shard that starts doesn't know the rights of users yet. It only trusts a node.
+        *connection = match world.running(place).is_some_and(|shard| shard.ready) {
+            true => world.connect(number, place),
+            false => world.connect_as(number, place, FIRST_LISTENER, TlsPeer::Node),
+        };
         let Some(id) = *connection else { return again };
         self.waiting_since = Some(world.now);
         if let Visit::Change(Change::Add { node, .. }) = &visit {

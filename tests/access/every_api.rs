@@ -1,0 +1,342 @@
+//! Each version of each API is allowed with exactly the rights in this table, and is denied
+//! without any one of them. An API without an entry fails the test.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use hutong::kafka::api::APIS;
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::Request;
+use uuid::Uuid;
+
+use crate::code::*;
+use crate::manage::On::{Cluster, Group, Topic, Transaction};
+use crate::manage::*;
+use crate::node::{Node, decode, errors, frame, with_length};
+use crate::requests::*;
+use crate::sasl::{PASSWORD, SHA_256, delete_user, handshake, put_user, token};
+
+// All names of topics and groups have six letters, so that one can replace another in a frame.
+const T: &str = "orders";
+/// A group with a committed offset and no members.
+const G: &str = "ledger";
+/// A group with a member of the consumer protocol.
+const MODERN: &str = "modern";
+/// No topic or group has this name.
+const ABSENT: &str = "absent";
+const INVALID_CONFIG: i16 = 40;
+const MEMBER_ID_REQUIRED: i16 = 79;
+
+type Right = (i8, On<'static>);
+
+struct Case {
+    rights: Vec<Right>,
+    version: i16,
+    frame: Vec<u8>,
+    print: fn(i16, Bytes) -> String,
+    /// An error that the request may get although it is allowed.
+    tolerated: i16,
+    /// The error of a denial, if the kind of the resource doesn't say it.
+    denial: Option<i16>,
+}
+
+fn case<R: Request<Response: Debug>>(version: i16, rights: &[Right], request: R) -> Case {
+    Case {
+        rights: rights.to_vec(),
+        version,
+        frame: frame(version, &request),
+        print: |version, answer| format!("{:?}", decode::<R::Response>(version, answer)),
+        tolerated: 0,
+        denial: None,
+    }
+}
+
+impl Case {
+    fn tolerating(self, tolerated: i16) -> Case {
+        Case { tolerated, ..self }
+    }
+
+    fn denied_with(self, code: i16) -> Case {
+        Case { denial: Some(code), ..self }
+    }
+
+    /// The codec lacks version 10 of the offset APIs. It is version 9 with ids instead of names.
+    fn by_id_in(mut self, version: i16, id: Uuid) -> Case {
+        if version > self.version {
+            self.frame[6..8].copy_from_slice(&version.to_be_bytes());
+            let body = swap(&self.frame[4..], format!("\x07{T}").as_bytes(), id.as_bytes());
+            (self.frame, self.version) = (with_length(&body.unwrap()), version);
+        }
+        self
+    }
+
+    fn ask(&self, node: &mut Node, user: &str, frame: &[u8]) -> String {
+        let client = node.client(user);
+        node.send(client, frame);
+        (self.print)(self.version, node.receive(client).expect("an answer"))
+    }
+}
+
+fn swap(bytes: &[u8], old: &[u8], new: &[u8]) -> Option<Vec<u8>> {
+    let at = bytes.windows(old.len()).position(|window| window == old)?;
+    Some([&bytes[..at], new, &bytes[at + old.len()..]].concat())
+}
+
+fn topic_cases(api: &str, v: i16, id: Uuid) -> Option<Vec<Case>> {
+    let on = Topic(T);
+    Some(match api {
+        "Produce" => vec![case(v, &[(WRITE, on)], produce(&[T], 10))],
+        "Fetch" => {
+            let request = if v >= 13 { fetch_by_id(id) } else { fetch(&[T]) };
+            let mut follower = request.clone();
+            match v {
+                15.. => follower.replica_state.replica_id = BrokerId(1),
+                _ => follower.replica_id = BrokerId(1),
+            }
+            let follower = case(v, &[(CLUSTER_ACTION, Cluster)], follower);
+            vec![case(v, &[(READ, on)], request), follower.denied_with(TOPIC_DENIED)]
+        }
+        "ListOffsets" => vec![case(v, &[(DESCRIBE, on)], list_offsets(&[T]))],
+        "Metadata" => vec![case(v, &[(DESCRIBE, on)], metadata(&[T]))],
+        "DescribeTopicPartitions" => vec![case(v, &[(DESCRIBE, on)], describe_partitions(&[T]))],
+        "OffsetForLeaderEpoch" => [(DESCRIBE, on), (CLUSTER_ACTION, Cluster)]
+            .map(|right| case(v, &[right], leader_epochs(&[T])).denied_with(TOPIC_DENIED))
+            .into(),
+        "CreateTopics" => [(CREATE, Topic(ABSENT)), (CREATE, Cluster)]
+            .map(|right| case(v, &[right], create_topics(&[ABSENT], 1)).denied_with(TOPIC_DENIED))
+            .into(),
+        "DeleteTopics" => vec![case(v, &[(DELETE, on)], delete_topics(v, &[T]))],
+        "DeleteRecords" => vec![case(v, &[(DELETE, on)], delete_records(&[T]))],
+        "CreatePartitions" => vec![case(v, &[(ALTER, on)], create_partitions(&[T], 2))],
+        "InitProducerId" => {
+            let request = InitProducerIdRequest::default().with_transactional_id(None);
+            [(IDEMPOTENT_WRITE, Cluster), (WRITE, on)]
+                .map(|right| case(v, &[right], request.clone()).denied_with(CLUSTER_DENIED))
+                .into()
+        }
+        _ => return None,
+    })
+}
+
+fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
+    let (read, describe, delete) = ((READ, Group(G)), (DESCRIBE, Group(G)), (DELETE, Group(G)));
+    let (read_topic, describe_topic) = ((READ, Topic(T)), (DESCRIBE, Topic(T)));
+    Some(match api {
+        "OffsetCommit" => case(v.min(9), &[read, read_topic], commit(G, &[T], 2)).by_id_in(v, id),
+        "OffsetFetch" => {
+            case(v.min(9), &[describe, describe_topic], committed(v, G, Some(&[T]))).by_id_in(v, id)
+        }
+        "OffsetDelete" => case(v, &[delete, read_topic], delete_offsets(G, &[T])),
+        "FindCoordinator" => case(v, &[describe], find_coordinator(v, G)),
+        "JoinGroup" => case(v, &[read], join(G)).tolerating(MEMBER_ID_REQUIRED),
+        "Heartbeat" => case(v, &[read], HeartbeatRequest::default().with_group_id(text(G)))
+            .tolerating(UNKNOWN_MEMBER),
+        "SyncGroup" => {
+            let request = SyncGroupRequest::default()
+                .with_group_id(text(G))
+                .with_protocol_type((v >= 5).then(|| text("consumer")))
+                .with_protocol_name((v >= 5).then(|| text("range")));
+            case(v, &[read], request).tolerating(UNKNOWN_MEMBER)
+        }
+        "LeaveGroup" => {
+            let mut request = LeaveGroupRequest::default().with_group_id(text(G));
+            request.members.extend((v >= 3).then(Default::default));
+            case(v, &[read], request).tolerating(UNKNOWN_MEMBER)
+        }
+        "DescribeGroups" => {
+            case(v, &[describe], DescribeGroupsRequest::default().with_groups(vec![text(G)]))
+        }
+        // It leaves out what is forbidden, which `groups` tests.
+        "ListGroups" => case(v, &[], ListGroupsRequest::default()),
+        "DeleteGroups" => {
+            case(v, &[delete], DeleteGroupsRequest::default().with_groups_names(vec![text(G)]))
+        }
+        "ConsumerGroupHeartbeat" => {
+            case(v, &[(READ, Group(MODERN)), describe_topic], subscribe(MODERN, "second", &[T]))
+        }
+        "ConsumerGroupDescribe" => {
+            case(v, &[(DESCRIBE, Group(MODERN)), describe_topic], describe_modern())
+        }
+        _ => return None,
+    })
+}
+
+fn find_coordinator(version: i16, key: &str) -> FindCoordinatorRequest {
+    match version {
+        4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![text(key)]),
+        _ => FindCoordinatorRequest::default().with_key(text(key)),
+    }
+}
+
+fn describe_modern() -> ConsumerGroupDescribeRequest {
+    ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(MODERN)])
+}
+
+fn config_cases(api: &str, v: i16) -> Option<Vec<Case>> {
+    let keys = [
+        (Topic(T), "retention.ms"),
+        (Group(G), "consumer.session.timeout.ms"),
+        (Cluster, "group.max.size"),
+    ];
+    let one = |(on, key)| match api {
+        "DescribeConfigs" => Some(case(v, &[(DESCRIBE_CONFIGS, on)], settings(on))),
+        "AlterConfigs" => Some(case(v, &[(ALTER_CONFIGS, on)], replace(on, key, "50000"))),
+        "IncrementalAlterConfigs" => Some(case(v, &[(ALTER_CONFIGS, on)], set(on, key, "50000"))),
+        _ => None,
+    };
+    let mut cases: Vec<Case> = keys.into_iter().map(one).collect::<Option<_>>()?;
+    // In Hutong, the settings of a single group can't be changed.
+    cases[1].tolerated = INVALID_CONFIG;
+    Some(cases)
+}
+
+fn cluster_case(api: &str, v: i16) -> Option<Case> {
+    let (describe, alter) = (&[(DESCRIBE, Cluster)], &[(ALTER, Cluster)]);
+    Some(match api {
+        "ApiVersions" if v < 3 => case(v, &[], ApiVersionsRequest::default()),
+        "ApiVersions" => {
+            let request = ApiVersionsRequest::default().with_client_software_name(text("test"));
+            case(v, &[], request.with_client_software_version(text("1")))
+        }
+        "SaslHandshake" => case(v, &[], handshake(SHA_256)).tolerating(ILLEGAL_SASL_STATE),
+        "SaslAuthenticate" => case(v, &[], token("")).tolerating(ILLEGAL_SASL_STATE),
+        "DescribeCluster" => case(v, &[], DescribeClusterRequest::default()),
+        // Before version 3, the response has no place for an error, and is only empty.
+        "DescribeLogDirs" => case(v, describe, DescribeLogDirsRequest::default().with_topics(None))
+            .denied_with(if v < 3 { 0 } else { CLUSTER_DENIED }),
+        "DescribeQuorum" => {
+            let topic = describe_quorum_request::TopicData::default()
+                .with_topic_name(text("__cluster_metadata"))
+                .with_partitions(vec![Default::default()]);
+            case(v, describe, DescribeQuorumRequest::default().with_topics(vec![topic]))
+        }
+        "ListPartitionReassignments" => {
+            case(v, describe, ListPartitionReassignmentsRequest::default())
+        }
+        "UpdateFeatures" => case(v, alter, raise_to(2)),
+        "DescribeAcls" => case(v, describe, all_acls()),
+        "CreateAcls" => case(v, alter, create_acls(&[allow("eve", ALL, Cluster)])),
+        "DeleteAcls" => case(v, alter, delete_acl(&allow("keeper", READ, Topic(T)))),
+        "DescribeUserScramCredentials" => case(v, describe, all_users()),
+        "AlterUserScramCredentials" => case(v, alter, delete_user("keeper", SHA_256)),
+        "DescribeClientQuotas" => {
+            case(v, &[(DESCRIBE_CONFIGS, Cluster)], DescribeClientQuotasRequest::default())
+        }
+        "AlterClientQuotas" => {
+            case(v, &[(ALTER_CONFIGS, Cluster)], quota("user=eve", "producer_byte_rate", 1e6))
+        }
+        _ => return None,
+    })
+}
+
+fn cases(api: &str, version: i16, id: Uuid) -> Vec<Case> {
+    let single = group_case(api, version, id).or_else(|| cluster_case(api, version));
+    let several = topic_cases(api, version, id).or_else(|| config_cases(api, version));
+    let all = single.map(|case| vec![case]).or(several);
+    all.unwrap_or_else(|| {
+        panic!("{api} is offered, and this table doesn't say which rights it needs")
+    })
+}
+
+/// A node with one of everything that a denial could change or give away.
+fn furnished(keeper: &AlterUserScramCredentialsRequest) -> Node {
+    let mut node = Node::guarded();
+    node.must(&commit(G, &[T], 1));
+    node.must(&subscribe(MODERN, "keeper", &[T]));
+    node.must(keeper);
+    node.must(&quota("user=keeper", "producer_byte_rate", 1e6));
+    node.grant(&[allow("keeper", READ, Topic(T))]);
+    node
+}
+
+/// Members of groups are partly kept in memory. Each other change is written to a journal.
+fn state(node: &mut Node) -> impl PartialEq + use<> {
+    (node.must(&ListGroupsRequest::default()), node.must(&describe_modern()), node.journal_writes)
+}
+
+fn check_denied(node: &mut Node, case: &Case, user: &str, on: On) -> Result<(), String> {
+    let before = state(node);
+    let answer = case.ask(node, user, &case.frame);
+    let (code, name) = match on {
+        Topic(name) => (TOPIC_DENIED, Some(name)),
+        Group(name) => (GROUP_DENIED, Some(name)),
+        Cluster => (CLUSTER_DENIED, None),
+        Transaction(name) => (TRANSACTION_DENIED, Some(name)),
+    };
+    let mut codes = errors(&answer);
+    codes.dedup();
+    if codes != Vec::from_iter(Some(case.denial.unwrap_or(code)).filter(|code| *code != 0)) {
+        return Err(format!("the errors are {codes:?}: {answer}"));
+    }
+    for secret in [T, G, MODERN, "hidden", "keeper", "/data", "xxxx"] {
+        if answer.contains(secret) && swap(&case.frame, secret.as_bytes(), b"").is_none() {
+            return Err(format!("the denial tells {secret}: {answer}"));
+        }
+    }
+    let other = if name == Some(ABSENT) { T } else { ABSENT };
+    if let Some(name) = name
+        && let Some(frame) = swap(&case.frame, name.as_bytes(), other.as_bytes())
+    {
+        let twin = case.ask(node, user, &frame).replace(other, name);
+        if twin != answer {
+            return Err(format!("the denial tells whether {name} exists: {answer} or {twin}"));
+        }
+    }
+    if state(node) == before { Ok(()) } else { Err("the denial has changed something".into()) }
+}
+
+fn check(node: &mut Node, case: &Case) -> Result<(), String> {
+    for (number, &(operation, on)) in case.rights.iter().enumerate() {
+        // One user has no right on the resource. The other has all but the needed one.
+        let users = [format!("lacking-{number}"), format!("barred-{number}")];
+        node.grant(&[allow(&users[1], ALL, on), deny(&users[1], operation, on)]);
+        for user in &users {
+            for other in case.rights.iter().filter(|right| right.1 != on) {
+                node.grant(&[allow(user, other.0, other.1)]);
+            }
+            check_denied(node, case, user, on).map_err(|why| format!("{user}: {why}"))?;
+        }
+        node.grant(&[allow("ann", operation, on)]);
+    }
+    let answer = case.ask(node, "ann", &case.frame);
+    match errors(&answer).iter().all(|code| *code == case.tolerated) {
+        true => Ok(()),
+        false => Err(format!("refused with all these rights: {answer}")),
+    }
+}
+
+#[test]
+fn each_version_of_each_api_needs_exactly_its_rights() {
+    let keeper = put_user("keeper", SHA_256, PASSWORD);
+    // The seed makes the id the same on each node.
+    let id = furnished(&keeper).topic_id(T);
+    let mut wrong = Vec::new();
+    for api in APIS {
+        for version in api.accepted_min..=api.max {
+            for case in cases(api.name, version, id) {
+                if let Err(why) = check(&mut furnished(&keeper), &case) {
+                    wrong.push(format!("{} {version} {:?}: {why}", api.name, case.rights));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Hutong has no transactions. With the right, a client gets the same refusal as a super user.
+#[test]
+fn a_transactional_id_needs_a_right_of_its_own() {
+    let (on, id) = (Transaction("refund"), Some(text::<TransactionalId>("refund")));
+    for case in [
+        case(11, &[(WRITE, on)], produce(&[T], 10).with_transactional_id(id.clone())),
+        case(5, &[(WRITE, on)], InitProducerIdRequest::default().with_transactional_id(id)),
+        case(3, &[(DESCRIBE, on)], find_coordinator(3, "refund").with_key_type(1)),
+        case(6, &[(DESCRIBE, on)], find_coordinator(6, "refund").with_key_type(1)),
+    ] {
+        let node = &mut furnished(&put_user("keeper", SHA_256, PASSWORD));
+        node.grant(&[Topic("*"), Group("*"), Cluster].map(|on| allow("ann", ALL, on)));
+        assert_eq!(check_denied(node, &case, "ann", on), Ok(()));
+        node.grant(&[allow("ann", case.rights[0].0, on)]);
+        assert_eq!(case.ask(node, "ann", &case.frame), case.ask(node, "root", &case.frame));
+    }
+}

@@ -1,0 +1,144 @@
+//! Requests about topics and groups. Each names partition 0 of its topics.
+
+use hutong::kafka::record_batch::{Producer, build_batch};
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+pub fn text<T: From<StrBytes>>(text: &str) -> T {
+    StrBytes::from_string(text.into()).into()
+}
+
+fn each<T>(topics: &[&str], part: impl Fn(TopicName) -> T) -> Vec<T> {
+    topics.iter().map(|name| part(text(name))).collect()
+}
+
+/// One record of this size for each topic.
+pub fn produce(topics: &[&str], bytes: usize) -> ProduceRequest {
+    use produce_request::*;
+    let batch = build_batch(&[(None, &vec![b'x'; bytes])], 1_700_000_000_000, Producer::NONE);
+    let data = vec![PartitionProduceData::default().with_records(Some(batch.into()))];
+    let topic = TopicProduceData::default().with_partition_data(data);
+    let topics = each(topics, |name| topic.clone().with_name(name));
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(1000).with_topic_data(topics)
+}
+
+/// For versions up to 12.
+pub fn fetch(topics: &[&str]) -> FetchRequest {
+    use fetch_request::*;
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default().with_partitions(vec![partition]);
+    FetchRequest::default().with_topics(each(topics, |name| topic.clone().with_topic(name)))
+}
+
+pub fn fetch_by_id(id: Uuid) -> FetchRequest {
+    let mut request = fetch(&[""]);
+    request.topics[0].topic_id = id;
+    request
+}
+
+pub fn list_offsets(topics: &[&str]) -> ListOffsetsRequest {
+    use list_offsets_request::*;
+    let partition = ListOffsetsPartition::default().with_timestamp(-1);
+    let topic = ListOffsetsTopic::default().with_partitions(vec![partition]);
+    let topics = each(topics, |name| topic.clone().with_name(name));
+    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics)
+}
+
+pub fn leader_epochs(topics: &[&str]) -> OffsetForLeaderEpochRequest {
+    use offset_for_leader_epoch_request::*;
+    let topic = OffsetForLeaderTopic::default().with_partitions(vec![Default::default()]);
+    let topics = each(topics, |name| topic.clone().with_topic(name));
+    OffsetForLeaderEpochRequest::default().with_topics(topics)
+}
+
+/// It lets the broker create the topics.
+pub fn metadata(topics: &[&str]) -> MetadataRequest {
+    let topic = |name| metadata_request::MetadataRequestTopic::default().with_name(Some(name));
+    MetadataRequest::default().with_topics(Some(each(topics, topic)))
+}
+
+pub fn describe_partitions(topics: &[&str]) -> DescribeTopicPartitionsRequest {
+    let topic = |name| describe_topic_partitions_request::TopicRequest::default().with_name(name);
+    DescribeTopicPartitionsRequest::default().with_topics(each(topics, topic))
+}
+
+pub fn create_topics(topics: &[&str], partitions: i32) -> CreateTopicsRequest {
+    use create_topics_request::*;
+    let topic =
+        CreatableTopic::default().with_num_partitions(partitions).with_replication_factor(1);
+    CreateTopicsRequest::default().with_topics(each(topics, |name| topic.clone().with_name(name)))
+}
+
+pub fn delete_topics(version: i16, topics: &[&str]) -> DeleteTopicsRequest {
+    let topic = |name| delete_topics_request::DeleteTopicState::default().with_name(Some(name));
+    let request = DeleteTopicsRequest::default().with_timeout_ms(1000);
+    match version {
+        6.. => request.with_topics(each(topics, topic)),
+        _ => request.with_topic_names(each(topics, |name| name)),
+    }
+}
+
+pub fn create_partitions(topics: &[&str], count: i32) -> CreatePartitionsRequest {
+    use create_partitions_request::*;
+    let topic = CreatePartitionsTopic::default().with_count(count).with_assignments(None);
+    let topics = each(topics, |name| topic.clone().with_name(name));
+    CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(1000)
+}
+
+pub fn delete_records(topics: &[&str]) -> DeleteRecordsRequest {
+    use delete_records_request::*;
+    let partition = DeleteRecordsPartition::default().with_offset(-1);
+    let topic = DeleteRecordsTopic::default().with_partitions(vec![partition]);
+    let topics = each(topics, |name| topic.clone().with_name(name));
+    DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(1000)
+}
+
+pub fn commit(group: &str, topics: &[&str], offset: i64) -> OffsetCommitRequest {
+    use offset_commit_request::*;
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default().with_partitions(vec![partition]);
+    let topics = each(topics, |name| topic.clone().with_name(name));
+    OffsetCommitRequest::default().with_group_id(text(group)).with_topics(topics)
+}
+
+/// Without a list of topics, it asks for all.
+pub fn committed(version: i16, group: &str, topics: Option<&[&str]>) -> OffsetFetchRequest {
+    use offset_fetch_request::*;
+    if version < 8 {
+        let topic = OffsetFetchRequestTopic::default().with_partition_indexes(vec![0]);
+        let topics = topics.map(|topics| each(topics, |name| topic.clone().with_name(name)));
+        return OffsetFetchRequest::default().with_group_id(text(group)).with_topics(topics);
+    }
+    let topic = OffsetFetchRequestTopics::default().with_partition_indexes(vec![0]);
+    let topics = topics.map(|topics| each(topics, |name| topic.clone().with_name(name)));
+    let group = OffsetFetchRequestGroup::default().with_group_id(text(group)).with_topics(topics);
+    OffsetFetchRequest::default().with_groups(vec![group])
+}
+
+pub fn delete_offsets(group: &str, topics: &[&str]) -> OffsetDeleteRequest {
+    use offset_delete_request::*;
+    let topic = OffsetDeleteRequestTopic::default().with_partitions(vec![Default::default()]);
+    let topics = each(topics, |name| topic.clone().with_name(name));
+    OffsetDeleteRequest::default().with_group_id(text(group)).with_topics(topics)
+}
+
+/// A member's first request in the classic protocol.
+pub fn join(group: &str) -> JoinGroupRequest {
+    let protocol = join_group_request::JoinGroupRequestProtocol::default().with_name(text("range"));
+    JoinGroupRequest::default()
+        .with_group_id(text(group))
+        .with_session_timeout_ms(10_000)
+        .with_protocol_type(text("consumer"))
+        .with_protocols(vec![protocol])
+}
+
+/// A member's first request in the consumer protocol (KIP-848).
+pub fn subscribe(group: &str, member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text(group))
+        .with_member_id(text(member))
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(each(topics, |name| name)))
+        .with_topic_partitions(Some(Vec::new()))
+}
