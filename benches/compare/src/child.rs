@@ -121,9 +121,9 @@ impl Process {
         let ticks = stat.ok().and_then(|stat| {
             // The name stands in brackets and may have spaces in it.
             let rest = stat.rsplit_once(") ")?.1;
-            let fields: Vec<u64> = rest.split(' ').filter_map(|field| field.parse().ok()).collect();
-            // The state isn't a number; behind it user and system time are fields 10 and 11.
-            Some(fields.get(10)? + fields.get(11)?)
+            // User and system time. A field before them is -1 for a process without a terminal.
+            let times = rest.split(' ').skip(11).take(2);
+            times.map(|field| field.parse::<u64>().ok()).sum::<Option<u64>>()
         });
         ticks.unwrap_or(0) as f64 / ticks_per_second()
     }
