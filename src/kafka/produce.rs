@@ -144,7 +144,7 @@ enum State {
 impl<'a> Iterator for ProducePartitions<'a> {
     type Item = Result<ProducePartition<'a>, DecodeError>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.state == State::Done {
             return None;
@@ -166,7 +166,7 @@ impl<'a> ProducePartitions<'a> {
         nothing_counted && !self.flexible && self.reader.remaining() == 0
     }
 
-    #[inline]
+    #[inline(always)]
     fn step(&mut self) -> Result<Option<ProducePartition<'a>>, DecodeError> {
         while self.partitions_left == 0 {
             if self.state == State::InTopic {
@@ -188,7 +188,7 @@ impl<'a> ProducePartitions<'a> {
         Ok(Some(ProducePartition { topic: self.topic, partition, records }))
     }
 
-    #[inline]
+    #[inline(always)]
     fn begin_topic(&mut self) -> Result<(), DecodeError> {
         self.topics_left -= 1;
         let name = self.reader.nullable_string(self.flexible)?;

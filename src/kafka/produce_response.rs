@@ -225,7 +225,12 @@ impl ResponseTemplate {
         let frame = &mut out[at..];
         frame[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&correlation_id.to_be_bytes());
         let part = &mut frame[self.part_at..self.part_at + self.part_bytes];
-        part.copy_from_slice(&fixed_part(partition, outcome)[..self.part_bytes]);
+        let fixed = fixed_part(partition, outcome);
+        // A copy of a known size needs no call.
+        match part.first_chunk_mut() {
+            Some(whole) => *whole = fixed,
+            None => part.copy_from_slice(&fixed[..self.part_bytes]),
+        }
     }
 }
 

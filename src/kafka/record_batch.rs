@@ -78,7 +78,7 @@ pub struct BatchHeader {
 impl BatchHeader {
     /// Reads a header. `None` if there are fewer than `BATCH_HEADER_BYTES`, the magic isn't 2, or
     /// the length is too small for a header. The batch itself may be longer than `bytes`.
-    #[inline]
+    #[inline(always)]
     pub fn read(bytes: &[u8]) -> Option<BatchHeader> {
         let header = bytes.first_chunk::<BATCH_HEADER_BYTES>()?;
         let magic = header[MAGIC_AT] as i8;
@@ -265,7 +265,7 @@ impl BatchError {
 /// `zstd_allowed` says whether the request's version allows zstd (Produce 7 and later). The caller
 /// must decide whether a transactional batch is allowed ([`BatchHeader::is_transactional`]), and
 /// check the records themselves ([`check_records`]).
-#[inline]
+#[inline(always)]
 pub fn check(
     records: &[u8],
     batch_bytes_max: usize,

@@ -70,6 +70,7 @@ impl Timestamps {
 /// valid header.
 ///
 /// `bytes_left` limits how much is decompressed. It is counted down, even if the batch is refused.
+#[inline(always)]
 pub fn check_records(
     header: &BatchHeader,
     batch: &[u8],
@@ -79,14 +80,24 @@ pub fn check_records(
     if header.codec() == CODEC_NONE {
         return walk(header, bytes, 0);
     }
+    check_compressed(*header, bytes, bytes_left)
+}
+
+#[inline(never)]
+fn check_compressed(
+    header: BatchHeader,
+    bytes: &[u8],
+    bytes_left: &mut u64,
+) -> Result<Timestamps, BatchError> {
     let claimed = header.record_count;
     let bytes_max = *bytes_left;
     let records = compression::reader(header.codec(), bytes, bytes_left)
         .ok_or(BatchError::BadRecord { claimed, found: 0 })?;
-    walk(header, BufReader::with_capacity(DECOMPRESSED_PIECE_BYTES, records), bytes_max)
+    walk(&header, BufReader::with_capacity(DECOMPRESSED_PIECE_BYTES, records), bytes_max)
 }
 
 /// Reads all records. `bytes_max` is only for the error.
+#[inline(always)]
 fn walk(
     header: &BatchHeader,
     mut records: impl BufRead,

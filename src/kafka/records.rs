@@ -30,7 +30,7 @@ pub(super) const RECORD_BYTES_MIN: usize = 7;
 /// # Errors
 /// `UnexpectedEof` if the bytes end inside the record, `InvalidData` if the record is invalid, or
 /// the error of the reader.
-#[inline]
+#[inline(always)]
 pub(super) fn take_record(records: &mut impl BufRead) -> Result<RecordDeltas, ErrorKind> {
     let held = records.fill_buf().map_err(|error| error.kind())?;
     let mut rest = held;
@@ -46,6 +46,12 @@ pub(super) fn take_record(records: &mut impl BufRead) -> Result<RecordDeltas, Er
         records.consume(read);
         return Ok(deltas);
     }
+    take_record_in_pieces(records)
+}
+
+/// Reads a record that goes beyond the buffer.
+#[inline(never)]
+fn take_record_in_pieces(records: &mut impl BufRead) -> Result<RecordDeltas, ErrorKind> {
     let record_bytes = take_length(&mut Pieces(&mut *records))?;
     let mut record = Pieces(records.take(record_bytes));
     let deltas = inside(&mut record)?;
@@ -143,14 +149,16 @@ fn take_varint(bytes: &mut impl Source) -> Result<i64, ErrorKind> {
 }
 
 /// Reads the rest of a varint whose first byte has these bits.
-#[inline(never)]
+#[inline(always)]
 fn take_long_varint(mut value: u64, bytes: &mut impl Source) -> Result<u64, ErrorKind> {
-    for shift in (7..64).step_by(7) {
+    let mut shift = 7;
+    while shift < 64 {
         let byte = bytes.byte()?;
         value |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {
             return Ok(value);
         }
+        shift += 7;
     }
     Err(ErrorKind::InvalidData)
 }

@@ -11,6 +11,12 @@ impl Time {
     /// Later than any real time.
     pub const NEVER: Time = Time(u64::MAX);
 
+    /// The time so many milliseconds later. This is cheaper than to add a `Duration`.
+    #[inline]
+    pub fn after_ms(self, ms: u32) -> Time {
+        Time(self.0.saturating_add(u64::from(ms) * 1_000_000))
+    }
+
     /// The time from `earlier` to `self`, or zero if `earlier` is later.
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

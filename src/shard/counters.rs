@@ -93,8 +93,8 @@ impl GroupMetrics {
 
     /// Counts a batch that left the queue. Batches that were read together have waited equally
     /// long, and are recorded at once.
-    pub fn queue_stage(&mut self, waited: Duration) {
-        let nanos = waited.as_nanos() as u64;
+    #[inline]
+    pub fn queue_stage(&mut self, nanos: u64) {
         if self.alike.0 > 0 && self.alike.1 != nanos {
             self.end_of_entry();
         }

@@ -167,6 +167,7 @@ fn sequence_of(header: &BatchHeader) -> Option<Sequence> {
     })
 }
 
+#[inline(always)]
 fn place(
     partition: &mut Partition,
     workspace: &mut Workspace,
@@ -334,10 +335,10 @@ fn settle<P: Page>(
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
     let end = log.journal.append_position();
-    for fate in workspace.fates.drain(..) {
+    for fate in &workspace.fates {
         let batch = log.queue.pop().expect("it was decided on");
-        log.metrics.queue_stage(now.time.since(batch.queued_at));
-        let (base_offset, append_time) = match fate {
+        log.metrics.queue_stage(now.time.0.saturating_sub(batch.queued_at.0));
+        let (base_offset, append_time) = match *fate {
             Fate::Append { base_offset, .. } if batch.append_time => (base_offset, now.wallclock.0),
             Fate::Append { base_offset, .. } | Fate::Duplicate { base_offset } => (base_offset, -1),
             Fate::Refused(outcome) => {

@@ -151,6 +151,7 @@ impl RequestQueue {
     }
 
     /// Takes the batch at the front.
+    #[inline(always)]
     pub fn pop(&mut self) -> Option<QueuedBatch> {
         let batch = self.batches.pop_front()?;
         self.bytes -= batch.place.bytes as usize;
@@ -162,6 +163,7 @@ impl RequestQueue {
     }
 
     /// Forgets a batch's place. Reads at the front are dropped once none of their batches waits.
+    #[inline(always)]
     fn let_go(&mut self, batch: &QueuedBatch) {
         let at = (batch.place.read - self.first_read) as usize;
         self.reads[at].batches -= 1;

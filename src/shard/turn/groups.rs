@@ -111,7 +111,7 @@ impl<P: Page> Shard<P> {
             }
             alike = (alike.0 + 1, response.queued_at);
             released += 1;
-            produce.answer(response.answer, ProduceOutcome::Appended(response.outcome));
+            produce.acknowledge(response.answer, response.outcome);
         });
         let group = self.groups.at_mut(index);
         group.log.metrics.released(now.time.since(alike.1), alike.0);

@@ -176,11 +176,15 @@ impl Sessions {
         if !self.is_strict && access.version == 0 {
             return;
         }
-        if self.slots.get(self.entered).is_none_or(|session| session.connection != connection) {
-            self.entered = self.by_id.get(&connection).copied().unwrap_or(usize::MAX);
-        }
+        let session = match self.slots.get_mut(self.entered) {
+            Some(session) if session.connection == connection => Some(session),
+            _ => {
+                self.entered = self.by_id.get(&connection).copied().unwrap_or(usize::MAX);
+                self.slots.get_mut(self.entered)
+            }
+        };
         self.checks_writes = access.authorizer;
-        self.inspects = self.slots.get_mut(self.entered).is_none_or(|session| {
+        self.inspects = session.is_none_or(|session| {
             session.writable.follow(catalog.version);
             let is_known = matches!(session.step, Step::Done) && now < session.expires;
             !is_known || !session.is_counted || !access.quotas.is_empty()

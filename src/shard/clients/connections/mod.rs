@@ -374,7 +374,7 @@ impl<P> Connections<P> {
         });
     }
 
-    #[inline]
+    #[inline(always)]
     fn answer_of(&mut self, api: usize, ticket: Ticket, encode: impl FnOnce(&mut Vec<u8>)) {
         let Some(slot) = self.slot_of(ticket.connection) else { return };
         let connection = &mut self.slots[slot];
@@ -386,7 +386,9 @@ impl<P> Connections<P> {
             encode(&mut connection.tail);
             self.traffic.response(api, connection.tail.len() - before);
             connection.next_answer += 1;
-            connection.follow_up(&mut self.order);
+            if !connection.early.is_empty() {
+                connection.follow_up(&mut self.order);
+            }
         } else {
             let mut bytes = Vec::new();
             encode(&mut bytes);
@@ -568,9 +570,6 @@ impl<P> Connection<P> {
 
     /// Adds the responses that were waiting for the one that was just added.
     fn follow_up(&mut self, order: &mut Order) {
-        if self.early.is_empty() {
-            return;
-        }
         while let Some(early) = self.early.remove(&self.next_answer) {
             order.waited.saturating_record(order.now.since(early.since).as_nanos() as u64);
             self.take_parts(early.parts);

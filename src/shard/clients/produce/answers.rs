@@ -12,7 +12,7 @@ use crate::kafka::produce::{
 use crate::model::ids::ListenerId;
 use crate::shard::clients::produce::MultiProduce;
 use crate::shard::cluster::Cluster;
-use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::request_queue::SingleProduce;
 
 /// The template that was used last, with its topic and version. Responses for the same topic and
@@ -37,21 +37,40 @@ impl LastTemplate {
     }
 }
 
+/// Encodes the response to a request whose only batch was appended.
+#[inline(always)]
+pub fn encode_appended(
+    out: &mut Vec<u8>,
+    templates: &mut LastTemplate,
+    single: &SingleProduce,
+    appended: Appended,
+) {
+    let template = templates.get(&single.topic, single.version);
+    template.put(out, single.correlation_id, single.partition, &success(appended));
+}
+
+#[inline]
+fn success(appended: Appended) -> PartitionOutcome<'static> {
+    PartitionOutcome {
+        error: ErrorCode::NONE,
+        base_offset: appended.base_offset,
+        log_append_time_ms: appended.append_time,
+        log_start_offset: appended.log_start,
+        error_message: None,
+        current_leader: None,
+    }
+}
+
 /// Encodes the response to a request with one batch, for a client of this listener.
 pub fn encode_outcome(
     out: &mut Vec<u8>,
     cluster: &Cluster,
-    templates: &mut LastTemplate,
     single: &SingleProduce,
     outcome: ProduceOutcome,
     listener: ListenerId,
 ) {
     let message = message(&outcome);
     let wire = wire_outcome(cluster, outcome, message.as_deref());
-    if let ProduceOutcome::Appended(_) = outcome {
-        let template = templates.get(&single.topic, single.version);
-        return template.put(out, single.correlation_id, single.partition, &wire);
-    }
     encode_single_response(
         out,
         single.version,
@@ -139,14 +158,7 @@ fn wire_outcome<'m>(
     error_message: Option<&'m str>,
 ) -> PartitionOutcome<'m> {
     if let ProduceOutcome::Appended(appended) = outcome {
-        return PartitionOutcome {
-            error: ErrorCode::NONE,
-            base_offset: appended.base_offset,
-            log_append_time_ms: appended.append_time,
-            log_start_offset: appended.log_start,
-            error_message: None,
-            current_leader: None,
-        };
+        return success(appended);
     }
     let current_leader = match outcome {
         ProduceOutcome::Elsewhere(group) => cluster.other_leader(group),

@@ -1,7 +1,8 @@
 //! Produce requests: they are checked, queued, and answered when their level is reached.
+//!
+//! The steps of a request are inlined by force. Otherwise their large results go through memory.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use bytes::Bytes;
 use slab::Slab;
@@ -15,7 +16,7 @@ use crate::kafka::produce::{ProducePartition, ProduceRequest, set_throttle_time}
 use crate::kafka::record_batch::{self, BatchError, BatchHeader, CODEC_NONE, Timestamps};
 use crate::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use crate::metadata::{Catalog, Topic, TopicConfig};
-use crate::model::ids::{ListenerId, PartitionKey};
+use crate::model::ids::PartitionKey;
 use crate::model::qos::Qos;
 use crate::model::time::{Now, Time, Wallclock};
 use crate::partition::Partition;
@@ -23,11 +24,11 @@ use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::answers::{
-    LastTemplate, encode_multi, encode_outcome, encode_refusal, error_of,
+    LastTemplate, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
 };
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
 use crate::shard::cluster::Cluster;
-use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
 use crate::shard::replication::groups::Groups;
@@ -160,6 +161,7 @@ impl<'a, P: Page> Produce<'a, P> {
         })
     }
 
+    #[inline(never)]
     fn multi(
         &mut self,
         now: Now,
@@ -223,6 +225,7 @@ impl<'a, P: Page> Produce<'a, P> {
         Err(DecodeError::Malformed("a batch sent with acks=0 was refused"))
     }
 
+    #[inline(always)]
     fn check(
         &mut self,
         clock: Wallclock,
@@ -280,6 +283,7 @@ impl<'a, P: Page> Produce<'a, P> {
         Ok((topic, Checked { group, partition, key, qos, append_time, max_timestamp, goes_on }))
     }
 
+    #[inline(always)]
     fn enqueue(
         &mut self,
         now: Time,
@@ -289,7 +293,7 @@ impl<'a, P: Page> Produce<'a, P> {
         checked: Checked,
         answer: ProduceAnswer,
     ) {
-        let timeout_ms = u64::try_from(wanted.timeout_ms).unwrap_or(0);
+        let timeout_ms = u32::try_from(wanted.timeout_ms).unwrap_or(0);
         let queue = &mut self.groups.at_mut(checked.group).log.queue;
         let place = match checked.max_timestamp {
             None => queue.place(read, records),
@@ -310,32 +314,37 @@ impl<'a, P: Page> Produce<'a, P> {
             goes_on: checked.goes_on,
             qos: checked.qos,
             queued_at: now,
-            deadline: now + Duration::from_millis(timeout_ms),
+            deadline: now.after_ms(timeout_ms),
             answer,
+        });
+    }
+
+    /// Tells whoever waits for a batch that it has reached its level.
+    #[inline(always)]
+    pub fn acknowledge(&mut self, answer: ProduceAnswer, appended: Appended) {
+        let ProduceAnswer::Single(single) = answer else {
+            return self.answer(answer, ProduceOutcome::Appended(appended));
+        };
+        let throttle_ms = self.connections.throttle_ms(single.ticket.connection);
+        self.connections.answer(single.ticket, |out| {
+            encode_appended(out, self.template, &single, appended);
+            if throttle_ms > 0 {
+                set_throttle_time(out, single.version, throttle_ms);
+            }
         });
     }
 
     /// Reports the outcome of a batch to whoever waits for it.
     pub fn answer(&mut self, answer: ProduceAnswer, outcome: ProduceOutcome) {
-        let failed = !matches!(outcome, ProduceOutcome::Appended(_));
-        if failed {
+        if !matches!(outcome, ProduceOutcome::Appended(_)) {
             self.count_failure(&outcome);
         }
         match answer {
             ProduceAnswer::None => {}
             ProduceAnswer::Single(single) => {
-                let (cluster, template) = (self.cluster, &mut *self.template);
-                // Only an error can name another broker, whose address depends on the listener.
-                let listener = match failed {
-                    true => self.connections.listener(single.ticket.connection),
-                    false => ListenerId::default(),
-                };
-                let throttle_ms = self.connections.throttle_ms(single.ticket.connection);
+                let listener = self.connections.listener(single.ticket.connection);
                 self.connections.answer(single.ticket, |out| {
-                    encode_outcome(out, cluster, template, &single, outcome, listener);
-                    if throttle_ms > 0 && !failed {
-                        set_throttle_time(out, single.version, throttle_ms);
-                    }
+                    encode_outcome(out, self.cluster, &single, outcome, listener);
                 });
             }
             ProduceAnswer::Multi { request, part } => self.settle(request, part, outcome),
@@ -378,6 +387,7 @@ impl<'a, P: Page> Produce<'a, P> {
 /// Counts a batch's records, and checks whether the topic accepts their timestamps. Returns the
 /// largest timestamp if the header has a different one. The header must then be corrected, because
 /// everything else reads the timestamp from there.
+#[inline(always)]
 fn look_inside(
     config: &TopicConfig,
     clock: Wallclock,
