@@ -64,12 +64,14 @@ fn body(key: i16, version: i16, id: Uuid) -> Option<Vec<u8>> {
         }
         8 | 9 if version >= 10 => Some(offsets_by_id(key, version, id)),
         8 | 9 | 11..=15 | 42 | 47 => group_body(key, version),
-17 => encode!(SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))),
-36 => encode!(SaslAuthenticateRequest::default()),
-48 => encode!(DescribeClientQuotasRequest::default()),
-49 => encode!(AlterClientQuotasRequest::default().with_entries(vec![Default::default()])),
-50 => encode!(DescribeUserScramCredentialsRequest::default()),
-51 => encode!(AlterUserScramCredentialsRequest::default().with_deletions(vec![Default::default()])),
+        17 => encode!(SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))),
+        36 => encode!(SaslAuthenticateRequest::default()),
+        48 => encode!(DescribeClientQuotasRequest::default()),
+        49 => encode!(AlterClientQuotasRequest::default().with_entries(vec![Default::default()])),
+        50 => encode!(DescribeUserScramCredentialsRequest::default()),
+        51 => encode!(
+            AlterUserScramCredentialsRequest::default().with_deletions(vec![Default::default()])
+        ),
         16 => encode!(ListGroupsRequest::default()),
         18 => {
             let request = ApiVersionsRequest::default();

@@ -212,6 +212,7 @@ impl<P: Page> Shard<P> {
         let (catalog, config) = (&self.control.catalog, &self.config.access);
         let access = catalog.access();
         let has_others = catalog.layout().nodes.len() > 1;
+        let has_users = !access.users.is_empty() || !config.super_users.is_empty();
         if config.first_user.is_some() && catalog.level() < ACCESS_LEVEL {
             Some(
                 "--bootstrap-user waits for cluster level 2: run 'hutong cluster upgrade' over a \
@@ -222,8 +223,7 @@ impl<P: Page> Shard<P> {
                 "ACLs are on, so nodes without a certificate are refused: start this node with \
                  --peer-security required",
             )
-        } else if !access.authorizer && !(access.users.is_empty() && config.super_users.is_empty())
-        {
+        } else if !access.authorizer && has_users {
             Some("ACLs are off, so every user may do everything: 'hutong acl enable' changes that")
         } else {
             None

@@ -17,6 +17,7 @@ use crate::kafka::produce::PRODUCE_KEY;
 use crate::limits::{PENDING_RESPONSES_MAX, TURN_DECOMPRESSED_BYTES};
 use crate::model::ids::ConnectionId;
 use crate::model::time::{Now, Time};
+use crate::security::names::ANONYMOUS;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::access::rights::Asker;
@@ -95,8 +96,11 @@ impl<P: Page> Shard<P> {
         // whether ACLs are on.
         let needs_others = self.cluster.has_others()
             || self.groups.iter().any(|group| group.replica.members().len() != 1);
+        // The rights of a user are in the catalog, too.
+        let is_user = self.sessions.client(connection).is_some_and(|it| it.principal != ANONYMOUS);
+        let is_heard = needs_others && !is_user;
         match Connections::<P>::peek_frame(&read) {
-            Some(frame) if needs_others && wire::is_hello(&read.bytes[frame.clone()]) => {
+            Some(frame) if is_heard && wire::is_hello(&read.bytes[frame.clone()]) => {
                 self.adopt_peer(connection, &read.bytes, frame, now);
             }
             _ => {
