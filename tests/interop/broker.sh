@@ -41,7 +41,8 @@ free_ports() {
     return 1
 }
 
-# start_broker DATA_DIR PORT LOG [OPTION]...: starts the broker and waits until it is ready.
+# start_broker DATA_DIR PORT LOG [OPTION]...: starts the broker and waits until it is ready. With an
+# empty PORT, the options say where it listens.
 start_broker() {
     local data_dir=$1 port=$2 log=$3 said i
     shift 3
@@ -50,7 +51,7 @@ start_broker() {
         return 1
     fi
     said=$(ready_count "$log")
-    "$hutong" serve --data-dir "$data_dir" --listen "127.0.0.1:$port" --shards "$broker_shards" --no-pin \
+    "$hutong" serve --data-dir "$data_dir" ${port:+--listen "127.0.0.1:$port"} --shards "$broker_shards" --no-pin \
         --default-partitions 4 "$@" </dev/null >>"$log" 2>&1 &
     broker_pid=$!
     for ((i = 0; i < 600; i++)); do

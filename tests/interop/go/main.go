@@ -1,5 +1,6 @@
 // Takes franz-go through the plan of ../README.md. Arguments: HOST:PORT TOPIC. With the additional
-// arguments GROUP PROTOCOL FILE it is a consumer group member for ../kills.
+// arguments GROUP PROTOCOL FILE it is a consumer group member for ../kills. If the first argument
+// is produce or consume, it is a pipe for ../security.
 package main
 
 import (
@@ -40,6 +41,13 @@ type interop struct {
 }
 
 func main() {
+	if os.Args[1] == "produce" || os.Args[1] == "consume" {
+		if err := pipe(os.Args[1:]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	t := &interop{
 		bootstrap:      os.Args[1],
 		topic:          os.Args[2],

@@ -1,0 +1,145 @@
+# Functions for other scripts to source, after broker.sh. They install the clients, and take one
+# after the other through a test.
+# shellcheck shell=bash
+
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+cache=${HUTONG_INTEROP_CACHE:-$HOME/.cache/hutong-interop}
+client_seconds_max=120
+# Keeps Python from writing compiled modules into the source tree.
+export PYTHONDONTWRITEBYTECODE=1
+
+# --- What each client needs. `needs NAME` prints the tools that must be there. prepare_* installs
+# --- the client into the cache. It does so again only if the files that pin versions have changed,
+# --- or the Java or Go program that it compiles.
+
+needs() {
+    case $1 in
+    kcat) command -v kcat >/dev/null || echo apt-get ;;
+    confluent-kafka | kafka-python | aiokafka | failover-confluent-kafka) echo python3 ;;
+    java) echo java javac mvn ;;
+    failover-java) echo python3 java javac mvn ;;
+    kafka-acls | kafka-configs | kafka-console) echo java mvn ;;
+    franz-go) echo go ;;
+    platformatic | kafkajs) echo node npm ;;
+    esac
+}
+
+# installed NAME FILE...: sets $installed to the cache directory for the content of these files.
+# Succeeds if the installation there is complete.
+installed() {
+    local name=$1
+    shift
+    installed=$cache/$name-$(cat "$@" | sha256sum | cut -c 1-16)
+    [[ -e $installed/complete ]] && return
+    # Remove what an interrupted installation has left.
+    rm -rf "$installed"
+    mkdir -p "$installed"
+    return 1
+}
+
+prepare_python() {
+    installed python "$here/python/requirements.txt" && return
+    python3 -m venv "$installed/venv"
+    "$installed/venv/bin/pip" install --quiet --requirement "$here/python/requirements.txt"
+    touch "$installed/complete"
+}
+
+# fetch_jars POM: puts the dependencies that this file names into $installed/libs.
+fetch_jars() {
+    # Maven writes beside its pom.xml, so give it a copy outside the source tree.
+    cp "$1" "$installed"
+    mvn --quiet --batch-mode -Dstyle.color=never -f "$installed/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$installed/libs"
+}
+
+prepare_java() {
+    installed java "$here/java/pom.xml" "$here/java/"*.java && return
+    fetch_jars "$here/java/pom.xml"
+    javac -cp "$installed/libs/*" -d "$installed/classes" "$here/java/"*.java
+    touch "$installed/complete"
+}
+
+prepare_go() {
+    installed go "$here/go/go.mod" "$here/go/go.sum" "$here/go/"*.go && return
+    # With `local`, a Go that is too old for go.mod fails instead of downloading a newer one.
+    GOTOOLCHAIN=local GOFLAGS=-mod=readonly go -C "$here/go" build -o "$installed/franz-go" .
+    touch "$installed/complete"
+}
+
+# This also installs Node.js, because Debian's is too old for one of the two clients.
+prepare_node() {
+    if ! installed node "$here/node/package.json" "$here/node/package-lock.json"; then
+        cp "$here/node/package.json" "$here/node/package-lock.json" "$installed"
+        npm ci --prefix "$installed" --no-audit --no-fund --loglevel=error
+        touch "$installed/complete"
+    fi
+    # Node.js looks for a program's modules beside the program, so it runs from a copy there.
+    cp "$here/node/"*.js "$installed"
+}
+
+prepare_kafka_tools() {
+    installed kafka-tools "$here/tools/pom.xml" && return
+    fetch_jars "$here/tools/pom.xml"
+    touch "$installed/complete"
+}
+
+run_client() {
+    timeout "$client_seconds_max" "$@" </dev/null
+}
+
+# check_clients NAME...: calls the script's own check_client with each name, stops the broker, and
+# prints a summary. $log is the broker's log, if the script has started a broker.
+check_clients() {
+    local passed=0 failed=0 skipped=0 client missing tool started status summary
+    for client in "$@"; do
+        if [[ $client == failover-* && -z $broker_pid ]]; then
+            echo "SKIP $client: it kills nodes, so it takes none but its own"
+            skipped=$((skipped + 1))
+            continue
+        fi
+        missing=
+        for tool in $(needs "$client"); do
+            command -v "$tool" >/dev/null || missing+=" $tool"
+        done
+        if [[ -n $missing ]]; then
+            echo "SKIP $client: not installed here:$missing"
+            skipped=$((skipped + 1))
+            continue
+        fi
+        started=$SECONDS
+        # This is a subshell and not the condition of an `if`, where bash ignores `set -e` and would
+        # continue after a failed preparation.
+        set +e
+        (
+            set -e
+            check_client "$client"
+        )
+        status=$?
+        set -e
+        if ((status == 0)); then
+            passed=$((passed + 1))
+        else
+            failed=$((failed + 1))
+            echo "FAIL $client: exit status $status$( ((status == 124)) && echo ", out of time")"
+        fi
+        echo "     $client took $((SECONDS - started)) s"
+        if [[ -n $broker_pid ]] && ! broker_is_alive; then
+            echo "FAIL the broker died during $client"
+            failed=$((failed + 1))
+            broker_pid=
+            break
+        fi
+    done
+
+    if [[ -n $broker_pid ]]; then
+        stop_broker || failed=$((failed + 1))
+    fi
+    if ((failed)) && [[ -n ${log:-} ]]; then
+        echo "--- the broker's last words:"
+        tail -n 30 "$log"
+    fi
+
+    summary="$passed passed, $failed failed"
+    ((skipped)) && summary+=", $skipped skipped"
+    echo "$summary"
+    ((failed == 0 && passed > 0))
+}
