@@ -131,7 +131,9 @@ fn insert<T: DeserializeOwned>(
     value: Value,
 ) -> Result<(), String> {
     let (key, value) = (key.escape_debug(), joined(&name, &value).unwrap_or(value));
-    if value.as_str() == Some("") && name != "super-users" {
+    // A template whose variable wasn't set must not turn a protection off.
+    let needs_value = name != "super-users" && names::<SecurityOptions>().contains(&name);
+    if needs_value && value.as_str() == Some("") {
         return Err(format!("{key} is empty: give it a value, or remove it"));
     }
     // Each setting is read alone, so that an error can name it.

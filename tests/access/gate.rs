@@ -109,8 +109,14 @@ fn a_node_that_waits_for_its_cluster_takes_only_a_certified_node_as_one() {
     });
     assert_eq!(node.ready, 0);
     let hello = hello_of_node_1(&node);
-    for client in [node.connect(PLAINTEXT), node.connect(SASL_SSL), node.client("root")] {
+    for client in [node.connect(PLAINTEXT), node.connect(SASL_SSL)] {
         assert!(!takes(&mut node, client, 0, &hello));
+    }
+    // A user's rights are in the catalog. It is sent away like any client, and isn't told of a lack.
+    for request in [&hello, &visitor()] {
+        let root = node.client("root");
+        node.send(root, &peer_frame(0, request));
+        assert_eq!(node.receive(root), None);
     }
     let stranger = node.connect(PLAINTEXT);
     assert!(!takes(&mut node, stranger, 0, &visitor()));

@@ -241,6 +241,14 @@ fn an_address_has_only_so_many_connections() {
 }
 
 #[test]
+fn connections_with_tls_count_for_their_address_before_they_ask_anything() {
+    let mut node = Node::start_with(|config| config.access.connections_per_address_max = Some(2));
+    let clients = [node.connect(SASL_SSL), node.client("ann"), node.client("bob")];
+    node.settle();
+    assert_eq!(clients.map(|client| node.socket(client).closed), [false, false, true]);
+}
+
+#[test]
 fn invalid_quotas_are_refused() {
     let mut node = Node::start();
     let long = format!("client-id={}", "n".repeat(30_000));
