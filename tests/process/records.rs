@@ -48,14 +48,26 @@ pub fn consumer(bootstrap: &str, topic: &str, partition: i32) -> BaseConsumer {
 
 /// The low and the high watermark of a partition.
 pub fn watermarks(bootstrap: &str, topic: &str, partition: i32) -> (i64, i64) {
-    let consumer = consumer(bootstrap, topic, partition);
-    consumer.fetch_watermarks(topic, partition, READ_TIMEOUT).unwrap()
+    watermarks_of(&consumer(bootstrap, topic, partition), topic, partition)
+}
+
+/// Asks until the leader answers. Leaders move soon after a cluster's start, and this call of
+/// librdkafka doesn't follow them.
+pub fn watermarks_of(consumer: &BaseConsumer, topic: &str, partition: i32) -> (i64, i64) {
+    let by = Instant::now() + READ_TIMEOUT;
+    loop {
+        match consumer.fetch_watermarks(topic, partition, READ_TIMEOUT) {
+            Ok(found) => return found,
+            Err(error) => assert!(Instant::now() < by, "{topic}/{partition}: {error}"),
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }
 
 /// All records of a partition with their offsets, up to the present high watermark.
 pub fn read_partition(bootstrap: &str, topic: &str, partition: i32) -> Vec<(i64, String)> {
     let consumer = consumer(bootstrap, topic, partition);
-    let (_, end) = consumer.fetch_watermarks(topic, partition, READ_TIMEOUT).unwrap();
+    let (_, end) = watermarks_of(&consumer, topic, partition);
     let by = Instant::now() + READ_TIMEOUT;
     let mut read: Vec<(i64, String)> = Vec::new();
     while read.last().map_or(0, |(offset, _)| offset + 1) < end {

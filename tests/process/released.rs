@@ -20,7 +20,7 @@ use serde::Deserialize;
 
 use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
-use crate::records::{config, consumer};
+use crate::records::{config, consumer, watermarks_of};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -77,7 +77,7 @@ fn record(message: &BorrowedMessage<'_>) -> Record {
 fn check_records(bootstrap: &str, expected: &Partition) {
     let Partition { topic, partition, start, end, records } = expected;
     let consumer = consumer(bootstrap, topic, *partition);
-    let found = consumer.fetch_watermarks(topic, *partition, TIMEOUT).unwrap();
+    let found = watermarks_of(&consumer, topic, *partition);
     assert_eq!(found, (*start, *end), "{topic}/{partition}");
     let by = Instant::now() + TIMEOUT;
     for wanted in records {
