@@ -112,7 +112,7 @@ fn a_node_that_waits_for_its_cluster_takes_only_a_certified_node_as_one() {
     for client in [node.connect(PLAINTEXT), node.connect(SASL_SSL)] {
         assert!(!takes(&mut node, client, 0, &hello));
     }
-    // A user's rights are in the catalog. It is sent away like any client, and isn't told of a lack.
+    // A user's rights are in the catalog, so it is sent away like any client, without a denial.
     for request in [&hello, &visitor()] {
         let root = node.client("root");
         node.send(root, &peer_frame(0, request));
