@@ -6,6 +6,7 @@ use std::io;
 use anyhow::Context;
 use hutong::cli::client::{ClientError, Endpoint};
 use hutong::cli::login::Login;
+use hutong::kafka::error_code::ErrorCode;
 use hutong::security::names::Protocol;
 
 use crate::net::connection::Connection;
@@ -13,7 +14,7 @@ use crate::net::renewal::Renewal;
 use crate::routes::{ANSWER_TIMEOUT, connect};
 
 /// Kafka's error code for a missing right on a topic.
-pub const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+pub const TOPIC_AUTHORIZATION_FAILED: i16 = ErrorCode::TOPIC_AUTHORIZATION_FAILED.code();
 
 /// The broker's ACLs don't allow this operation on the topic of the run.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
