@@ -12,7 +12,7 @@ use super::security::{LoginOptions, SecurityOptions};
 use super::text_file::{self, line_at};
 use super::{ConfigError, RawConfig};
 
-/// What stands before the name of a listener and one of its own settings, as in Kafka.
+/// The prefix of a single listener's settings, as in Kafka.
 const LISTENER_PREFIX: &str = "listener.name.";
 
 /// Settings that may be written as an array, each with the divider of its text.

@@ -1,4 +1,4 @@
-//! Who a client is and what it may do, as pure functions: SASL exchanges, principals and ACLs.
+//! A client's identity and rights, as pure functions: SASL exchanges, principals and ACLs.
 //!
 //! Nothing here knows a connection. Whatever bytes a client sends, the result is an answer or a
 //! refusal. All cryptography is that of `aws-lc-rs`.

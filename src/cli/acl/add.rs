@@ -13,7 +13,7 @@ use crate::cli::cluster::{Cluster, text};
 use crate::security::acl::Operation::{Create, Describe, Read, Write};
 use crate::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
-// What all ACLs of a command have in common.
+// The options that all ACLs of a command share.
 #[derive(Debug, Args)]
 struct Common {
     /// Whom it is about: NAME, User:NAME, or '*' for every user

@@ -28,10 +28,10 @@ use crate::security::names::EVERYONE;
                   hutong acl explain alice all --topic orders --from 10.0.0.7"
 )]
 pub struct ExplainArgs {
-    /// Who wants to do it: NAME or User:NAME
+    /// The principal to check: NAME or User:NAME
     #[arg(value_parser = principal)]
     principal: String,
-    /// What it wants to do; 'all' explains each operation
+    /// The operations to check; 'all' explains each operation
     #[arg(value_name = "OPERATION", required = true, requires = "Resources",
           value_delimiter = ',', value_parser = operation)]
     operations: Vec<Operation>,

@@ -32,7 +32,7 @@ pub struct ShowArgs {
     json: bool,
 }
 
-/// What is shown of a certificate.
+/// The fields of a certificate that are shown.
 #[derive(Serialize)]
 struct Facts {
     subject: String,

@@ -1,4 +1,4 @@
-//! What options and properties have said about a login. It may still be incomplete.
+//! The settings of a login, from options and properties. They may still be incomplete.
 
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::config::listeners::{Listener, protocol_option};
 use crate::security::names::{PeerSecurity, Protocol};
 
-/// What a listener beyond loopback leaves open.
+/// A protection that a listener beyond loopback lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Risk {
@@ -41,7 +41,7 @@ impl Risk {
     }
 }
 
-/// What a node leaves open.
+/// The protections that a node lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exposure {
     /// The name of each listener, with its risks.

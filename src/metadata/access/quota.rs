@@ -24,7 +24,7 @@ pub enum Name {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entity(pub [Name; 3]);
 
-/// What a quota limits. The numbers are stored.
+/// The rate that a quota limits. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaKey {
     ProducedBytes = 0,

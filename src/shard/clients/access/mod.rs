@@ -1,4 +1,4 @@
-//! Who each client is, and what it may do.
+//! The identity and the rights of each client.
 //!
 //! Every accepted connection has a *session* with a principal. It comes from a certificate or from
 //! a SASL login (`login`), and is `User:ANONYMOUS` otherwise. Handlers ask `rights` before they
@@ -55,7 +55,7 @@ pub struct Sessions {
     drawn: u64,
 }
 
-/// Who a client is.
+/// A client's identity.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub principal: String,
