@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 
 use hutong::journal::format::Entry;
 use hutong::model::position::Position;
-use hutong_load::verify::{Progress, Running};
+use hutong_load::verify::Running;
 use nix::sys::signal::Signal;
 
 use crate::broker::{Broker, free_ports, wait_until};
 use crate::network::Network;
+use crate::progress::wait_for_records;
 
 const NODES: usize = 3;
 /// How long the nodes are disturbed, unless HUTONG_CHAOS_SECONDS says otherwise.
@@ -75,13 +76,6 @@ fn start_load(nodes: &[Broker]) -> Running {
     Running::start(line).unwrap()
 }
 
-fn wait_for_records(progress: &Progress, records: u64) {
-    let (acknowledged, read) = (progress.acknowledged(), progress.read());
-    wait_until("records are acknowledged and read", PROGRESS_TIMEOUT, || {
-        progress.acknowledged() >= acknowledged + records && progress.read() >= read + records
-    });
-}
-
 /// Random numbers that decide what happens next. The test prints the seed.
 struct Dice(u64);
 
@@ -136,7 +130,7 @@ fn chaos() {
     let mut dice = Dice(seed);
     let (mut nodes, mut network) = start_nodes();
     let running = start_load(&nodes);
-    wait_for_records(&running.progress, 1000);
+    wait_for_records(&running, 1000);
     let mut done: BTreeMap<&str, u32> = BTreeMap::new();
     while Instant::now() < until {
         let node = dice.roll(NODES);
@@ -159,7 +153,7 @@ fn chaos() {
         *done.entry(trouble).or_default() += 1;
         // The other two go on. Sometimes this takes so long that connections to the third are given
         // up.
-        wait_for_records(&running.progress, 1000 + dice.roll(3) as u64 * 10_000);
+        wait_for_records(&running, 1000 + dice.roll(3) as u64 * 10_000);
         if let Some(network) = &mut network {
             network.mend();
         }
@@ -167,7 +161,7 @@ fn chaos() {
             true => nodes[node].signal(Signal::SIGCONT),
             false => nodes[node].spawn(),
         }
-        wait_for_records(&running.progress, 500 + dice.roll(3) as u64 * 1000);
+        wait_for_records(&running, 500 + dice.roll(3) as u64 * 1000);
     }
     running.stop_sending();
     let report = running.finish().unwrap();

@@ -9,6 +9,7 @@ mod bystander;
 mod group_members;
 mod network;
 mod nodes;
+mod progress;
 mod raw;
 mod records;
 mod scrape;

@@ -3,10 +3,11 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use hutong_load::verify::{Progress, Running};
+use hutong_load::verify::Running;
 
 use crate::broker::{Broker, Scratch, free_ports, wait_until};
 use crate::nodes::Nodes;
+use crate::progress::wait_for_records;
 use crate::raw::{RawClient, batch_of};
 use crate::records::read_partition;
 
@@ -57,20 +58,13 @@ fn start_load(brokers: &str) -> Running {
     Running::start(line.split(' ')).unwrap()
 }
 
-fn wait_for_records(progress: &Progress, records: u64) {
-    let (acknowledged, read) = (progress.acknowledged(), progress.read());
-    wait_until("records are acknowledged and read", CHANGE_TIMEOUT, || {
-        progress.acknowledged() >= acknowledged + records && progress.read() >= read + records
-    });
-}
-
 #[test]
 fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     let mut nodes = Nodes::start(3, &[]);
     let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();
     let all = addresses.join(",");
     let running = start_load(&all);
-    wait_for_records(&running.progress, 500);
+    wait_for_records(&running, 500);
 
     let mut node = newcomer(&nodes);
     node.spawn();
@@ -86,7 +80,7 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     assert!(told.ends_with("done: it has its groups\n"), "{told}");
     wait_until("it serves", CHANGE_TIMEOUT, || node.said().contains("hutong ready: node 4"));
     assert!(refused(&all, &["add", &named]).contains("node 4 is in the cluster already"));
-    wait_for_records(&running.progress, 500);
+    wait_for_records(&running, 500);
 
     let told = changed(&all, &["remove", "2"]);
     assert!(told.contains("node 2 is of the cluster no more"), "{told}");
@@ -94,14 +88,14 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
         (0..3).all(|group| nodes.all[1].data_dir().join(format!("group-{group}/gone")).exists())
     });
     nodes.all[1].stop();
-    wait_for_records(&running.progress, 500);
+    wait_for_records(&running, 500);
 
     // With the new node there is a majority even when one of the old ones is down. A node that
     // comes back finds the others by the addresses that it has kept.
     nodes.all[0].kill();
-    wait_for_records(&running.progress, 500);
+    wait_for_records(&running, 500);
     nodes.all[0].spawn();
-    wait_for_records(&running.progress, 500);
+    wait_for_records(&running, 500);
     running.stop_sending();
     let report = running.finish().unwrap();
     assert!(report.is_clean(), "{report}");

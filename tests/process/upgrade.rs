@@ -6,11 +6,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use hutong_load::verify::{Progress, Running};
+use hutong_load::verify::Running;
 use serde_json::Value;
 
 use crate::broker::{Broker, wait_until};
 use crate::nodes::Nodes;
+use crate::progress::wait_for_records;
 
 /// How many records must be acknowledged and read between two events in the cluster.
 const RECORDS: u64 = 1_000;
@@ -26,13 +27,6 @@ fn facts(data_dir: &Path) -> Value {
     serde_json::from_slice(&fs::read(data_dir.join("hutong.json")).unwrap()).unwrap()
 }
 
-fn wait_for_records(progress: &Progress) {
-    let (acknowledged, read) = (progress.acknowledged(), progress.read());
-    wait_until("records are acknowledged and read", TIMEOUT, || {
-        progress.acknowledged() >= acknowledged + RECORDS && progress.read() >= read + RECORDS
-    });
-}
-
 #[test]
 fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_there() {
     let mut nodes = Nodes::start(3, &["--cluster-level", "1"]);
@@ -41,7 +35,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     let line = ["--brokers", &all, "--partitions", "3", "--rate", "2000", "--duration", "1h"];
     let more = ["--request-timeout", "1s", "--delivery-timeout", "10m", "--idempotent"];
     let running = Running::start(line.into_iter().chain(more)).unwrap();
-    wait_for_records(&running.progress);
+    wait_for_records(&running, RECORDS);
     // At this level an earlier release can still open the data directory, so its facts must look as
     // that release wrote them.
     for node in &nodes.all {
@@ -64,11 +58,11 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
         let facts = facts(&node.data_dir());
         assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(2)));
     }
-    wait_for_records(&running.progress);
+    wait_for_records(&running, RECORDS);
     for node in &mut nodes.all {
         assert!(node.stop().0.success());
         node.restart();
-        wait_for_records(&running.progress);
+        wait_for_records(&running, RECORDS);
     }
     let (_, said) = hutong(&["cluster", "status", "--bootstrap", &all]);
     assert!(said.contains("level 2\n") && !said.contains("hutong cluster upgrade"), "{said}");

@@ -5,10 +5,11 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use hutong_load::verify::{Anomaly, Progress, Running};
+use hutong_load::verify::{Anomaly, Running};
 use nix::sys::signal::Signal;
 
 use crate::broker::{Broker, wait_until};
+use crate::progress::wait_for_records;
 
 /// How many records must be acknowledged and read between two events, so that each event comes
 /// under load.
@@ -42,29 +43,22 @@ fn start(broker: &Broker, flags: &[&str]) -> Running {
     Running::start(line.into_iter().chain(flags.iter().copied())).unwrap()
 }
 
-fn wait_for_records(progress: &Progress) {
-    let (acknowledged, read) = (progress.acknowledged(), progress.read());
-    wait_until("records are acknowledged and read", PROGRESS_TIMEOUT, || {
-        progress.acknowledged() >= acknowledged + RECORDS && progress.read() >= read + RECORDS
-    });
-}
-
 #[test]
 fn through_three_kills_and_a_pause_each_record_is_there_once_and_in_order() {
     let mut broker = Broker::start(2, &["--segment-bytes", "32MiB"]);
     let running = start(&broker, &["--idempotent"]);
     for _ in 0..3 {
-        wait_for_records(&running.progress);
+        wait_for_records(&running, RECORDS);
         broker.kill();
         broker.restart();
     }
-    wait_for_records(&running.progress);
+    wait_for_records(&running, RECORDS);
     // While the broker is paused, clients give up on requests that are already in its sockets. It
     // finds them there when it goes on.
     broker.signal(Signal::SIGSTOP);
     std::thread::sleep(3 * REQUEST_TIMEOUT);
     broker.signal(Signal::SIGCONT);
-    wait_for_records(&running.progress);
+    wait_for_records(&running, RECORDS);
     running.stop_sending();
     let report = running.finish().unwrap();
     println!("{report}");
@@ -79,11 +73,11 @@ fn a_broker_that_comes_back_with_an_older_journal_has_lost_what_came_since() {
     let mut broker = Broker::start(2, &["--segment-bytes", "32MiB"]);
     let copy = broker.data_dir().with_extension("older");
     let running = start(&broker, &["--idempotent", "--settle", "3s"]);
-    wait_for_records(&running.progress);
+    wait_for_records(&running, RECORDS);
     broker.kill();
     copy_all(&broker.data_dir(), &copy);
     broker.restart();
-    wait_for_records(&running.progress);
+    wait_for_records(&running, RECORDS);
     broker.kill();
     fs::remove_dir_all(broker.data_dir()).unwrap();
     fs::rename(&copy, broker.data_dir()).unwrap();

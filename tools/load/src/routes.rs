@@ -11,7 +11,7 @@ use std::{slice, thread};
 
 use anyhow::{Context, anyhow, bail};
 use hutong::cli::client::{Endpoint, error_name};
-use hutong::cli::cluster::{Cluster, topic};
+use hutong::cli::cluster::{Cluster, NOT_CONTROLLER, topic};
 use hutong::cli::login::Login;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, MetadataResponse};
@@ -30,6 +30,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a broker may be unreachable before the run gives up.
 pub const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 
+const REQUEST_TIMED_OUT: i16 = 7;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
 /// The topic that a workload needs.
@@ -177,15 +178,26 @@ pub fn prepare(wish: &TopicWish) -> anyhow::Result<Routes> {
             Some(_) => {}
             None if created => {}
             None if !wish.create => bail!("there is no topic {}", wish.name),
-            None => {
-                create(&mut cluster, wish)?;
-                created = true;
-            }
+            None => created = create(&mut cluster, wish)?,
         }
         if Instant::now() > deadline {
             bail!("topic {} has no leader for some partitions yet; is the cluster up?", wish.name);
         }
         thread::sleep(RETRY_PAUSE);
+    }
+}
+
+/// Repeats a question to the leaders until it is answered, because they can move at any moment.
+///
+/// # Errors
+/// The last failure, after `LEADERS_TIMEOUT`.
+pub fn patiently<T>(mut ask: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    loop {
+        match ask() {
+            Err(_) if Instant::now() < deadline => thread::sleep(RETRY_PAUSE),
+            result => return result,
+        }
     }
 }
 
@@ -212,7 +224,11 @@ pub fn reach(brokers: &[Endpoint], login: &Login) -> anyhow::Result<Cluster> {
     Cluster::connect_as(brokers, ANSWER_TIMEOUT, login)
 }
 
-fn create(cluster: &mut Cluster, wish: &TopicWish) -> anyhow::Result<()> {
+/// Returns false if the topic must be requested again, because the controller is moving.
+fn create(cluster: &mut Cluster, wish: &TopicWish) -> anyhow::Result<bool> {
+    if cluster.controller_id().is_err() {
+        return Ok(false);
+    }
     let creatable = CreatableTopic::default()
         .with_name(topic(&wish.name))
         .with_num_partitions(wish.partitions.unwrap_or(1))
@@ -227,12 +243,15 @@ fn create(cluster: &mut Cluster, wish: &TopicWish) -> anyhow::Result<()> {
         if topic.error_code == TOPIC_AUTHORIZATION_FAILED {
             bail!(Denied::CREATE);
         }
+        if [NOT_CONTROLLER, REQUEST_TIMED_OUT].contains(&topic.error_code) {
+            return Ok(false);
+        }
         if topic.error_code != 0 && topic.error_code != TOPIC_ALREADY_EXISTS {
             let why = topic.error_message.map(|text| format!(": {text}")).unwrap_or_default();
             bail!("can't create topic {}: {}{why}", wish.name, error_name(topic.error_code));
         }
     }
-    Ok(())
+    Ok(true)
 }
 
 fn routes_of(metadata: &MetadataResponse, name: &str) -> Option<Routes> {

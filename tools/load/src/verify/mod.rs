@@ -21,8 +21,8 @@ mod state;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -46,6 +46,7 @@ pub struct Progress {
     unknown: AtomicU64,
     read: AtomicU64,
     phase: AtomicU64,
+    failure: OnceLock<String>,
 }
 
 /// The phases of a run.
@@ -60,6 +61,11 @@ impl Progress {
     /// How many records all consumers together have read so far.
     pub fn read(&self) -> u64 {
         self.read.load(Ordering::Relaxed)
+    }
+
+    /// Why the run has ended without a result, if it has.
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
     }
 
     fn count(&self, acknowledged: u64, unknown: u64) {
@@ -108,7 +114,11 @@ impl Running {
         let (of_run, stop_run) = (progress.clone(), stop.clone());
         let thread = thread::Builder::new()
             .name("verify".into())
-            .spawn(move || session::run(&args, login, &of_run, &stop_run))
+            .spawn(move || {
+                session::run(&args, login, &of_run, &stop_run).inspect_err(|error| {
+                    of_run.failure.get_or_init(|| format!("{error:#}"));
+                })
+            })
             .context("can't start a thread")?;
         Ok(Running { progress, stop, thread })
     }

@@ -58,6 +58,8 @@ pub struct Outbox {
     batches: VecDeque<Batch>,
     /// A batch has failed, so nothing is sent until nothing is in flight.
     recovering: bool,
+    /// Whether a batch has been acknowledged.
+    is_known: bool,
     not_before: Option<Instant>,
     pause: Duration,
     told: Told,
@@ -100,6 +102,7 @@ impl Outbox {
             next_number: 0,
             batches: VecDeque::new(),
             recovering: false,
+            is_known: false,
             not_before: None,
             pause: PAUSE_MIN,
             told: Told::default(),
@@ -109,6 +112,12 @@ impl Outbox {
     /// How many batches have no outcome yet.
     pub fn open(&self) -> usize {
         self.batches.len()
+    }
+
+    /// How many batches may be open. A broker accepts any sequence number from a producer that it
+    /// doesn't know, so a later batch could overtake the first one while the leader moves.
+    pub fn window(&self, in_flight: usize) -> usize {
+        if self.producer_id.is_some() && !self.is_known { 1 } else { in_flight }
     }
 
     /// Whether a batch is waiting to be sent, for the first time or again.
@@ -163,6 +172,7 @@ impl Outbox {
             Ending::Unasked => self.unknown(at),
             Ending::Answered { error: 0 | MESSAGE_DUPLICATE, base_offset } => {
                 acknowledged = self.acknowledged(at, base_offset);
+                self.is_known = true;
                 (self.pause, self.not_before) = (PAUSE_MIN, None);
             }
             Ending::Answered { error, .. } if REFUSALS.contains(&error) => self.refused(at),
@@ -300,6 +310,18 @@ mod tests {
 
     fn answered(error: i16, base_offset: i64) -> Ending {
         Ending::Answered { error, base_offset }
+    }
+
+    #[test]
+    fn the_first_batch_of_an_idempotent_producer_goes_alone() {
+        let (mut outbox, now) = outbox(1);
+        outbox.send(now).unwrap();
+        outbox.ended(0, Ending::Answered { error: 6, base_offset: -1 }, now);
+        assert_eq!(outbox.window(5), 1);
+        outbox.send(now + TIMEOUT).unwrap();
+        outbox.ended(0, Ending::Answered { error: 0, base_offset: 7 }, now + TIMEOUT);
+        assert_eq!(outbox.window(5), 5);
+        assert_eq!(Outbox::new(None).window(5), 5);
     }
 
     #[test]

@@ -128,8 +128,9 @@ impl Producer {
         let (count, first) = (self.outboxes.len(), self.first);
         for partition in (0..count).map(|number| (number + first) % count) {
             let records = f64::from(self.plan.batch_records);
+            let window = self.outboxes[partition].window(self.plan.in_flight);
             while sending
-                && self.outboxes[partition].open() < self.plan.in_flight
+                && self.outboxes[partition].open() < window
                 && (self.plan.rate.is_none() || self.allowance >= records)
             {
                 self.outboxes[partition].add(self.plan.batch_records, now);

@@ -21,7 +21,7 @@ use super::reader::Reader;
 use super::report::{Report, Setting};
 use super::settle::{END, offsets, settle};
 use super::state::State;
-use crate::routes::{TopicWish, prepare};
+use crate::routes::{TopicWish, patiently, prepare};
 
 /// How long to try to get a producer id.
 const ID_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,8 +77,9 @@ fn produce_and_check(
     }
     let session = Session::begin(args, login, progress, args.topic.clone(), run, args.partitions)?;
     // The consumers' start offsets are read before the first record of this run is written.
-    let begins =
-        offsets(&session.brokers, &session.leaders.login, &session.topic, session.partitions, END)?;
+    let begins = patiently(|| {
+        offsets(&session.brokers, &session.leaders.login, &session.topic, session.partitions, END)
+    })?;
     let consumers_stop = Arc::new(AtomicBool::new(false));
     let consumers: Vec<_> = (0..args.consumers)
         .map(|_| session.start_consumer(&begins, &consumers_stop, stop))

@@ -12,7 +12,7 @@ use hutong::cli::login::Login;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
-use crate::routes::reach;
+use crate::routes::{patiently, reach};
 
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -57,7 +57,8 @@ pub fn settle(
                 };
                 let holds_all = ends.iter().zip(acked_ends).all(|(end, acked)| end >= acked);
                 if (holds_all && now >= since + STABLE) || now >= deadline {
-                    let begins = offsets(brokers, login, name, acked_ends.len(), BEGINNING)?;
+                    let begins =
+                        patiently(|| offsets(brokers, login, name, ends.len(), BEGINNING))?;
                     return Ok(Span { begins, ends });
                 }
                 still = Some((since, ends));
