@@ -3,7 +3,6 @@
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 use std::os::fd::{AsRawFd, FromRawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -11,9 +10,7 @@ use std::rc::Rc;
 
 use io_uring::opcode;
 use io_uring::types::{Fd, FsyncFlags};
-use nix::errno::Errno;
 use nix::libc;
-use nix::unistd::{Whence, lseek};
 
 use crate::runtime::disk_memory::DiskBuffer;
 use crate::runtime::executor::begin;
@@ -75,23 +72,6 @@ impl DirectFile {
         // SAFETY: it points to nothing; the descriptor stays open.
         let (synced, _) = unsafe { begin(entry, self.clone()) }.await;
         synced.map(|_| ())
-    }
-
-    /// Finds the first blocks at or behind `at` that were never written, at most `bytes_max` bytes.
-    /// If there are none, or the file system can't tell, the range is empty and lies at the end of
-    /// the file.
-    ///
-    /// # Errors
-    /// The system's error.
-    pub fn hole(&self, at: u64, bytes_max: u64) -> io::Result<Range<u64>> {
-        let start = lseek(&self.0, at as i64, Whence::SeekHole)? as u64;
-        let end = match lseek(&self.0, start as i64, Whence::SeekData) {
-            Ok(data) => data as u64,
-            // There is no data behind the hole.
-            Err(Errno::ENXIO) => lseek(&self.0, 0, Whence::SeekEnd)? as u64,
-            Err(error) => return Err(error.into()),
-        };
-        Ok(start..end.min(start.saturating_add(bytes_max)))
     }
 
     fn fd(&self) -> Fd {

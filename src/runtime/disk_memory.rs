@@ -154,16 +154,6 @@ impl DiskBuffer {
         })
     }
 
-    /// A buffer of this many zero bytes.
-    ///
-    /// # Panics
-    /// If the system has no memory.
-    pub fn zeroed(bytes: usize) -> DiskBuffer {
-        let mut buffer = DiskBuffer::take(bytes);
-        buffer.bytes_mut().fill(0);
-        buffer
-    }
-
     /// A buffer that is larger than any block.
     fn of_its_own(bytes: usize) -> DiskBuffer {
         let region = Region::new(bytes).expect("the system has no memory");

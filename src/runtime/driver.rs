@@ -22,6 +22,7 @@ use crate::runtime::connection::Connection;
 use crate::runtime::dial::dial;
 use crate::runtime::executor::{let_io_in, spawn_local};
 use crate::runtime::flush_task::{write_journal, write_vote};
+use crate::runtime::journal_files::FileKey;
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::logging::core_line;
 use crate::runtime::mesh::ShardMail;
@@ -165,7 +166,7 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
         Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
         Output::CreateSegment { group, segment, header } => {
             // After a truncation, an older file with this name may still be open.
-            io.files.forget(group, segment);
+            io.files.forget(FileKey::Segment(group, segment));
             io.helper.send(FileJob::Create { group, segment, header }, io.mailbox());
         }
         Output::GrowSegment { group, segment, bytes, header } => {
@@ -173,8 +174,8 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
             io.helper.send(FileJob::Grow { group, segment, bytes, header }, io.mailbox());
         }
         Output::RemoveSegment { group, segment } => {
-            let zeros = io.files.forget(group, segment);
-            io.helper.send(FileJob::Remove { group, segment, zeros }, io.mailbox());
+            io.files.forget(FileKey::Segment(group, segment));
+            io.helper.send(FileJob::Remove { group, segment }, io.mailbox());
         }
         Output::WriteCheckpoint { group, position, bytes } => {
             io.helper.send(FileJob::Checkpoint { group, position, bytes }, io.mailbox());

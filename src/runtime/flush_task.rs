@@ -14,7 +14,7 @@ use crate::model::ids::{GroupId, SegmentId, WriteId};
 use crate::model::time::Time;
 use crate::runtime::direct_file::DirectFile;
 use crate::runtime::executor::spawn_local;
-use crate::runtime::journal_files::{Durability, FileKey, JournalFile};
+use crate::runtime::journal_files::{Durability, FileKey};
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::segment_files::failure;
 use crate::runtime::shard_io::ShardIo;
@@ -79,23 +79,16 @@ pub fn write_vote(io: &Rc<ShardIo>, group: GroupId, at: u64, page: JournalPage) 
 }
 
 async fn write_page(
-    io: &Rc<ShardIo>,
+    io: &ShardIo,
     key: FileKey,
     at: u64,
     page: JournalPage,
 ) -> Result<Rc<DirectFile>, IoFailure> {
-    let JournalFile { file, zeros } = io.files.get(key).await?;
+    let file = io.files.get(key).await?;
     let bytes = page.bytes().len();
-    if let FileKey::Segment(..) = key {
-        zeros.make_way(&file, at, bytes).await;
-    }
     io.counters.journal_writes.up();
     io.counters.journal_written_bytes.add(bytes as u64);
-    let written = file.write_at(page.0, at).await;
-    if let FileKey::Segment(..) = key {
-        zeros.look_ahead(io, &file, at + bytes as u64, bytes);
-    }
-    match written {
+    match file.write_at(page.0, at).await {
         Ok(written) if written == bytes => Ok(file),
         Ok(written) => Err(IoFailure::Failed(format!(
             "the disk took {written} of {bytes} bytes at byte {at} of {key:?}"

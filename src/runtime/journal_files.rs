@@ -16,7 +16,6 @@ use crate::model::ids::{GroupId, SegmentId};
 use crate::runtime::data_dir::{group_dir, segment_path};
 use crate::runtime::direct_file::DirectFile;
 use crate::runtime::segment_files::failure;
-use crate::runtime::zeros_ahead::ZerosAhead;
 use crate::shard::input::IoFailure;
 
 /// How many files may be open before the unused ones are closed.
@@ -38,16 +37,9 @@ pub enum Durability {
     Fdatasync,
 }
 
-/// An open file.
-#[derive(Clone)]
-pub struct JournalFile {
-    pub file: Rc<DirectFile>,
-    pub zeros: Rc<ZerosAhead>,
-}
-
 enum Slot {
     Opening(Vec<Waker>),
-    Open(JournalFile),
+    Open(Rc<DirectFile>),
 }
 
 /// The open files of one shard.
@@ -69,7 +61,7 @@ impl JournalFiles {
     }
 
     /// Returns the file, and opens it first if necessary.
-    pub async fn get(&self, key: FileKey) -> Result<JournalFile, IoFailure> {
+    pub async fn get(&self, key: FileKey) -> Result<Rc<DirectFile>, IoFailure> {
         loop {
             match self.slots.borrow_mut().get(&key) {
                 Some(Slot::Open(file)) => return Ok(file.clone()),
@@ -79,7 +71,7 @@ impl JournalFiles {
             self.opened(key).await;
         }
         self.slots.borrow_mut().insert(key, Slot::Opening(Vec::new()));
-        let opened = self.open(key).await.map(|file| JournalFile { file, zeros: Rc::default() });
+        let opened = self.open(key).await;
         let mut slots = self.slots.borrow_mut();
         let waiters = match slots.remove(&key) {
             Some(Slot::Opening(waiters)) => waiters,
@@ -95,13 +87,9 @@ impl JournalFiles {
         opened
     }
 
-    /// Closes a segment's file once its reads are done, because it will be renamed or deleted. If
-    /// zeros are still being written to it, the returned channel is disconnected when that is done.
-    pub fn forget(&self, group: GroupId, segment: SegmentId) -> Option<flume::Receiver<()>> {
-        match self.slots.borrow_mut().remove(&FileKey::Segment(group, segment)) {
-            Some(Slot::Open(file)) => file.zeros.until_done(),
-            _ => None,
-        }
+    /// Closes a file once its reads are done, because it will be renamed or deleted.
+    pub fn forget(&self, key: FileKey) {
+        self.slots.borrow_mut().remove(&key);
     }
 
     /// Closes all files of a group, because they will be deleted.
@@ -148,5 +136,5 @@ impl JournalFiles {
 }
 
 fn is_unused(slot: &Slot) -> bool {
-    matches!(slot, Slot::Open(open) if Rc::strong_count(&open.file) == 1)
+    matches!(slot, Slot::Open(open) if Rc::strong_count(open) == 1)
 }

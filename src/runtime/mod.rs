@@ -59,4 +59,3 @@ mod tests;
 pub mod tls;
 pub mod transport;
 pub mod zero_pace;
-mod zeros_ahead;

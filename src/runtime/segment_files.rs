@@ -3,22 +3,19 @@
 //! A segment normally gets its name after all of it was written once and synced. Writes over
 //! existing blocks are faster than writes that must allocate them (`kernel-notes/001-*`). They are
 //! also durable without a change of the file's metadata. If the journal needs the segment earlier,
-//! it gets it unfinished. All its space is allocated, but the unwritten part is slower to write,
-//! until the shard has time to write zeros ahead itself (`zeros_ahead`). That also happens if zeros
-//! take longer than the journal, when the journal makes large writes.
+//! it gets it unfinished. All its space is allocated, but the unwritten part is slower to write.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 
 use crate::journal::page::align_up;
-use crate::limits::SEGMENTS_AHEAD;
 use crate::model::ids::{GroupId, SegmentId};
 use crate::model::position::Position;
 use crate::model::release::Level;
@@ -26,13 +23,11 @@ use crate::runtime::aligned::{AlignedMemory, open_direct, sync_dir};
 use crate::runtime::data_dir::{group_dir, names_in, replace_file, segment_of_name, segment_path};
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::process::disk;
-use crate::runtime::zero_pace::{Halfway, ZeroPace};
+use crate::runtime::zero_pace::{Progress, ZERO_BLOCK_BYTES, ZeroPace};
 use crate::runtime::{data_dir, disk_room, group_dirs, known_nodes};
 use crate::shard::NodeAddress;
 use crate::shard::input::{DiskSpace, IoFailure};
 
-/// The size of one write of zeros.
-const ZERO_BLOCK_BYTES: usize = 256 << 10;
 /// At least this many files of removed segments are kept for reuse in each group.
 const SPARES_MIN: usize = 2;
 /// One file is kept for this many segments of the group's journal, if that is more. Retention frees
@@ -46,9 +41,8 @@ pub enum FileJob {
     Create { group: GroupId, segment: SegmentId, header: Bytes },
     /// Give a segment's file this much disk space, and make it if it doesn't exist.
     Grow { group: GroupId, segment: SegmentId, bytes: u64, header: Bytes },
-    /// Keep a segment's file for reuse, or delete it. If `zeros` is set, zeros are still being
-    /// written to the file, and the job waits until the channel is disconnected. Has no answer.
-    Remove { group: GroupId, segment: SegmentId, zeros: Option<flume::Receiver<()>> },
+    /// Keep a segment's file for reuse, or delete it. Has no answer.
+    Remove { group: GroupId, segment: SegmentId },
     /// Replace a group's checkpoint.
     Checkpoint { group: GroupId, position: Position, bytes: Bytes },
     /// Make a group's directory.
@@ -71,8 +65,7 @@ pub struct FileHelper {
     // This has its own thread, so that a checkpoint needn't wait until a segment is filled with
     // zeros.
     checkpoints: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
-    halfway: flume::Sender<Halfway>,
-    segment_bytes: u64,
+    progress: flume::Sender<Progress>,
 }
 
 impl FileHelper {
@@ -82,28 +75,24 @@ impl FileHelper {
     /// # Errors
     /// If the system refuses a thread.
     pub fn start(data_dir: &Path, segment_bytes: u64) -> io::Result<FileHelper> {
-        let (halfway, heard) = flume::unbounded();
-        let start = |name, pace| start_thread(name, data_dir, segment_bytes, pace);
+        let (progress, heard) = flume::unbounded();
+        let start = |name, heard| {
+            let pace = ZeroPace::new(data_dir, segment_bytes, heard);
+            start_thread(name, data_dir, segment_bytes, pace)
+        };
         Ok(FileHelper {
-            segments: start("segment-files", ZeroPace::new(heard))?,
-            checkpoints: start("checkpoints", ZeroPace::new(flume::unbounded().1))?,
-            halfway,
-            segment_bytes,
+            segments: start("segment-files", heard)?,
+            checkpoints: start("checkpoints", flume::unbounded().1)?,
+            progress,
         })
     }
 
-    /// The size of each segment.
-    pub fn segment_bytes(&self) -> u64 {
-        self.segment_bytes
-    }
-
-    /// Notes a journal write of `bytes` bytes at byte `at` of a segment. When a journal has filled
-    /// half a segment, the next one must be prepared.
+    /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
+    /// pace of the helpers.
     pub fn note_write(&self, group: GroupId, segment: SegmentId, at: u64, bytes: usize) {
-        let half = self.segment_bytes / 2;
-        if at <= half && half < at + bytes as u64 {
+        if let Some(progress) = Progress::of_write(group, segment, at, bytes as u64) {
             // This can't fail, since the thread only ends when all senders are gone.
-            let _ = self.halfway.send(Halfway { group, segment, at: Instant::now(), bytes });
+            let _ = self.progress.send(progress);
         }
     }
 
@@ -154,14 +143,13 @@ fn run(
     match job {
         FileJob::Create { group, segment, header } => {
             let path = segment_path(data_dir, group, segment);
-            pace.begin(group, segment, has_room_before(data_dir, group, segment));
+            pace.begin(group, segment);
             let mut create = || create_segment(&path, segment_bytes, &header, group, pace);
             let mut made = create();
             if made.as_ref().is_err_and(is_full) && disk_room::remove_spares(data_dir) {
                 made = create();
             }
             let result = made.map_err(|error| failure("make", &path, &error));
-            pace.end(group, segment, result.is_ok());
             Some(ShardMail::SegmentCreated { group, segment, result })
         }
         FileJob::Grow { group, segment, bytes, header } => {
@@ -170,9 +158,7 @@ fn run(
                 .map_err(|error| failure("make", &path, &error));
             Some(ShardMail::SegmentCreated { group, segment, result })
         }
-        FileJob::Remove { group, segment, zeros } => {
-            // Nothing is ever sent on this channel. It is only disconnected.
-            let _ = zeros.map(|until| until.recv());
+        FileJob::Remove { group, segment } => {
             let path = segment_path(data_dir, group, segment);
             if let Err(error) = remove_segment(&path, segment) {
                 tracing::warn!("can't remove {}: {error}", path.display());
@@ -227,13 +213,6 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error, Some(Errno::ENOSPC | Errno::EDQUOT))
 }
 
-/// Whether the journal can continue for a while without this segment. For a new journal the answer
-/// is no, since it may fill its first segments at once.
-fn has_room_before(data_dir: &Path, group: GroupId, segment: SegmentId) -> bool {
-    let before = segment.0.checked_sub(1).filter(|before| *before >= SEGMENTS_AHEAD);
-    before.is_some_and(|before| segment_path(data_dir, group, SegmentId(before)).exists())
-}
-
 /// Makes a file of the full size at `path`. It has the header, and then zeros or the old content of
 /// a spare file.
 fn create_segment(
@@ -248,7 +227,7 @@ fn create_segment(
     let made = match take_spare(path, &half_made, segment_bytes)? {
         Some(file) => Ok(file),
         None => disk_room::check(dir.parent().unwrap_or(dir), group, segment_bytes)
-            .and_then(|()| zeroed_file(&half_made, segment_bytes, group, pace)),
+            .and_then(|()| zeroed_file(&half_made, segment_bytes, pace)),
     };
     finish(made, header, &half_made, path)
 }
@@ -308,17 +287,12 @@ fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Result<O
 
 /// Makes a file with all its space allocated. As much of it as there is time for is filled with
 /// zeros.
-fn zeroed_file(
-    path: &Path,
-    segment_bytes: u64,
-    group: GroupId,
-    pace: &mut ZeroPace,
-) -> io::Result<File> {
+fn zeroed_file(path: &Path, segment_bytes: u64, pace: &mut ZeroPace) -> io::Result<File> {
     let file = open_direct(path, true, 0)?;
     // Allocate everything now, so that it has few extents. A full disk is noticed before anything
     // is written.
     fallocate(&file, FallocateFlags::empty(), 0, segment_bytes as i64)?;
-    let written = write_zeros(&file, segment_bytes, group, pace)?;
+    let written = write_zeros(&file, segment_bytes, pace)?;
     if written < segment_bytes {
         tracing::debug!("{} is handed over with {written} bytes written", path.display());
     }
@@ -326,25 +300,17 @@ fn zeroed_file(
     Ok(file)
 }
 
-/// Writes zeros until the segment is full, a journal needs it urgently, or zeros aren't worthwhile
-/// for this journal. The unwritten part reads as zeros as well. Returns how many bytes were
-/// written.
-fn write_zeros(
-    file: &File,
-    segment_bytes: u64,
-    group: GroupId,
-    pace: &mut ZeroPace,
-) -> io::Result<u64> {
+/// Writes zeros until the segment is full or a journal needs one. The unwritten part reads as zeros
+/// as well. Returns how many bytes were written.
+fn write_zeros(file: &File, segment_bytes: u64, pace: &mut ZeroPace) -> io::Result<u64> {
     let zeros = AlignedMemory::zeroed(ZERO_BLOCK_BYTES);
-    let blocks = segment_bytes.div_ceil(ZERO_BLOCK_BYTES as u64) as u32;
-    let mut at = 0;
-    while at < segment_bytes && !pace.is_urgent() {
+    let (mut at, mut took) = (0, Duration::ZERO);
+    while at < segment_bytes && pace.next_block(took) {
         let block = (segment_bytes - at).min(ZERO_BLOCK_BYTES as u64) as usize;
         let began = Instant::now();
         file.write_all_at(&zeros.bytes()[..block], at)?;
         at += block as u64;
-        let Some(pause) = pace.pause(group, blocks, began.elapsed()) else { break };
-        std::thread::sleep(pause);
+        took = began.elapsed();
     }
     Ok(at)
 }
@@ -398,7 +364,7 @@ mod tests {
     }
 
     fn calm() -> ZeroPace {
-        ZeroPace::new(flume::unbounded().1)
+        ZeroPace::new(Path::new(""), BYTES, flume::unbounded().1)
     }
 
     #[test]
@@ -443,45 +409,20 @@ mod tests {
     fn a_segment_that_is_needed_is_handed_over_as_it_is() {
         let dir = new_dir("needed");
         let (writer, heard) = flume::unbounded();
-        let mut pace = ZeroPace::new(heard);
-        pace.begin(GROUP, SegmentId(5), false);
-        let at = Instant::now();
-        writer.send(Halfway { group: GROUP, segment: SegmentId(4), at, bytes: 4096 }).unwrap();
+        let mut pace = ZeroPace::new(&dir, BYTES, heard);
+        create(&dir, 4, b"header", &mut pace);
+        let fill = |n| writer.send(Progress::of_write(GROUP, SegmentId(n), 0, BYTES / 2).unwrap());
+        fill(4).unwrap();
         create(&dir, 5, b"header", &mut pace);
         let path = segment_path(&dir, GROUP, SegmentId(5));
         let content = fs::read(&path).unwrap();
         assert_eq!(content.len() as u64, BYTES);
         assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
         let file = File::options().write(true).open(&path).unwrap();
-        assert_eq!(write_zeros(&file, BYTES, GROUP, &mut pace).unwrap(), 0);
-        pace.end(GROUP, SegmentId(5), true);
-        pace.begin(GROUP, SegmentId(6), false);
-        assert_eq!(write_zeros(&file, BYTES, GROUP, &mut pace).unwrap(), BYTES);
-        pace.end(GROUP, SegmentId(6), true);
-        // This journal makes large writes, fills a segment in no time, and has just been heard of.
-        let at = Instant::now() + std::time::Duration::from_secs(3600);
-        for (segment, bytes) in [(5, 1 << 20), (6, 1 << 20)] {
-            writer.send(Halfway { group: GROUP, segment: SegmentId(segment), at, bytes }).unwrap();
-        }
-        pace.begin(GROUP, SegmentId(8), false);
-        let first = ZERO_BLOCK_BYTES as u64;
-        assert_eq!(write_zeros(&file, BYTES, GROUP, &mut pace).unwrap(), first);
+        assert_eq!(write_zeros(&file, BYTES, &mut pace).unwrap(), BYTES);
+        fill(5).unwrap();
+        assert_eq!(write_zeros(&file, BYTES, &mut pace).unwrap(), 0);
         fs::remove_dir_all(&dir).unwrap();
-    }
-
-    #[test]
-    fn the_write_at_half_of_a_segment_is_noted() {
-        let (halfway, heard) = flume::unbounded();
-        let (segments, checkpoints) = (flume::unbounded().0, flume::unbounded().0);
-        let helper = FileHelper { segments, checkpoints, halfway, segment_bytes: BYTES };
-        let half = BYTES / 2;
-        for (segment, at, bytes) in [(1, 4096, 4096), (1, half - 4096, 4096), (2, half, 4096)] {
-            helper.note_write(GROUP, SegmentId(segment), at, bytes);
-        }
-        helper.note_write(GROUP, SegmentId(3), half - 8192, 16384);
-        helper.note_write(GROUP, SegmentId(3), half + 8192, 16384);
-        let noted: Vec<u64> = heard.try_iter().map(|halfway| halfway.segment.0).collect();
-        assert_eq!(noted, [2, 3]);
     }
 
     #[test]
