@@ -8,6 +8,7 @@
 pub mod cli;
 pub mod config;
 pub mod coordinator;
+pub mod dense;
 pub mod duplex;
 pub mod journal;
 pub mod kafka;

@@ -98,6 +98,43 @@ pub const SEGMENT_PART_BYTES_MAX: u64 = 2 << 20;
 /// How many segments are made ahead of need.
 pub const SEGMENTS_AHEAD: u64 = 2;
 
+/// How many bytes the journals of a node keep together before their records are settled.
+pub const JOURNAL_BYTES_DEFAULT: u64 = 1 << 30;
+
+/// The memory in which the records of a journal are sorted, once for each node.
+pub const SETTLE_BYTES_MAX: usize = SEGMENT_BYTES_DEFAULT as usize;
+
+/// The size of a block in a dense file, unless a single batch is larger. It is what clients fetch
+/// of a partition by default.
+pub const DENSE_BLOCK_BYTES: usize = 1 << 20;
+
+/// How many dense files are merged into one.
+pub const DENSE_MERGE_FILES: usize = 8;
+
+/// How many blocks a shard reads for consumers at the same time.
+pub const DENSE_READS_MAX: usize = 32;
+
+/// The memory in which a shard keeps the blocks that consumers have read last.
+pub const DENSE_CACHE_BYTES: usize = 32 << 20;
+
+/// How many ranges or partitions a question about settled records names.
+pub const SETTLED_QUESTION_ITEMS_MAX: usize = 4096;
+
+/// How many questions of other nodes about a group's settled records may wait.
+pub const SETTLED_QUESTIONS_MAX: usize = 8;
+
+/// An answer with settled records ends after this many bytes, since Raft's messages wait behind it.
+pub const SETTLED_ANSWER_BYTES: usize = 2 << 20;
+
+/// How many bytes of such answers a group gathers in memory for one file.
+pub const SETTLED_GATHER_BYTES: usize = 64 << 20;
+
+/// The memory that compaction needs for a key.
+pub const COMPACTION_KEY_BYTES: usize = 29;
+
+/// How many keys one round of compaction can know, by default.
+pub const COMPACTION_KEYS_DEFAULT: usize = (64 << 20) / COMPACTION_KEY_BYTES;
+
 /// How many bytes of requests may wait for the writer of a shard. Beyond that, the shard stops
 /// reading from connections that send more.
 pub const REQUEST_QUEUE_BYTES_MAX: usize = 32 << 20;

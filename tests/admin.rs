@@ -1,6 +1,8 @@
 //! Tests the answers of a shard to admin clients, through its inputs and outputs.
 
 mod common;
+#[path = "admin/compacted.rs"]
+mod compacted;
 
 use common::{Broker, DISK, request_frame};
 use hutong::kafka::error_code::ErrorCode;
@@ -206,7 +208,6 @@ fn settings_that_mean_nothing_here_are_in_nobodys_way() {
         assert_eq!(change(broker, t, SET, "compression.gzip.level", "9"), ErrorCode::NONE);
         assert_eq!(change(broker, t, DELETE, "no.such.setting", ""), ErrorCode::NONE);
         assert_eq!(change(broker, t, SET, "no.such.setting", "1"), ErrorCode::INVALID_CONFIG);
-        assert_eq!(change(broker, t, SET, "cleanup.policy", "compact"), ErrorCode::INVALID_CONFIG);
 
         let described = describe(broker, TOPIC, "t");
         let (set, default) = (1, 5);

@@ -29,6 +29,8 @@ mod releases;
 mod rig;
 #[path = "cluster/segment_end.rs"]
 mod segment_end;
+#[path = "cluster/settled.rs"]
+mod settled;
 #[path = "cluster/snapshots.rs"]
 mod snapshots;
 #[path = "cluster/strangers.rs"]

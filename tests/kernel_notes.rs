@@ -215,6 +215,98 @@ fn left_by_the_dead() {
     remove_file(PATH).unwrap();
 }
 
+/// The ways to write a dense file. Each ends with one fdatasync.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Way {
+    NotAtAll,
+    PageCache,
+    Dsync,
+    Appended,
+    Fallocated,
+    OverSpare,
+}
+
+/// Measures a journal's durable writes while files are written beside it: in each way, in pieces
+/// of some size, and with a rest after each MiB that is a multiple of the time for it. The ways
+/// take turns, so that they share the noise of the machine.
+#[test]
+#[ignore = "a measurement"]
+fn dense_beside_a_journal() {
+    const ROUNDS: usize = 7;
+    let ways = [
+        (Way::NotAtAll, 1024, 3),
+        (Way::PageCache, 1024, 3),
+        (Way::Dsync, 1024, 3),
+        (Way::Appended, 1024, 3),
+        (Way::Fallocated, 1024, 3),
+        (Way::OverSpare, 1024, 3),
+        (Way::Appended, 256, 3),
+        (Way::Appended, 64, 3),
+        (Way::Appended, 1024, 0),
+    ];
+    let journal = Scratch::new(true, libc::O_DSYNC, false).0;
+    let spare = Scratch::new(true, 0, false).0;
+    let mut found = vec![Vec::new(); ways.len()];
+    for _ in 0..ROUNDS {
+        for ((way, kib, rest), found) in ways.into_iter().zip(&mut found) {
+            std::thread::scope(|scope| {
+                let dense = scope.spawn(|| write_dense(way, kib << 10, rest, &spare));
+                let (block, mut took) = (Block([1; BLOCK]), Vec::new());
+                while !dense.is_finished() {
+                    let (at, sent) = ((took.len() * BLOCK) as u64 % FILE_BYTES, Instant::now());
+                    journal.write_all_at(&block.0, at).unwrap();
+                    took.push(sent.elapsed().as_micros());
+                    std::thread::sleep(Duration::from_micros(200));
+                }
+                took.sort_unstable();
+                let at = |percent| took[(took.len() - 1) * percent / 100];
+                found.push([dense.join().unwrap(), at(50), at(99), at(100)]);
+            });
+            if way != Way::NotAtAll {
+                remove_file(PATH).unwrap();
+            }
+        }
+    }
+    for ((way, kib, rest), mut found) in ways.into_iter().zip(found) {
+        let [speed, p50, p99, most] = [0, 1, 2, 3].map(|figure| {
+            found.sort_unstable_by_key(|round| round[figure]);
+            found[ROUNDS / 2][figure]
+        });
+        print!("{way:?}, {kib} KiB, rest {rest}: {speed} MiB/s; ");
+        println!("journal: p50 {p50} us, p99 {p99} us, longest {most} us");
+    }
+}
+
+/// Writes one file as large as a segment. Returns the MiB/s.
+fn write_dense(way: Way, piece: usize, rest: u32, spare: &File) -> u128 {
+    const MIB: u64 = 128;
+    let flags = match way {
+        Way::NotAtAll => {
+            std::thread::sleep(Duration::from_millis(500));
+            return 0;
+        }
+        Way::PageCache => 0,
+        Way::Dsync => libc::O_DIRECT | libc::O_DSYNC,
+        _ => libc::O_DIRECT,
+    };
+    let began = Instant::now();
+    let new = OpenOptions::new().write(true).create_new(true).custom_flags(flags).open(PATH);
+    let new = new.unwrap();
+    if way == Way::Fallocated {
+        fallocate(&new, FallocateFlags::empty(), 0, (MIB << 20) as i64).unwrap();
+    }
+    let (file, buffer) = (if way == Way::OverSpare { spare } else { &new }, ones(piece));
+    for step in 0..MIB {
+        let began = Instant::now();
+        for at in (step << 20..(step + 1) << 20).step_by(piece) {
+            file.write_all_at(buffer.bytes(), at).unwrap();
+        }
+        std::thread::sleep(rest * began.elapsed());
+    }
+    file.sync_data().unwrap();
+    u128::from(MIB) * 1_000_000 / began.elapsed().as_micros()
+}
+
 /// A buffer of ones, which differ from the old data in the file.
 fn ones(bytes: usize) -> Rc<DiskBuffer> {
     let mut buffer = DiskBuffer::take(bytes);

@@ -19,6 +19,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("kafka", &["limits", "model"]),
     ("duplex", &["limits", "model"]),
     ("journal", &["limits", "model"]),
+    ("dense", &["journal", "kafka", "limits", "model"]),
     ("replica", &["journal", "limits", "model"]),
     ("partition", &["limits", "model"]),
     ("coordinator", &["limits", "model"]),
@@ -28,6 +29,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "shard",
         &[
             "coordinator",
+            "dense",
             "duplex",
             "journal",
             "kafka",
@@ -48,6 +50,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "runtime",
         &[
             "config",
+            "dense",
             "duplex",
             "journal",
             "kafka::frame",
@@ -69,6 +72,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         &[
             "config",
             "coordinator",
+            "dense",
             "journal",
             "kafka",
             "limits",
@@ -97,6 +101,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
     ("log", &["boundary", "counters"]),
     ("replication", &["boundary", "log", "peers"]),
     ("repair", &["boundary", "peers", "replication"]),
+    ("settle", &["boundary", "log", "peers", "repair", "replication"]),
     ("start", &["boundary", "log", "peers", "repair", "replication"]),
     ("cluster", &["boundary", "log", "replication"]),
     ("clients", &["boundary", "cluster", "counters", "log", "peers", "repair", "replication"]),
@@ -111,6 +116,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
             "peers",
             "repair",
             "replication",
+            "settle",
             "start",
         ],
     ),
@@ -124,6 +130,7 @@ const CORE: &[&str] = &[
     "kafka",
     "duplex",
     "journal",
+    "dense",
     "replica",
     "partition",
     "coordinator",
@@ -188,6 +195,7 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// line here.
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[
     ("tests/api_versions.rs", "body", "a list: one short arm for each API"),
+    ("src/shard/turn/nodes.rs", "on_peer_event", "a list: one short arm for each event"),
     ("src/shard/turn/dispatch.rs", "dispatch", "a list: one short arm for each API"),
 ];
 

@@ -203,6 +203,8 @@ fn config(journal_cache_bytes: usize) -> ShardConfig {
         journal_cache_bytes,
         scrub_bytes_per_second: 0,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+        journal_bytes: u64::MAX,
+        compaction_keys: 1000,
         auto_create_topics: true,
         default_partitions: 1,
         connections_max_idle: None,

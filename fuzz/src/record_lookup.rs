@@ -1,7 +1,9 @@
-//! Any bytes as the records of a batch of any codec: lookups by time decompress and walk them.
+//! Any bytes as the records of a batch of any codec: lookups by time and compaction walk them.
 
+use hutong::kafka::compact::{keys, retain};
 use hutong::kafka::record_batch::{
     BATCH_HEADER_BYTES, Producer, build_batch, find_timestamp, max_timestamp_record,
+    set_max_timestamp,
 };
 
 use crate::Numbers;
@@ -10,7 +12,7 @@ use crate::Numbers;
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 18;
 
 /// Looks for two records in a batch with the codec that the first byte names, the number of
-/// records that the second does, and the rest of `data` as records.
+/// records that the second does, and the rest of `data` as records. Then compacts it.
 pub fn record_lookup(data: &[u8]) {
     let mut numbers = Numbers(data);
     let codec = numbers.byte() & 7;
@@ -32,4 +34,26 @@ pub fn record_lookup(data: &[u8]) {
     }
     let latest = max_timestamp_record(&batch, 0, &mut DECOMPRESSED_BYTES_MAX.clone());
     assert!(latest.is_none_or(|(offset, _)| (0..=255).contains(&offset)), "{latest:?}");
+    // Compaction only opens a batch with the right crc, which this sets.
+    set_max_timestamp(&mut batch, 2000);
+    compact(&batch);
+}
+
+/// Takes out the records with odd offsets. Exactly the others must be left.
+fn compact(batch: &[u8]) {
+    let records_of = |batch: &[u8]| {
+        let mut all = Vec::new();
+        keys(batch, &mut Vec::new(), |it| {
+            all.push((it.offset, it.key.map(<[u8]>::to_vec), it.is_tombstone));
+        });
+        all
+    };
+    let mut left = Vec::new();
+    retain(batch, &mut Vec::new(), &mut left, |record| record.offset % 2 == 0);
+    let mut expected = records_of(batch);
+    if expected.is_empty() {
+        return assert_eq!(left, batch, "what can't be read stays as it is");
+    }
+    expected.retain(|record| record.0 % 2 == 0);
+    assert_eq!(records_of(&left), expected);
 }

@@ -19,6 +19,7 @@ use serde::Deserialize;
 use crate::config::listeners::{Listener, ListenerOptions, listeners};
 use crate::config::peers::{Peer, PeerList};
 use crate::config::security::{PASSWORD_VARIABLE, Security, SecurityOptions};
+use crate::config::settling::Settling;
 use crate::limits::{
     ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, NODE_ID_MAX,
     SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
@@ -33,6 +34,7 @@ pub mod listeners;
 pub mod peers;
 mod reach;
 pub mod security;
+pub mod settling;
 pub mod text_file;
 
 /// The default for the most clients of a shard.
@@ -142,13 +144,23 @@ pub struct RawConfig {
     #[arg(long, value_name = "SIZE")]
     pub segment_bytes: Option<ByteSize>,
 
+    /// How much the journals of this node keep together; older records move to dense files. Each
+    /// group keeps at least one segment [default: 1GiB]
+    #[arg(long, value_name = "SIZE")]
+    pub journal_bytes: Option<ByteSize>,
+
+    /// Memory of this node for the keys that it compacts, 29 bytes each; more keys take more
+    /// rounds [default: 64MiB]
+    #[arg(long, value_name = "SIZE")]
+    pub compaction_memory: Option<ByteSize>,
+
     /// Memory of each shard for the newest part of its journals, from which consumers that keep
     /// up are served [default: 48MiB]
     #[arg(long, value_name = "SIZE")]
     pub journal_cache: Option<ByteSize>,
 
-    /// How fast journals are read in the background to find what has rotted on the disk, for all
-    /// shards together; 0 turns that off [default: 4MiB]
+    /// How fast journals and dense files are read in the background to find what has rotted on the
+    /// disk, for all shards together; 0 turns that off [default: 4MiB]
     #[arg(long, value_name = "SIZE")]
     pub scrub_per_second: Option<ByteSize>,
 
@@ -270,6 +282,7 @@ pub struct Config {
     pub cpus: CpuPlacement,
     /// `None` means the size in the data directory, or the default if that is new.
     pub segment_bytes: Option<u64>,
+    pub settling: Settling,
     pub journal_cache_bytes: usize,
     /// For all shards together. 0 turns the scrub off.
     pub scrub_bytes_per_second: u64,
@@ -314,6 +327,7 @@ impl Config {
         let node_id = NodeId(within("--node-id", raw.node_id, 0, 0, NODE_ID_MAX)?);
         let (shards, cpus) =
             placement(raw.shards, raw.cpus.as_deref(), raw.no_pin == Some(true), allowed)?;
+        let settling = Settling::new(&raw)?;
         let peers = peers::checked(raw.peers, node_id, shards)?;
         let own = peers.iter().find(|peer| peer.node == node_id);
         let options = ListenerOptions {
@@ -344,6 +358,7 @@ impl Config {
             cluster_level: cluster_level(raw.cluster_level)?,
             cpus,
             segment_bytes: segment_bytes(raw.segment_bytes)?,
+            settling,
             journal_cache_bytes: cache as usize,
             scrub_bytes_per_second: raw
                 .scrub_per_second
@@ -423,6 +438,8 @@ impl RawConfig {
             cpus: if placed { self.cpus } else { below.cpus },
             no_pin: if placed { self.no_pin } else { below.no_pin },
             segment_bytes: self.segment_bytes.or(below.segment_bytes),
+            journal_bytes: self.journal_bytes.or(below.journal_bytes),
+            compaction_memory: self.compaction_memory.or(below.compaction_memory),
             journal_cache: self.journal_cache.or(below.journal_cache),
             scrub_per_second: self.scrub_per_second.or(below.scrub_per_second),
             io_memory: self.io_memory.or(below.io_memory),

@@ -1,6 +1,6 @@
 //! How recovery and the offline tools read journal files.
 
-use crate::model::ids::{GroupId, SegmentId};
+use crate::model::ids::{DenseId, GroupId, SegmentId};
 
 /// The journal files of a data directory, as they were before anything was started.
 pub trait SegmentSource {
@@ -15,6 +15,20 @@ pub trait SegmentSource {
         at: u64,
         into: &mut [u8],
     ) -> Result<(), String>;
+
+    /// Fills `into` from byte `at` of a dense file. Both are multiples of 4096.
+    ///
+    /// # Errors
+    /// The system's error message.
+    fn read_dense(
+        &mut self,
+        _group: GroupId,
+        _file: DenseId,
+        _at: u64,
+        _into: &mut [u8],
+    ) -> Result<(), String> {
+        Err("only the journal can be read here".into())
+    }
 
     /// How many bytes to read at a time when there is much to read. It must be whole blocks. By
     /// default it is enough for a disk to read at full speed, with several parts at a time.
@@ -31,6 +45,8 @@ pub struct GroupFiles {
     pub segments: Vec<SegmentId>,
     /// How much of the last segment has space on disk, if not all of it.
     pub last_segment_bytes: Option<u64>,
+    /// The dense files with their lengths, in ascending order.
+    pub dense: Vec<(DenseId, u64)>,
     /// The content of the vote file. Empty for a new group.
     pub vote: Vec<u8>,
     /// The content of the checkpoint file, if there is one.
@@ -49,6 +65,7 @@ impl GroupFiles {
             group,
             segments,
             last_segment_bytes: None,
+            dense: Vec::new(),
             vote,
             checkpoint: None,
             wants_snapshot: false,

@@ -1,11 +1,13 @@
-//! Decompresses the records of a batch as a stream, within a limit.
+//! Decompresses the records of a batch as a stream, within a limit, and compresses them again.
 //!
 //! Batches are stored and sent as they arrived. So this is only needed to check what producers
-//! send, and for lookups. The data was compressed by strangers. Apart from fixed block sizes and a
-//! limited window, no decoder here allocates memory by a number in the data. The output counts
-//! against the caller's budget.
+//! send, for lookups and for compaction. The data was compressed by strangers. Apart from fixed
+//! block sizes and a limited window, no decoder here allocates memory by a number in the data. The
+//! output counts against the caller's budget.
 
-use std::io::{self, Error, ErrorKind, Read};
+use std::io::{self, Error, ErrorKind, Read, Write};
+
+use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::record_batch::{CODEC_NONE, CODEC_ZSTD};
 
@@ -16,6 +18,8 @@ const CODEC_LZ4: u8 = 3;
 /// The bytes that Java's snappy writes before its blocks: magic, version, and compatible version.
 const XERIAL_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const XERIAL_HEADER_BYTES: usize = 16;
+const XERIAL_VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
+const XERIAL_BLOCK_BYTES: usize = 32 << 10;
 
 /// Snappy's densest element turns 3 bytes into 64. A block that claims more is invalid.
 const SNAPPY_RATIO_MAX: usize = 22;
@@ -49,6 +53,42 @@ pub fn reader<'a>(
         _ => return None,
     };
     Some(Bounded { input, bytes_left })
+}
+
+/// Appends the compressed form of `records` to `out`. Framing and level are those of Kafka's own
+/// brokers, since every client must be able to read these.
+pub fn compress(codec: u8, records: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+    match codec {
+        CODEC_GZIP => {
+            let mut encoder = flate2::write::GzEncoder::new(out, flate2::Compression::default());
+            encoder.write_all(records)?;
+            encoder.finish()?;
+        }
+        CODEC_SNAPPY => {
+            out.extend_from_slice(&XERIAL_MAGIC);
+            out.extend_from_slice(&XERIAL_VERSIONS);
+            let mut encoder = snap::raw::Encoder::new();
+            for block in records.chunks(XERIAL_BLOCK_BYTES) {
+                let at = out.len() + 4;
+                out.resize(at + snap::raw::max_compress_len(block.len()), 0);
+                let length = encoder.compress(block, &mut out[at..]).map_err(Error::other)?;
+                out[at - 4..at].copy_from_slice(&(length as u32).to_be_bytes());
+                out.truncate(at + length);
+            }
+        }
+        CODEC_LZ4 => {
+            // Java's client refuses blocks that refer to earlier ones.
+            let info =
+                FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
+            let mut encoder = FrameEncoder::with_frame_info(info, out);
+            encoder.write_all(records)?;
+            encoder.finish().map_err(Error::other)?;
+        }
+        // A frame that is made in one go states its size, which clients would have to guess.
+        CODEC_ZSTD => out.extend(zstd::bulk::compress(records, zstd::DEFAULT_COMPRESSION_LEVEL)?),
+        _ => return Err(broken("a codec that doesn't compress")),
+    }
+    Ok(())
 }
 
 /// Counts the bytes that are read against a budget.

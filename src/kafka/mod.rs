@@ -11,6 +11,7 @@ pub mod api;
 pub mod authorized_operations;
 mod batch_builder;
 pub mod bounds;
+pub mod compact;
 mod compression;
 pub mod crc;
 pub mod decode_error;

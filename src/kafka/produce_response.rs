@@ -3,6 +3,7 @@
 use super::error_code::ErrorCode;
 use super::leader_hint::{NodeEndpoint, put_current_leader, put_endpoints};
 use super::produce::PRODUCE_FLEXIBLE_FROM;
+use super::record_check::BadRecords;
 use super::wire::{begin_frame, end_frame, put_count, put_nullable_string, put_string};
 
 /// The first version that can name the current leader (KIP-951).
@@ -120,6 +121,20 @@ impl<'a> ProduceResponseEncoder<'a> {
     /// If the topic already has all its partitions.
     #[inline]
     pub fn partition(&mut self, partition: i32, outcome: &PartitionOutcome<'_>) {
+        self.partition_blaming(partition, outcome, BadRecords::NONE);
+    }
+
+    /// The same, and names the records that are to blame, from version 8 on.
+    ///
+    /// # Panics
+    /// If the topic already has all its partitions.
+    #[inline]
+    pub fn partition_blaming(
+        &mut self,
+        partition: i32,
+        outcome: &PartitionOutcome<'_>,
+        records: BadRecords,
+    ) {
         assert!(self.partitions_left > 0, "partitions as announced");
         self.partitions_left -= 1;
         let flexible = self.flexible();
@@ -127,8 +142,16 @@ impl<'a> ProduceResponseEncoder<'a> {
         let fixed = fixed_part(partition, outcome);
         self.out.extend_from_slice(&fixed[..fixed_bytes(self.version)]);
         if self.version >= 8 {
-            // There are no errors for single records.
-            put_count(self.out, flexible, 0);
+            put_count(self.out, flexible, records.indexes().count());
+            for index in records.indexes() {
+                self.out.extend_from_slice(&index.to_be_bytes());
+                // librdkafka shows only a record's own message. Once is enough, and stays small.
+                let message = outcome.error_message.filter(|_| index == records.first);
+                put_nullable_string(self.out, flexible, message);
+                if flexible {
+                    self.out.push(0);
+                }
+            }
             put_nullable_string(self.out, flexible, outcome.error_message);
         }
         if self.version >= LEADER_HINT_FROM {

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The crc doesn't cover the base offset and the leader epoch, so these can be set without changing
-//! it. The records themselves are handled in `record_check` and `record_search`.
+//! it. The records themselves are handled in `record_check`, `record_search` and `compact`.
 
 use std::ops::Range;
 
@@ -21,7 +21,7 @@ use super::error_code::ErrorCode;
 use super::records::RECORD_BYTES_MIN;
 
 pub use super::batch_builder::{NewRecord, Producer, build_batch, build_timed_batch};
-pub use super::record_check::{Timestamps, check_records};
+pub use super::record_check::{BadRecords, Timestamps, check_keyed_records, check_records};
 pub use super::record_search::{find_timestamp, max_timestamp_record};
 
 /// The size of a batch's header, which ends where the records begin.
@@ -31,7 +31,7 @@ pub(super) const LENGTH_PREFIX_BYTES: usize = 12;
 pub(super) const MAGIC_AT: usize = 16;
 pub(super) const CRC_AT: usize = 17;
 pub(super) const ATTRIBUTES_AT: usize = 21;
-const MAX_TIMESTAMP_AT: usize = 35;
+pub(super) const MAX_TIMESTAMP_AT: usize = 35;
 
 const CODEC_BITS: i16 = 0x07;
 const APPEND_TIME_BIT: i16 = 0x08;
@@ -46,7 +46,7 @@ pub const CODEC_ZSTD: u8 = 4;
 /// The fields of a batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// The offset of the first record.
+    /// The offset of the first record, which compaction may have taken out since.
     pub base_offset: i64,
     /// The size of the whole batch, from its base offset to its last record. It is at least
     /// `BATCH_HEADER_BYTES`.
@@ -59,7 +59,7 @@ pub struct BatchHeader {
     pub crc: u32,
     /// The codec, the kind of timestamp, and whether the batch is transactional or a control batch.
     pub attributes: i16,
-    /// The offset of the last record minus that of the first.
+    /// The offset of the last record minus the base offset.
     pub last_offset_delta: i32,
     /// The base for the timestamps of the records, in milliseconds since 1970.
     pub base_timestamp: i64,
@@ -123,6 +123,11 @@ impl BatchHeader {
     /// record.
     pub fn append_time(&self) -> bool {
         self.attributes & APPEND_TIME_BIT != 0
+    }
+
+    /// Whether compaction has taken out records, so that some of its offsets have none.
+    pub fn has_gaps(&self) -> bool {
+        self.record_count <= self.last_offset_delta
     }
 
     /// The offset of the last record.
@@ -195,6 +200,14 @@ pub enum BatchError {
         /// The number of records in the header.
         claimed: i32,
     },
+    /// The topic is compacted, and these records have no key.
+    #[error(
+        "record {} of the batch has no key ({} in all), and the topic is compacted: give each \
+         record a key, or set cleanup.policy=delete",
+        .0.first,
+        .0.count
+    )]
+    NoKey(BadRecords),
     /// The batch becomes too large when it is decompressed.
     #[error("the record batch has more than {bytes_max} bytes when decompressed")]
     TooLargeInside {
@@ -253,6 +266,7 @@ impl BatchError {
             | BatchError::OffsetDelta(_)
             | BatchError::BadRecord { .. }
             | BatchError::MoreRecords { .. }
+            | BatchError::NoKey(_)
             | BatchError::Control
             | BatchError::Sequence => ErrorCode::INVALID_RECORD,
         }

@@ -13,7 +13,7 @@ use super::record_batch::{BATCH_HEADER_BYTES, BatchError, BatchHeader, CODEC_NON
 use super::records::take_record;
 
 /// The timestamp of a record without one.
-const NO_TIMESTAMP: i64 = -1;
+pub(super) const NO_TIMESTAMP: i64 = -1;
 
 /// The range of the timestamps in a batch, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,11 +76,65 @@ pub fn check_records(
     batch: &[u8],
     bytes_left: &mut u64,
 ) -> Result<Timestamps, BatchError> {
+    check_each(header, batch, bytes_left, |_| {})
+}
+
+/// The same as [`check_records`] for a compacted topic, where each record must also have a key.
+#[inline(never)]
+pub fn check_keyed_records(
+    header: BatchHeader,
+    batch: &[u8],
+    bytes_left: &mut u64,
+) -> Result<Timestamps, BatchError> {
+    let mut keyless = BadRecords::NONE;
+    let timestamps = check_each(&header, batch, bytes_left, |index| keyless.add(index))?;
+    if keyless.count == 0 { Ok(timestamps) } else { Err(BatchError::NoKey(keyless)) }
+}
+
+/// The records for which a batch is refused. All are counted, but only those among the 64 from the
+/// first one on are named. So it needs no memory of its own, and a response stays small.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BadRecords {
+    /// The index of the first one in its batch.
+    pub first: i32,
+    /// How many there are.
+    pub count: i32,
+    /// Bit n stands for the record `first + n`.
+    named: u64,
+}
+
+impl BadRecords {
+    /// No single record is to blame.
+    pub const NONE: BadRecords = BadRecords { first: 0, count: 0, named: 0 };
+
+    /// The indexes of those that are named, in ascending order.
+    pub fn indexes(self) -> impl Iterator<Item = i32> {
+        let bits = 0..(u64::BITS - self.named.leading_zeros()) as i32;
+        bits.filter(move |bit| (self.named >> bit) & 1 == 1).map(move |bit| self.first + bit)
+    }
+
+    fn add(&mut self, index: i32) {
+        if self.count == 0 {
+            self.first = index;
+        }
+        self.count += 1;
+        self.named |= 1u64.checked_shl((index - self.first) as u32).unwrap_or(0);
+    }
+}
+
+/// Checks the records, and calls `keyless` with the index of each one without a key.
+#[inline(always)]
+fn check_each(
+    header: &BatchHeader,
+    batch: &[u8],
+    bytes_left: &mut u64,
+    keyless: impl FnMut(i32),
+) -> Result<Timestamps, BatchError> {
     let bytes = &batch[BATCH_HEADER_BYTES..header.batch_bytes];
     if header.codec() == CODEC_NONE {
-        return walk(header, bytes, 0);
+        return walk(header, bytes, 0, keyless);
     }
-    check_compressed(*header, bytes, bytes_left)
+    check_compressed(*header, bytes, bytes_left, keyless)
 }
 
 #[inline(never)]
@@ -88,12 +142,13 @@ fn check_compressed(
     header: BatchHeader,
     bytes: &[u8],
     bytes_left: &mut u64,
+    keyless: impl FnMut(i32),
 ) -> Result<Timestamps, BatchError> {
     let claimed = header.record_count;
     let bytes_max = *bytes_left;
     let records = compression::reader(header.codec(), bytes, bytes_left)
         .ok_or(BatchError::BadRecord { claimed, found: 0 })?;
-    walk(&header, BufReader::with_capacity(DECOMPRESSED_PIECE_BYTES, records), bytes_max)
+    walk(&header, BufReader::with_capacity(DECOMPRESSED_PIECE_BYTES, records), bytes_max, keyless)
 }
 
 /// Reads all records. `bytes_max` is only for the error.
@@ -102,6 +157,7 @@ fn walk(
     header: &BatchHeader,
     mut records: impl BufRead,
     bytes_max: u64,
+    mut keyless: impl FnMut(i32),
 ) -> Result<Timestamps, BatchError> {
     let claimed = header.record_count;
     let mut timestamps = Timestamps::NONE;
@@ -114,6 +170,9 @@ fn walk(
         let record = take_record(&mut records).map_err(|error| failed(error, bad))?;
         if record.offset != i64::from(found) {
             return Err(bad);
+        }
+        if !record.has_key {
+            keyless(found);
         }
         // If the sum is too large for the type, the nearest number is just as far from the present.
         timestamps.add(header.base_timestamp.saturating_add(record.timestamp));

@@ -27,7 +27,7 @@ pub fn find_timestamp(
     if header.max_timestamp < timestamp {
         return None;
     }
-    if header.append_time() {
+    if header.append_time() && !header.has_gaps() {
         return Some((header.base_offset.max(from), header.max_timestamp));
     }
     let mut found = None;
@@ -37,6 +37,9 @@ pub fn find_timestamp(
     });
     match walked {
         Ok(()) => found,
+        Err(_) if header.append_time() => {
+            Some((header.base_offset.max(from), header.max_timestamp))
+        }
         Err(_) => Some((header.base_offset.max(from), header.base_timestamp)),
     }
 }
@@ -48,7 +51,7 @@ pub fn find_timestamp(
 /// gave the same answer before they read the records.
 pub fn max_timestamp_record(batch: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64)> {
     let header = whole_batch(batch)?;
-    if header.append_time() {
+    if header.append_time() && !header.has_gaps() {
         return Some((header.base_offset.max(from), header.max_timestamp));
     }
     let mut best: Option<(i64, i64)> = None;
@@ -61,6 +64,9 @@ pub fn max_timestamp_record(batch: &[u8], from: i64, bytes_left: &mut u64) -> Op
     });
     match walked {
         Ok(()) => best,
+        Err(_) if header.append_time() => {
+            Some((header.base_offset.max(from), header.max_timestamp))
+        }
         Err(_) => Some((header.last_offset(), header.max_timestamp)),
     }
 }
@@ -108,6 +114,9 @@ fn offset_and_timestamp(
     let deltas = take_record(records)?;
     let offset = header.base_offset.checked_add(deltas.offset).ok_or_else(senseless)?;
     let within = header.base_offset..=header.last_offset();
-    let timestamp = header.base_timestamp.checked_add(deltas.timestamp).ok_or_else(senseless)?;
+    let timestamp = match header.append_time() {
+        true => header.max_timestamp,
+        false => header.base_timestamp.checked_add(deltas.timestamp).ok_or_else(senseless)?,
+    };
     within.contains(&offset).then_some((offset, timestamp)).ok_or_else(senseless)
 }

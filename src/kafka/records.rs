@@ -13,13 +13,44 @@
 
 use std::io::{BufRead, ErrorKind, Read};
 
-/// The position of a record in its batch.
+/// The position of a record in its batch, and whether it has a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordDeltas {
     /// Its timestamp minus the batch's base timestamp, in milliseconds.
     pub timestamp: i64,
     /// Its offset minus the batch's base offset.
     pub offset: i64,
+    pub has_key: bool,
+}
+
+/// The fields of a record up to its value. The deltas are those of [`RecordDeltas`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordFront<'a> {
+    /// The size of the whole record, with its length.
+    pub bytes: usize,
+    pub timestamp: i64,
+    pub offset: i64,
+    pub key: Option<&'a [u8]>,
+    pub has_value: bool,
+}
+
+/// Reads the front of the first record, and doesn't check the rest of it. `None` at the end of
+/// records that [`take_record`] has accepted.
+#[inline(always)]
+pub(super) fn record_front(records: &[u8]) -> Option<RecordFront<'_>> {
+    let mut rest = records;
+    let length = usize::try_from(take_length(&mut rest).ok()?).ok()?;
+    let mut record = rest.get(..length)?;
+    let bytes = records.len() - rest.len() + length;
+    let _attributes = record.byte().ok()?;
+    let timestamp = take_varint(&mut record).ok()?;
+    let offset = take_varint(&mut record).ok()?;
+    let key = match take_varint(&mut record).ok()? {
+        -1 => None,
+        key_bytes => Some(record.split_off(..usize::try_from(key_bytes).ok()?)?),
+    };
+    let has_value = take_varint(&mut record).ok()? != -1;
+    Some(RecordFront { bytes, timestamp, offset, key, has_value })
 }
 
 /// The smallest size of a record: its length, attributes, two deltas, two lengths and a count.
@@ -113,22 +144,25 @@ fn inside(record: &mut impl Source) -> Result<RecordDeltas, ErrorKind> {
     let _attributes = record.byte()?;
     let timestamp = take_varint(record)?;
     let offset = take_varint(record)?;
-    skip_field(record)?;
+    let has_key = skip_field(record)?;
     skip_field(record)?;
     for _ in 0..take_length(record)? {
         let key_bytes = take_length(record)?;
         record.skip(key_bytes)?;
         skip_field(record)?;
     }
-    Ok(RecordDeltas { timestamp, offset })
+    Ok(RecordDeltas { timestamp, offset, has_key })
 }
 
-/// Skips a field with its length. A length of -1 means that there is no field.
+/// Skips a field with its length. Returns whether there is one: a length of -1 stands for null.
 #[inline(always)]
-fn skip_field(record: &mut impl Source) -> Result<(), ErrorKind> {
+fn skip_field(record: &mut impl Source) -> Result<bool, ErrorKind> {
     match take_varint(record)? {
-        -1 => Ok(()),
-        bytes => record.skip(u64::try_from(bytes).map_err(|_| ErrorKind::InvalidData)?),
+        -1 => Ok(false),
+        bytes => {
+            record.skip(u64::try_from(bytes).map_err(|_| ErrorKind::InvalidData)?)?;
+            Ok(true)
+        }
     }
 }
 

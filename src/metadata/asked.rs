@@ -12,8 +12,10 @@ use super::command::ConfigChange;
 use super::setting::{
     ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one, change_settings, find,
 };
-use super::topic_config::TopicConfig;
-use super::topic_settings::{self, CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, stands_for};
+use super::topic_config::{ForAllTopics, TopicConfig};
+use super::topic_settings::{
+    self, CLEANUP_POLICY, MAX_LAG_MS, MIN_LAG_MS, RETENTION_BYTES, RETENTION_MS, stands_for,
+};
 use super::without_effect::{self, COMPRESSION_TYPE};
 use crate::model::release::Level;
 
@@ -27,20 +29,23 @@ pub struct Asked {
 }
 
 impl Asked {
-    /// Translates changes for a topic with these settings, at a level of the cluster.
+    /// Translates changes for a topic with these settings.
     ///
-    /// Refuses a setting that Kafka doesn't know either, one that is named twice, and an invalid
-    /// value.
+    /// Refuses a setting that Kafka doesn't know either, one that is named twice, an invalid
+    /// value, and lags of compaction that contradict each other.
     pub fn of_topic(
         config: &TopicConfig,
         changes: Vec<(String, ConfigChange)>,
-        level: Level,
+        all: ForAllTopics<'_>,
     ) -> Result<Asked, ConfigError> {
-        let kept = topic_settings::at(level);
+        let kept = topic_settings::at(all.level);
         let mut asked = Asked::sort(kept, without_effect::of_topics, changes)?;
-        if level == Level::FIRST {
+        if all.level == Level::FIRST {
             asked.leave_compression_to_producers();
             asked.keep_for_ever_without_a_policy(config)?;
+        } else if asked.changes.iter().any(|(name, _)| name == MIN_LAG_MS || name == MAX_LAG_MS) {
+            // The catalog can't refuse this: it has accepted any lags while they had no effect.
+            all.check_lags(&config.changed(&asked.changes, false, all)?.raw)?;
         }
         Ok(asked)
     }
@@ -48,10 +53,10 @@ impl Asked {
     /// Translates the settings of a new topic.
     pub fn of_new_topic(
         settings: Vec<(String, String)>,
-        level: Level,
+        all: ForAllTopics<'_>,
     ) -> Result<(BTreeMap<String, String>, Vec<&'static str>), ConfigError> {
         let changes = settings.into_iter().map(|(name, value)| (name, ConfigChange::Set(value)));
-        let asked = Asked::of_topic(&TopicConfig::default(), changes.collect(), level)?;
+        let asked = Asked::of_topic(&TopicConfig::default(), changes.collect(), all)?;
         let set = asked.changes.into_iter().filter_map(|(name, change)| match change {
             ConfigChange::Set(value) => Some((name, value)),
             _ => None,
@@ -67,7 +72,9 @@ impl Asked {
     ) -> Result<Asked, ConfigError> {
         for (name, change) in &changes {
             let is_set = *change != ConfigChange::Delete;
-            if level == Level::FIRST && is_set && stands_for(name).is_some() {
+            // Nothing is compacted at the first level, so it can ignore the defaults for that.
+            let counts = stands_for(name).is_some() && without_effect::of_brokers(name).is_none();
+            if level == Level::FIRST && is_set && counts {
                 return Err(ConfigError(format!(
                     "Configuration {name} can't be set for all topics at once at level 1 of the \
                      cluster: set it for each topic, or let 'hutong cluster upgrade' raise the \
@@ -164,14 +171,13 @@ impl Asked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::topic_config::ForAllTopics;
 
     fn set(value: &str) -> ConfigChange {
         ConfigChange::Set(value.to_owned())
     }
 
     fn asked(changes: &[(&str, ConfigChange)]) -> Result<Asked, ConfigError> {
-        Asked::of_topic(&TopicConfig::default(), owned(changes), Level::FIRST)
+        Asked::of_topic(&TopicConfig::default(), owned(changes), ForAllTopics::NOTHING)
     }
 
     fn owned(changes: &[(&str, ConfigChange)]) -> Vec<(String, ConfigChange)> {
@@ -246,7 +252,7 @@ mod tests {
     fn a_later_retention_deletes_nothing_without_a_cleanup_policy() {
         let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
         let change = |config: &TopicConfig, name, change| {
-            let asked = Asked::of_topic(config, owned(&[(name, change)]), all.level).unwrap();
+            let asked = Asked::of_topic(config, owned(&[(name, change)]), all).unwrap();
             config.changed(&asked.changes, false, all).unwrap()
         };
         let kept = |config: &TopicConfig| (config.retention_ms, config.retention_bytes);
@@ -270,7 +276,8 @@ mod tests {
     fn a_new_topic_gets_what_the_catalog_keeps() {
         let settings = [("compression.type", "zstd"), ("segment.ms", "7"), ("cleanup.policy", "")];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let (kept, without_effect) = Asked::of_new_topic(settings.to_vec(), Level::FIRST).unwrap();
+        let (kept, without_effect) =
+            Asked::of_new_topic(settings.to_vec(), ForAllTopics::NOTHING).unwrap();
         assert_eq!(without_effect, ["segment.ms", "compression.type"]);
         assert_eq!(
             kept.keys().collect::<Vec<_>>(),
@@ -305,7 +312,8 @@ mod tests {
     fn a_later_level_keeps_what_is_asked_for() {
         let settings = [("compression.type", "zstd"), ("local.retention.ms", "7")];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let (kept, without_effect) = Asked::of_new_topic(settings.to_vec(), Level(2)).unwrap();
+        let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
+        let (kept, without_effect) = Asked::of_new_topic(settings.to_vec(), all).unwrap();
         assert_eq!((kept.len(), without_effect.len()), (2, 2));
         let changes = owned(&[("log.retention.ms", set("5")), ("message.max.bytes", set("100"))]);
         let asked = Asked::of_brokers(changes.clone(), Level(2)).unwrap();

@@ -10,6 +10,7 @@ use super::setting::{
     ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule, Setting, Tables,
     Value, change_settings, find,
 };
+use super::topic_config::ForAllTopics;
 use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS_DEFAULT, stands_for};
 use crate::limits::{CONSUMER_GROUP_MEMBERS_MAX, RECORD_BATCH_BYTES_DEFAULT, TOPIC_PARTITIONS_MAX};
 use crate::model::release::Level;
@@ -256,9 +257,10 @@ impl BrokerConfig {
     ) -> Result<BrokerConfig, ConfigError> {
         let mut config = BrokerConfig::default();
         for (name, text) in raw {
-            let value = find(at(level), name)?.parse(text)?;
+            let setting = find(at(level), name)?;
+            let value = setting.parse(text)?;
             if let Some(name) = stands_for(name) {
-                config.topic_defaults.insert(name, text.trim().to_owned());
+                config.topic_defaults.insert(name, setting.stored(text));
             }
             match (name.as_str(), value) {
                 (NUM_PARTITIONS, Value::Number(count)) => {
@@ -269,7 +271,7 @@ impl BrokerConfig {
                 (name, Value::Text(text)) => config.consumer_groups.choose(name, text),
                 _ => {}
             }
-            config.raw.insert(name.clone(), text.trim().to_owned());
+            config.raw.insert(name.clone(), setting.stored(text));
         }
         Ok(config)
     }
@@ -285,6 +287,7 @@ impl BrokerConfig {
         let raw = change_settings(at(level), &self.raw, changes, replace_all)?;
         let config = BrokerConfig::from_map(&raw, level)?;
         config.consumer_groups.check()?;
+        ForAllTopics { level, defaults: &config.topic_defaults }.check_lags(&BTreeMap::new())?;
         Ok(config)
     }
 

@@ -38,7 +38,7 @@ pub use catalog::{Catalog, PartitionPlacement, Topic};
 pub use command::{Command, ConfigChange};
 pub use layout::Layout;
 pub use setting::{ConfigError, ConfigKind, ConfigSource, DescribedConfig};
-pub use topic_config::{ForAllTopics, TopicConfig};
+pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
 
 pub use crate::model::codec::DecodeError;

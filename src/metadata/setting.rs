@@ -91,8 +91,8 @@ pub(super) enum Rule {
     OneOf(&'static [&'static str]),
     /// Only this value. `why` explains that to users who try another one.
     Only { value: &'static str, why: &'static str },
-    /// Only this value, or an empty one.
-    OnlyOrEmpty { value: &'static str, why: &'static str },
+    /// A list of any of these, which may be empty.
+    ListOf(&'static [&'static str]),
     /// A Kafka version, such as `3.0-IV1`.
     KafkaVersion,
     /// No command can change it, for this reason.
@@ -158,6 +158,16 @@ impl Setting {
         })
     }
 
+    /// An allowed value as it is stored and described. A list of choices loses its spaces and
+    /// repetitions, because clients compare it as text.
+    pub(super) fn stored(&self, text: &str) -> String {
+        if !matches!(self.rule, Rule::ListOf(_)) {
+            return text.trim().to_owned();
+        }
+        let mut seen = BTreeSet::new();
+        list_items(text).filter(|item| seen.insert(*item)).collect::<Vec<_>>().join(",")
+    }
+
     /// Returns the setting with its current value.
     pub(super) fn describe(&self, value: Option<&String>) -> DescribedConfig {
         let source = if value.is_some() { ConfigSource::Dynamic } else { ConfigSource::Default };
@@ -199,8 +209,9 @@ impl Rule {
             Rule::Any => Some(Value::Text(text)),
             Rule::OneOf(values) => values.contains(&text).then_some(Value::Text(text)),
             Rule::Only { value, .. } => (text == value).then_some(Value::Text(text)),
-            Rule::OnlyOrEmpty { value, .. } => {
-                (text.is_empty() || text == value).then_some(Value::Text(text))
+            Rule::ListOf(values) => {
+                let are_known = text.split(',').all(|item| values.contains(&item.trim()));
+                (text.is_empty() || are_known).then_some(Value::Text(text))
             }
             Rule::KafkaVersion => is_kafka_version(text).then_some(Value::Text(text)),
             Rule::ReadOnly { .. } => None,
@@ -227,8 +238,8 @@ impl Rule {
             Rule::Any => "Any text is allowed".to_owned(),
             Rule::OneOf(values) => format!("String must be one of: {}", values.join(", ")),
             Rule::Only { value, why } => format!("Only {value} is allowed. {why}"),
-            Rule::OnlyOrEmpty { value, why } => {
-                format!("Only {value} or an empty value is allowed. {why}")
+            Rule::ListOf(values) => {
+                format!("Each item of the list must be one of: {}", values.join(", "))
             }
             Rule::KafkaVersion => "Value must be a Kafka version, such as 3.0-IV1".to_owned(),
             Rule::ReadOnly { why } => format!("Configuration is read-only. {why}"),
@@ -320,7 +331,8 @@ pub(super) fn change_one(
     Ok(Some(list.join(",")))
 }
 
-fn list_items(list: &str) -> impl Iterator<Item = &str> {
+/// The items of a list, without spaces around them.
+pub(super) fn list_items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 

@@ -4,15 +4,18 @@
 //! sets all of them together, and nothing changes one of them alone.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use super::command::ConfigChange;
 use super::setting::{
-    ConfigError, ConfigSource, DescribedConfig, Setting, Value, change_settings, find,
+    ConfigError, ConfigSource, DescribedConfig, Setting, Value, change_settings, find, list_items,
 };
 use super::topic_settings::{
-    self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, LOG_APPEND_TIME, MAX_MESSAGE_BYTES,
-    RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT, TIMESTAMP_AFTER_MAX_MS,
-    TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
+    self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELETE,
+    DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_LAG_MS,
+    RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT, SEGMENT_BYTES, SEGMENT_MS,
+    TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS,
+    TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
 use super::without_effect::{HIDDEN, KEPT_WITHOUT_EFFECT};
 use crate::limits::RECORD_BATCH_BYTES_DEFAULT;
@@ -32,6 +35,71 @@ impl ForAllTopics<'_> {
     /// A cluster at the first level without defaults for topics.
     pub const NOTHING: ForAllTopics<'static> =
         ForAllTopics { level: Level::FIRST, defaults: &BTreeMap::new() };
+
+    /// Refuses a topic's own settings if its shortest lag of compaction is above its longest.
+    pub(super) fn check_lags(&self, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+        match (self.parsed::<i64>(own, MIN_LAG_MS), self.parsed::<i64>(own, MAX_LAG_MS)) {
+            (Some(min), Some(max)) if min > max => Err(ConfigError(format!(
+                "{MIN_LAG_MS} ({min}) must not be more than {MAX_LAG_MS} ({max})"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// A topic's own value of a setting, or else the one for all topics.
+    fn value<'a>(&'a self, own: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
+        own.get(name).or(self.defaults.get(name)).map(String::as_str)
+    }
+
+    fn parsed<T: FromStr>(&self, own: &BTreeMap<String, String>, name: &str) -> Option<T> {
+        self.value(own, name)?.parse().ok()
+    }
+}
+
+/// How a topic is compacted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compaction {
+    /// `min.cleanable.dirty.ratio`, in millionths.
+    pub dirty_ratio_ppm: u32,
+    /// `delete.retention.ms`
+    pub delete_retention_ms: i64,
+    /// `min.compaction.lag.ms`
+    pub min_lag_ms: i64,
+    /// `max.compaction.lag.ms`. It is never below `min_lag_ms`.
+    pub max_lag_ms: i64,
+    /// `segment.ms`
+    pub segment_ms: i64,
+    /// `segment.bytes`
+    pub segment_bytes: u64,
+}
+
+impl Compaction {
+    /// Kafka's defaults.
+    pub const DEFAULT: Compaction = Compaction {
+        dirty_ratio_ppm: 500_000,
+        delete_retention_ms: 86_400_000,
+        min_lag_ms: 0,
+        max_lag_ms: i64::MAX,
+        segment_ms: 604_800_000,
+        segment_bytes: 1 << 30,
+    };
+
+    /// Reads settings whose values were checked.
+    fn read(raw: &BTreeMap<String, String>, all: ForAllTopics<'_>) -> Compaction {
+        let number = |name, default| all.parsed(raw, name).unwrap_or(default);
+        let default = Compaction::DEFAULT;
+        let ratio = all.parsed(raw, DIRTY_RATIO).map(|ratio: f64| (ratio * 1e6).round() as u32);
+        let min_lag_ms = number(MIN_LAG_MS, default.min_lag_ms);
+        Compaction {
+            dirty_ratio_ppm: ratio.unwrap_or(default.dirty_ratio_ppm),
+            delete_retention_ms: number(DELETE_RETENTION_MS, default.delete_retention_ms),
+            min_lag_ms,
+            // A new default can contradict a topic's own lag. Then the one that keeps more wins.
+            max_lag_ms: number(MAX_LAG_MS, default.max_lag_ms).max(min_lag_ms),
+            segment_ms: number(SEGMENT_MS, default.segment_ms),
+            segment_bytes: all.parsed(raw, SEGMENT_BYTES).unwrap_or(default.segment_bytes),
+        }
+    }
 }
 
 /// The settings of a topic.
@@ -42,6 +110,11 @@ pub struct TopicConfig {
     /// How many bytes each partition keeps before old records may be deleted. `None` means no
     /// limit.
     pub retention_bytes: Option<u64>,
+    /// How it is compacted, if its cleanup policy has `compact`.
+    pub compaction: Option<Compaction>,
+    /// Whether its policy is `compact` without `delete`. Then not even DeleteRecords may remove the
+    /// last value of a key.
+    pub is_only_compacted: bool,
     /// The maximum size of a record batch, in bytes. It is at most
     /// [`RECORD_BATCH_BYTES_MAX`](crate::limits::RECORD_BATCH_BYTES_MAX).
     pub max_message_bytes: usize,
@@ -66,6 +139,8 @@ impl Default for TopicConfig {
         TopicConfig {
             retention_ms: Some(RETENTION_MS_DEFAULT),
             retention_bytes: None,
+            compaction: None,
+            is_only_compacted: false,
             max_message_bytes: RECORD_BATCH_BYTES_DEFAULT,
             append_time: false,
             timestamp_before_max_ms: i64::MAX,
@@ -93,11 +168,15 @@ impl TopicConfig {
             config.set(find(settings, name)?, text)?;
         }
         for (name, text) in raw {
-            config.set(find(settings, name)?, text)?;
-            config.raw.insert(name.clone(), text.trim().to_owned());
+            let setting = find(settings, name)?;
+            config.set(setting, text)?;
+            config.raw.insert(name.clone(), setting.stored(text));
         }
-        // Without a cleanup policy, all records are kept, whatever the retention settings are.
-        if config.raw.get(CLEANUP_POLICY).is_some_and(String::is_empty) {
+        let policy = all.value(&config.raw, CLEANUP_POLICY).unwrap_or(DELETE);
+        let has = |wanted| list_items(policy).any(|item| item == wanted);
+        config.compaction = has(COMPACT).then(|| Compaction::read(&config.raw, all));
+        if !has(DELETE) {
+            config.is_only_compacted = has(COMPACT);
             (config.retention_ms, config.retention_bytes) = (None, None);
         }
         Ok(config)
@@ -115,7 +194,14 @@ impl TopicConfig {
         all: ForAllTopics<'_>,
     ) -> Result<TopicConfig, ConfigError> {
         let settings = topic_settings::at(all.level);
-        let raw = change_settings(settings, &self.raw, changes, replace_all)?;
+        let mut current = self.raw.clone();
+        // Appending and subtracting begin with the policy that the topic has in fact.
+        if let Some(policy) = all.defaults.get(CLEANUP_POLICY)
+            && changes.iter().any(|(name, _)| name == CLEANUP_POLICY)
+        {
+            current.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| policy.clone());
+        }
+        let raw = change_settings(settings, &current, changes, replace_all)?;
         TopicConfig::from_map(&raw, all)
     }
 
@@ -166,7 +252,7 @@ impl TopicConfig {
                 self.acks_all = Qos::from_name(level).unwrap_or(self.acks_all);
             }
             (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
-            // The other settings have no effect.
+            // The other settings belong to the cleanup policy, or have no effect.
             _ => {}
         }
         Ok(())

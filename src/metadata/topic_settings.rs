@@ -4,6 +4,7 @@
 //! so that tools which set them work. Their documentation says so.
 
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables};
+use super::topic_config::Compaction;
 use super::without_effect::KEPT_WITHOUT_EFFECT;
 use crate::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use crate::model::release::Level;
@@ -18,6 +19,16 @@ pub(super) const TIMESTAMP_AFTER_MAX_MS: &str = "message.timestamp.after.max.ms"
 pub(super) const ACKS_ONE: &str = "hutong.acks.one";
 pub(super) const ACKS_ALL: &str = "hutong.acks.all";
 pub(super) const CHECK_COMPRESSED: &str = "hutong.check.compressed";
+pub(super) const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
+pub(super) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+pub(super) const MIN_LAG_MS: &str = "min.compaction.lag.ms";
+pub(super) const MAX_LAG_MS: &str = "max.compaction.lag.ms";
+pub(super) const SEGMENT_MS: &str = "segment.ms";
+pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
+
+/// The items of [`CLEANUP_POLICY`].
+pub(super) const COMPACT: &str = "compact";
+pub(super) const DELETE: &str = "delete";
 
 /// The value of [`TIMESTAMP_TYPE`] for timestamps from the broker's clock.
 pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
@@ -36,29 +47,34 @@ const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 pub(super) fn at(level: Level) -> Tables<'static> {
     match level {
         Level::FIRST => &[TOPIC_SETTINGS],
-        _ => &[MORE_VALUES, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
+        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
     }
 }
 
-/// Settings that can have more values at later levels than at the first one. They also keep all
-/// earlier values, because topics may have them already.
-const MORE_VALUES: &[Setting] = &[Setting {
-    rule: Rule::OnlyOrEmpty { value: "delete", why: NO_COMPACTION },
-    documentation: "What happens to old records: delete removes them by retention.ms and \
-                    retention.bytes, and an empty value keeps them all. Compaction isn't there \
-                    yet.",
-    ..CLEANUP_POLICY_SETTING
-}];
+/// The settings of compaction, which the first level accepts without effect or with fewer values.
+/// They keep all earlier values, because topics may have them already.
+const OF_COMPACTION: &[Setting] = &[
+    CLEANUP_POLICY_SETTING,
+    DIRTY_RATIO_SETTING,
+    DELETE_RETENTION_SETTING,
+    MIN_LAG_SETTING,
+    MAX_LAG_SETTING,
+    SEGMENT_MS_SETTING,
+    SEGMENT_BYTES_SETTING,
+];
 
-const NO_COMPACTION: &str = "Hutong doesn't compact topics yet: it deletes old records by \
-                             retention.ms and retention.bytes";
+/// The values of [`CLEANUP_POLICY`] at the first level.
+pub(super) const ONLY_DELETE: Rule = Rule::Only {
+    value: DELETE,
+    why: "Compaction needs level 2 of the cluster: raise it with 'hutong cluster upgrade'",
+};
 
 const RETENTION_MS_SETTING: Setting = long(
     RETENTION_MS,
     RETENTION_MS_DEFAULT,
     -1,
     "How long records are kept, in milliseconds; -1 keeps them for ever. Records may be kept \
-         longer, since disk space is given back a whole journal segment at a time.",
+         longer, since they are deleted many at a time.",
 );
 const RETENTION_BYTES_SETTING: Setting = long(
     RETENTION_BYTES,
@@ -70,10 +86,54 @@ const RETENTION_BYTES_SETTING: Setting = long(
 const CLEANUP_POLICY_SETTING: Setting = Setting {
     name: CLEANUP_POLICY,
     kind: ConfigKind::List,
-    default: DefaultValue::Text("delete"),
-    rule: Rule::Only { value: "delete", why: NO_COMPACTION },
-    documentation: "What happens to old records. Only delete: compaction isn't there yet.",
+    default: DefaultValue::Text(DELETE),
+    rule: Rule::ListOf(&[COMPACT, DELETE]),
+    documentation: "What happens to old records: delete removes them by retention.ms and \
+                    retention.bytes, compact keeps the last one of each key, compact,delete does \
+                    both, and an empty value keeps them all.",
 };
+const DIRTY_RATIO_SETTING: Setting = Setting {
+    name: DIRTY_RATIO,
+    kind: ConfigKind::Double,
+    default: DefaultValue::Text("0.5"),
+    rule: Rule::Ratio,
+    documentation: "A partition of a compacted topic is compacted when more than this share of its \
+                    settled bytes is new since the last time.",
+};
+const DELETE_RETENTION_SETTING: Setting = long(
+    DELETE_RETENTION_MS,
+    Compaction::DEFAULT.delete_retention_ms,
+    0,
+    "How long a tombstone stays after all replicas have compacted it, in milliseconds. A consumer \
+     that reads from the start within this time misses no deletion.",
+);
+const MIN_LAG_SETTING: Setting = long(
+    MIN_LAG_MS,
+    Compaction::DEFAULT.min_lag_ms,
+    0,
+    "How old a record must be before compaction may remove it, in milliseconds.",
+);
+const MAX_LAG_SETTING: Setting = long(
+    MAX_LAG_MS,
+    Compaction::DEFAULT.max_lag_ms,
+    1,
+    "How long a record of a compacted topic may wait for compaction, in milliseconds, whatever \
+     min.cleanable.dirty.ratio says.",
+);
+const SEGMENT_MS_SETTING: Setting = long(
+    SEGMENT_MS,
+    Compaction::DEFAULT.segment_ms,
+    1,
+    "After how many milliseconds records of a compacted topic are settled at the latest, so that \
+     compaction can reach them. Other topics ignore it.",
+);
+const SEGMENT_BYTES_SETTING: Setting = int(
+    SEGMENT_BYTES,
+    Compaction::DEFAULT.segment_bytes as i64,
+    14,
+    "How many bytes a partition of a compacted topic may have in the journal before they are \
+     settled, so that compaction can reach them. Other topics ignore it.",
+);
 const MAX_MESSAGE_BYTES_SETTING: Setting = Setting {
     name: MAX_MESSAGE_BYTES,
     kind: ConfigKind::Int,
@@ -112,6 +172,17 @@ pub(super) const FOR_ALL_TOPICS: &[Setting] = &[
     Setting { name: "log.message.timestamp.type", ..TIMESTAMP_TYPE_SETTING },
     Setting { name: "log.message.timestamp.before.max.ms", ..TIMESTAMP_BEFORE_SETTING },
     Setting { name: "log.message.timestamp.after.max.ms", ..TIMESTAMP_AFTER_SETTING },
+    Setting { name: "log.cleanup.policy", ..CLEANUP_POLICY_SETTING },
+    Setting { name: "log.cleaner.min.cleanable.ratio", ..DIRTY_RATIO_SETTING },
+    Setting { name: "log.cleaner.delete.retention.ms", ..DELETE_RETENTION_SETTING },
+    Setting { name: "log.cleaner.min.compaction.lag.ms", ..MIN_LAG_SETTING },
+    Setting { name: "log.cleaner.max.compaction.lag.ms", ..MAX_LAG_SETTING },
+    Setting { name: "log.roll.ms", ..SEGMENT_MS_SETTING },
+    Setting {
+        name: "log.segment.bytes",
+        rule: Rule::Number { min: 1 << 20, max: i32::MAX as i64 },
+        ..SEGMENT_BYTES_SETTING
+    },
 ];
 
 /// The topic setting whose default is set by this one of [`FOR_ALL_TOPICS`].
@@ -123,6 +194,13 @@ pub(super) fn stands_for(name: &str) -> Option<&'static str> {
         "log.message.timestamp.type" => TIMESTAMP_TYPE,
         "log.message.timestamp.before.max.ms" => TIMESTAMP_BEFORE_MAX_MS,
         "log.message.timestamp.after.max.ms" => TIMESTAMP_AFTER_MAX_MS,
+        "log.cleanup.policy" => CLEANUP_POLICY,
+        "log.cleaner.min.cleanable.ratio" => DIRTY_RATIO,
+        "log.cleaner.delete.retention.ms" => DELETE_RETENTION_MS,
+        "log.cleaner.min.compaction.lag.ms" => MIN_LAG_MS,
+        "log.cleaner.max.compaction.lag.ms" => MAX_LAG_MS,
+        "log.roll.ms" => SEGMENT_MS,
+        "log.segment.bytes" => SEGMENT_BYTES,
         _ => return None,
     })
 }
@@ -163,9 +241,14 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
         documentation: "Whether compressed batches are decompressed on their way in, to see that \
                         their records are as many as they say, as Kafka does. false saves that \
                         CPU time and believes the producers; one that lies can move the offsets \
-                        of its partition.",
+                        of its partition. Batches for a compacted topic are always decompressed.",
     },
-    CLEANUP_POLICY_SETTING,
+    Setting {
+        rule: ONLY_DELETE,
+        documentation: "What happens to old records. Only delete: compact needs level 2 of the \
+                        cluster.",
+        ..CLEANUP_POLICY_SETTING
+    },
     text(
         "compression.type",
         "producer",
@@ -187,8 +270,8 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
         "Accepted for compatibility, without effect: only a replica that holds all committed \
          records can become leader.",
     ),
-    int("segment.bytes", 1 << 30, 14, SEGMENTS_ARE_SHARED),
-    long("segment.ms", 604_800_000, 1, SEGMENTS_ARE_SHARED),
+    Setting { documentation: SEGMENTS_ARE_SHARED, ..SEGMENT_BYTES_SETTING },
+    Setting { documentation: SEGMENTS_ARE_SHARED, ..SEGMENT_MS_SETTING },
     long("segment.jitter.ms", 0, 0, SEGMENTS_ARE_SHARED),
     int("segment.index.bytes", 10 << 20, 4, INDEX_IN_MEMORY),
     int("index.interval.bytes", 4096, 0, INDEX_IN_MEMORY),
@@ -197,16 +280,10 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
     long("flush.messages", i64::MAX, 1, ALWAYS_FLUSHED),
     long("flush.ms", i64::MAX, 0, ALWAYS_FLUSHED),
     long("message.timestamp.difference.max.ms", i64::MAX, 0, DIFFERENCE_UNCHECKED),
-    long("delete.retention.ms", 86_400_000, 0, NOT_COMPACTED),
-    long("min.compaction.lag.ms", 0, 0, NOT_COMPACTED),
-    long("max.compaction.lag.ms", i64::MAX, 1, NOT_COMPACTED),
-    Setting {
-        name: "min.cleanable.dirty.ratio",
-        kind: ConfigKind::Double,
-        default: DefaultValue::Text("0.5"),
-        rule: Rule::Ratio,
-        documentation: NOT_COMPACTED,
-    },
+    Setting { documentation: NOT_COMPACTED, ..DELETE_RETENTION_SETTING },
+    Setting { documentation: NOT_COMPACTED, ..MIN_LAG_SETTING },
+    Setting { documentation: NOT_COMPACTED, ..MAX_LAG_SETTING },
+    Setting { documentation: NOT_COMPACTED, ..DIRTY_RATIO_SETTING },
     text(
         "message.format.version",
         "3.0-IV1",
@@ -224,7 +301,7 @@ const ALWAYS_FLUSHED: &str = "Accepted for compatibility, without effect: everyt
 const DIFFERENCE_UNCHECKED: &str = "Accepted for compatibility, without effect, as in Kafka since \
      4.0: set message.timestamp.before.max.ms and message.timestamp.after.max.ms.";
 const NOT_COMPACTED: &str =
-    "Accepted for compatibility, without effect: Hutong doesn't compact topics yet.";
+    "Accepted for compatibility, without effect: compaction needs level 2 of the cluster.";
 
 const fn text(
     name: &'static str,

@@ -3,11 +3,13 @@
 //!
 //! At the first level of a cluster, they aren't stored. All nodes must get the same catalog from
 //! the same commands, but a node of the first release refuses a command with an unknown setting. At
-//! later levels, those of topics are stored like any other setting.
+//! later levels, those of topics are stored like any other setting, and the brokers' defaults for
+//! compaction take effect: the tables of a level go before the ones here.
 //!
 //! Settings without effect that every release knows are in the tables of topic and broker settings.
 
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting};
+use super::topic_settings::ONLY_DELETE;
 
 /// Kafka hides this setting when a client asks for all settings.
 pub(super) const HIDDEN: &str = "internal.segment.bytes";
@@ -133,7 +135,7 @@ const BROKER_TEXTS: &[(&str, Rule)] = &[
     ("log.cleaner.io.buffer.load.factor", Rule::Any),
     ("log.cleaner.io.max.bytes.per.second", Rule::Any),
     ("log.cleaner.min.cleanable.ratio", Rule::Ratio),
-    ("log.cleanup.policy", Rule::OneOf(&["delete"])),
+    ("log.cleanup.policy", ONLY_DELETE),
     ("max.connections.per.ip.overrides", Rule::Any),
     ("metric.reporters", Rule::Any),
 ];

@@ -79,6 +79,10 @@ pub enum ReadFor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentId(pub u64);
 
+/// A dense file of a group. Each node numbers its own files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DenseId(pub u32);
+
 /// The group whose journal holds the catalog.
 pub const CATALOG_GROUP: GroupId = GroupId(0);
 
@@ -108,7 +112,7 @@ macro_rules! display_as_number {
     )*};
 }
 
-display_as_number!(NodeId, ShardId, GroupId, ConnectionId, PartitionKey, SegmentId);
+display_as_number!(NodeId, ShardId, GroupId, ConnectionId, PartitionKey, SegmentId, DenseId);
 
 impl fmt::Display for WriteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,6 +4,7 @@
 //! Plain values without behaviour of their own. Depends on nothing.
 
 pub mod codec;
+pub mod failure;
 pub mod fields;
 pub mod ids;
 pub mod position;

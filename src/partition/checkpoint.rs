@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use crate::model::codec::{DecodeError, Reader};
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position, Term};
-use crate::partition::index::{Index, Landmark, Settled};
+use crate::partition::index::{Index, Landmark, Stored};
 use crate::partition::producers::{Producer, Producers, Remembered};
 use crate::partition::{EpochStart, Partition};
 
@@ -17,7 +17,7 @@ impl Partition {
     /// that may still be cut off.
     pub fn encode(&self, uncommitted: u64, out: &mut Vec<u8>) {
         let end = self.high_watermark;
-        let index = self.index.settled(end, uncommitted);
+        let index = self.index.stored(end, uncommitted);
         put(out, u64::from(self.key.0));
         put(out, self.log_start.0 as u64);
         put(out, end.0 as u64);
@@ -89,7 +89,7 @@ impl Partition {
     }
 }
 
-fn encode_index(index: &Settled<'_>, out: &mut Vec<u8>) {
+fn encode_index(index: &Stored<'_>, out: &mut Vec<u8>) {
     put(out, index.bytes_appended);
     put(out, index.max_timestamp.unwrap_or(i64::MIN) as u64);
     put(out, (index.landmarks.len() + index.more.len()) as u64);

@@ -2,8 +2,8 @@
 //!
 //! Runs in the journal cache are all listed, so that a consumer at the tail gets slices of pages
 //! without a search. For runs that are only on disk, a few landmarks suffice. So memory grows with
-//! the bytes of a partition and not with the number of its batches. No module above this one knows
-//! that batches are in a journal at all.
+//! the bytes of a partition and not with the number of its batches. Settled records aren't in the
+//! index: `dense` finds them.
 
 use std::collections::{VecDeque, vec_deque};
 
@@ -124,6 +124,46 @@ impl Index {
         }
     }
 
+    /// The first offset that the index can find.
+    pub fn first_offset(&self) -> Option<Offset> {
+        let recent = self.recent.front().map(|run| run.base_offset);
+        self.landmarks.front().map(|landmark| landmark.offset).or(recent)
+    }
+
+    /// The first known place behind an entry. If there is none, it stands for the log's `end`.
+    pub fn landmark_behind(&self, entry: Position, end: Offset) -> Landmark {
+        let landmark = self.landmarks.iter().find(|landmark| landmark.entry > entry).copied();
+        let run = self.recent.iter().find(|run| run.entry > entry);
+        landmark.unwrap_or_else(|| Landmark {
+            offset: run.map_or(end, |run| run.base_offset),
+            entry: run.map_or(Position(u64::MAX), |run| run.entry),
+            bytes_before: self.bytes_appended,
+            max_timestamp_before: i64::MIN,
+        })
+    }
+
+    /// Forgets the runs before `next`, which are settled. The log ends at `end`.
+    pub(super) fn release(&mut self, mut next: Landmark, end: Offset) {
+        self.evict_before(next.entry);
+        let settled = self.landmarks.partition_point(|landmark| landmark.entry < next.entry);
+        if let Some(last) = self.landmarks.drain(..settled).next_back() {
+            next.max_timestamp_before = next.max_timestamp_before.max(last.max_timestamp_before);
+        }
+        // Runs between two landmarks are found from the first of them.
+        if next.offset < self.first_offset().unwrap_or(end) {
+            let known = self.landmarks.front().map(|landmark| landmark.bytes_before);
+            let known = known.unwrap_or(self.bytes_appended - self.recent_bytes);
+            next.bytes_before = next.bytes_before.min(known);
+            self.landmarks.push_front(next);
+        }
+        self.landmarks.shrink_to(2 * self.landmarks.len());
+    }
+
+    /// How many bytes the partition has had before [`Index::position_of`] this offset.
+    pub fn bytes_before(&self, offset: Offset) -> u64 {
+        self.bytes_appended - self.bytes_from(offset)
+    }
+
     /// The place of the batch with this offset, which must be below the log end. `None` if the
     /// offset is older than all that is known. `cached_from` is the beginning of the cache.
     pub fn locate(&self, offset: Offset, cached_from: Position) -> Option<Place> {
@@ -159,8 +199,11 @@ impl Index {
         }
         let after =
             self.landmarks.partition_point(|landmark| landmark.max_timestamp_before < timestamp);
-        if self.evicted_max_timestamp.is_some_and(|largest| largest >= timestamp) {
-            return Some(self.landmarks[after.checked_sub(1)?].offset);
+        // The record with that timestamp may have been deleted or settled.
+        if self.evicted_max_timestamp.is_some_and(|largest| largest >= timestamp)
+            && let Some(landmark) = self.landmarks.get(after.saturating_sub(1))
+        {
+            return Some(landmark.offset);
         }
         self.recent.iter().find(|run| run.max_timestamp >= timestamp).map(|run| run.base_offset)
     }
@@ -222,9 +265,9 @@ impl Index {
 
     /// The index as it would be without recent runs, as after a restart. It only has the runs
     /// before `end`, behind which are `bytes` bytes.
-    pub(super) fn settled(&self, end: Offset, bytes: u64) -> Settled<'_> {
+    pub(super) fn stored(&self, end: Offset, bytes: u64) -> Stored<'_> {
         let landmarks = self.landmarks.partition_point(|landmark| landmark.offset < end);
-        let mut settled = Settled {
+        let mut stored = Stored {
             landmarks: self.landmarks.range(..landmarks),
             more: Vec::new(),
             // The count may be too small if the partition was deleted and made anew while these
@@ -235,15 +278,15 @@ impl Index {
         let mut last = landmarks.checked_sub(1).map(|last| self.landmarks[last]);
         let mut bytes_before = self.bytes_appended - self.recent_bytes;
         for run in self.recent.iter().take_while(|run| run.base_offset < end) {
-            let landmark = Landmark::at(run, bytes_before, settled.max_timestamp);
+            let landmark = Landmark::at(run, bytes_before, stored.max_timestamp);
             bytes_before += u64::from(run.bytes);
-            settled.max_timestamp = settled.max_timestamp.max(Some(run.max_timestamp));
+            stored.max_timestamp = stored.max_timestamp.max(Some(run.max_timestamp));
             if last.is_none_or(|last| is_far(&last, &landmark)) {
                 last = Some(landmark);
-                settled.more.push(landmark);
+                stored.more.push(landmark);
             }
         }
-        settled
+        stored
     }
 
     pub(super) fn from_parts(
@@ -263,7 +306,7 @@ impl Index {
 }
 
 /// An index without recent runs.
-pub(super) struct Settled<'a> {
+pub(super) struct Stored<'a> {
     /// The existing landmarks, and in `more` those for the runs that are recent now.
     pub landmarks: vec_deque::Iter<'a, Landmark>,
     pub more: Vec<Landmark>,
@@ -283,7 +326,7 @@ pub struct Retention {
 impl Retention {
     /// Whether everything before a place may be deleted. `bytes_behind` are the bytes from that
     /// place to the end. `None` if that depends on later records.
-    fn drops(&self, bytes_behind: u64, max_timestamp_before: i64) -> Option<bool> {
+    pub fn drops(&self, bytes_behind: u64, max_timestamp_before: i64) -> Option<bool> {
         let too_much = self.bytes.is_some_and(|bytes| bytes_behind >= bytes);
         if too_much { Some(true) } else { self.is_old(max_timestamp_before) }
     }

@@ -5,7 +5,7 @@
 
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position, Term};
-use crate::partition::index::{Index, RunPlace};
+use crate::partition::index::{Index, Landmark, RunPlace};
 use crate::partition::producers::Producers;
 
 mod checkpoint;
@@ -129,10 +129,29 @@ impl Partition {
 
     /// The oldest journal position that this partition still needs, if any.
     pub fn oldest_position(&self) -> Option<Position> {
-        if self.log_start == self.log_end {
-            return None;
-        }
-        self.index.position_of(self.log_start)
+        self.position_from(self.log_start)
+    }
+
+    /// The same if the log began at this offset.
+    pub fn position_from(&self, start: Offset) -> Option<Position> {
+        let from = self.journal_from().max(start);
+        self.index.position_of(from).filter(|_| from < self.log_end)
+    }
+
+    /// The first offset that is found in the journal. Earlier records are settled.
+    pub fn journal_from(&self) -> Offset {
+        self.index.first_offset().unwrap_or(self.log_end).max(self.log_start)
+    }
+
+    /// Roughly how many bytes the partition has in the journal from an offset on.
+    pub fn journal_bytes_from(&self, offset: Offset) -> u64 {
+        let from = self.journal_from().max(offset);
+        if from < self.log_end { self.index.bytes_from(from) } else { 0 }
+    }
+
+    /// The records before this place are settled, so the journal needn't keep them.
+    pub fn release(&mut self, next: Landmark) {
+        self.index.release(next, self.log_end);
     }
 
     /// The largest timestamp, and the offset from which to search for its record. `None` if the

@@ -9,6 +9,7 @@
 //! DIR/group-N/                   for each group that this node has a replica of
 //! DIR/group-N/segment-%020d.journal   a segment, created in its full size
 //! DIR/group-N/spare-%020d.journal     a removed segment in full size, already written, for reuse
+//! DIR/group-N/dense-%020d.records     records that have left the journal; it never changes
 //! DIR/group-N/vote               term and vote: 8192 bytes
 //! DIR/group-N/checkpoint         always replaced as a whole
 //! DIR/group-N/gone               other nodes hold this group now, and only its vote is left
@@ -33,7 +34,7 @@ use crate::limits::{
     SEGMENTS_AHEAD,
 };
 use crate::metadata::placement::replicas;
-use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId, SegmentId};
+use crate::model::ids::{CATALOG_GROUP, DenseId, GroupId, NodeId, SegmentId};
 use crate::model::release::{self, Level};
 use crate::runtime::aligned::{open_direct, sync_dir};
 use crate::runtime::{disk_room, known_nodes};
@@ -253,12 +254,20 @@ impl DataDir {
 /// If a system call fails.
 pub fn group_files(data_dir: &Path, group: GroupId) -> Result<GroupFiles> {
     let dir = group_dir(data_dir, group);
-    let mut segments = Vec::new();
+    let (mut segments, mut dense) = (Vec::new(), Vec::new());
     for name in names_in(&dir)? {
         if let Some(segment) = segment_of_name(&name, "segment-") {
             segments.push(segment);
+        } else if let Some(file) = dense_of_name(&name) {
+            match fs::metadata(dir.join(&name)) {
+                Ok(told) => dense.push((file, told.len())),
+                // A backup lists the files of a node that runs.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => bail!("can't read {}: {error}", dir.join(name).display()),
+            }
         }
     }
+    dense.sort_unstable();
     segments.sort_unstable();
     let vote_path = dir.join("vote");
     let mut vote =
@@ -274,7 +283,7 @@ pub fn group_files(data_dir: &Path, group: GroupId) -> Result<GroupFiles> {
     let last = segments.last().map(|last| segment_path(data_dir, group, *last));
     let last_segment_bytes = last.and_then(|path| disk_room::allocated(&path));
     let new = GroupFiles::new(group);
-    Ok(GroupFiles { segments, last_segment_bytes, vote, checkpoint, ..new })
+    Ok(GroupFiles { segments, last_segment_bytes, dense, vote, checkpoint, ..new })
 }
 
 /// Prepares a group's directory at start. It creates missing files, and deletes incomplete ones
@@ -301,6 +310,10 @@ pub fn prepare_group(data_dir: &Path, group: GroupId) -> Result<()> {
         } else if name == "vote" || segment_of_name(name, "segment-").is_some() {
             wait_for_writes(&dir.join(name));
         }
+    }
+    if names.iter().any(|name| dense_of_name(name).is_some()) {
+        // The process may have ended right after it gave a dense file its name.
+        sync_dir(&dir).with_context(|| format!("can't sync {shown}"))?;
     }
     for name in unsynced(names) {
         let synced = File::open(dir.join(&name)).and_then(|file| file.sync_data());
@@ -380,6 +393,25 @@ pub fn segment_path(data_dir: &Path, group: GroupId, segment: SegmentId) -> Path
 pub fn segment_of_name(name: &str, prefix: &str) -> Option<SegmentId> {
     let digits = name.strip_prefix(prefix)?.strip_suffix(".journal")?;
     (digits.len() == 20).then(|| digits.parse().ok().map(SegmentId)).flatten()
+}
+
+/// The path of a finished dense file.
+pub fn dense_path(data_dir: &Path, group: GroupId, file: DenseId) -> PathBuf {
+    group_dir(data_dir, group).join(format!("dense-{:020}.records", file.0))
+}
+
+/// The dense file that has this name.
+pub fn dense_of_name(name: &str) -> Option<DenseId> {
+    let digits = name.strip_prefix("dense-")?.strip_suffix(".records")?;
+    (digits.len() == 20).then(|| digits.parse().ok().map(DenseId)).flatten()
+}
+
+/// Removes a file that another thread may remove as well.
+pub fn remove_if_there(path: &Path) -> std::io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 /// The names of all files in a directory, without those that aren't valid UTF-8.

@@ -1,8 +1,11 @@
-//! Decides whether the disk has room for another segment, and makes room when there is none.
+//! Decides whether the disk has room for another file, and makes room when there is none.
 //!
 //! A segment is only made if there is still room for a checkpoint besides it. Without new
 //! checkpoints, no journal could ever be trimmed. A group also has to wait while another group has
 //! no segment at all. Files that one group keeps for reuse count as room for all others.
+//!
+//! Segments also leave a reserve for settling, which must write before it can free a segment. Other
+//! dense files leave that reserve and room for a segment.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,8 +19,11 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
 
 use crate::config::ByteSize;
+use crate::limits::SEGMENTS_AHEAD;
 use crate::model::ids::GroupId;
-use crate::runtime::data_dir::{DirFacts, GONE, group_dir, names_in, segment_of_name};
+use crate::runtime::data_dir::{
+    DirFacts, GONE, dense_of_name, group_dir, names_in, segment_of_name,
+};
 
 /// How much to keep free besides a copy of the largest checkpoint, since the next one may be
 /// larger.
@@ -38,38 +44,115 @@ pub fn free_bytes(dir: &Path) -> u64 {
     blocks * told.fragment_size()
 }
 
-/// The groups that have a directory here, with the names of their files.
-fn groups(data_dir: &Path) -> Vec<(GroupId, Vec<String>)> {
+/// A group with the names of its files.
+pub type Listed = (GroupId, Vec<String>);
+
+/// The groups that have a directory here.
+pub fn groups(data_dir: &Path) -> Vec<Listed> {
     let names = names_in(data_dir).unwrap_or_default();
     let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
     let groups = groups.map(GroupId);
     groups.filter_map(|group| Some((group, names_in(&group_dir(data_dir, group)).ok()?))).collect()
 }
 
-fn is_segment(name: &str) -> bool {
-    segment_of_name(name, "segment-").is_some()
+/// How many of these files are segments, or spares, as the prefix says.
+pub fn count(names: &[String], prefix: &str) -> u64 {
+    names.iter().filter(|name| segment_of_name(name, prefix).is_some()).count() as u64
 }
 
-/// Checks whether a group may have another segment.
+fn file_bytes(data_dir: &Path, group: GroupId, name: &str) -> u64 {
+    fs::metadata(group_dir(data_dir, group).join(name)).map_or(0, |told| told.len())
+}
+
+/// The space on a disk, and the claims on it, in bytes.
+#[derive(Clone, Copy, Debug)]
+struct Room {
+    free: u64,
+    spares: u64,
+    segment: u64,
+    checkpoint: u64,
+    /// The reserve for settling. It is a segment, but no more than the node has beyond the first
+    /// segments of each group. So a disk that only holds those can use all of them.
+    reserve: u64,
+}
+
+impl Room {
+    fn of(data_dir: &Path, groups: &[Listed], segment: u64) -> Room {
+        let (mut spares, mut checkpoint, mut beyond) = (0, 0, 0);
+        for (group, names) in groups {
+            spares += count(names, "spare-") * segment;
+            checkpoint = file_bytes(data_dir, *group, "checkpoint").max(checkpoint);
+            beyond += count(names, "segment-").saturating_sub(SEGMENTS_AHEAD + 1) * segment;
+            for name in names {
+                if beyond < segment && dense_of_name(name).is_some() {
+                    beyond += file_bytes(data_dir, *group, name);
+                }
+            }
+        }
+        let (checkpoint, reserve) = (checkpoint + CHECKPOINT_GROWTH_BYTES, beyond.min(segment));
+        Room { free: free_bytes(data_dir), spares, segment, checkpoint, reserve }
+    }
+
+    fn with_spares(&self) -> u64 {
+        self.free.saturating_add(self.spares)
+    }
+
+    /// How much a dense file must leave.
+    fn left_by_dense(&self, frees_space: bool) -> u64 {
+        match frees_space {
+            // The file may be a little larger than the segment whose records it takes.
+            true => self.checkpoint - CHECKPOINT_GROWTH_BYTES / 2,
+            false => self.checkpoint + self.reserve + self.segment,
+        }
+    }
+}
+
+fn require(room: u64, needed: u64) -> io::Result<()> {
+    if room < needed { Err(Errno::ENOSPC.into()) } else { Ok(()) }
+}
+
+/// Makes room for `bytes` bytes of a dense file. Returns how much the file must leave to others.
+///
+/// # Errors
+/// The system's error for a full disk.
+pub fn make_for_dense(
+    data_dir: &Path,
+    segment_bytes: u64,
+    bytes: u64,
+    frees_space: bool,
+) -> io::Result<u64> {
+    let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
+    let leaves = room.left_by_dense(frees_space);
+    require(room.with_spares(), bytes + leaves)?;
+    if room.free < bytes + room.checkpoint {
+        remove_spares(data_dir);
+    }
+    Ok(leaves)
+}
+
+/// Whether a spare may become a segment. If settling has used the reserve, it must replace that.
+pub fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
+    if free_bytes(data_dir) / 2 >= segment_bytes {
+        return true;
+    }
+    let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
+    room.reserve == 0 || room.with_spares() >= segment_bytes + room.reserve + room.checkpoint
+}
+
+/// Checks whether a group may have a new file for a segment.
 ///
 /// # Errors
 /// The system's error for a full disk, if it may not.
 pub fn check(data_dir: &Path, group: GroupId, segment_bytes: u64) -> io::Result<()> {
     let groups = groups(data_dir);
-    let lacks_all = |names: &[String]| !names.iter().any(|name| is_segment(name));
+    let lacks_all = |names: &[String]| count(names, "segment-") == 0;
     let is_first = groups.iter().any(|(of, names)| *of == group && lacks_all(names));
     let others = groups.iter().filter(|(of, names)| {
         *of != group && lacks_all(names) && !names.iter().any(|name| name == GONE)
     });
-    let kept = if is_first { 0 } else { others.count() as u64 * segment_bytes };
-    let checkpoints = groups.iter().filter_map(|(group, _)| {
-        Some(fs::metadata(group_dir(data_dir, *group).join("checkpoint")).ok()?.len())
-    });
-    let checkpoint = checkpoints.max().unwrap_or(0) + CHECKPOINT_GROWTH_BYTES;
-    match free_bytes(data_dir) < segment_bytes + kept + checkpoint {
-        true => Err(Errno::ENOSPC.into()),
-        false => Ok(()),
-    }
+    let room = Room::of(data_dir, &groups, segment_bytes);
+    let kept = if is_first { 0 } else { others.count() as u64 * segment_bytes + room.reserve };
+    require(room.free, segment_bytes + kept + room.checkpoint)
 }
 
 /// How much of a file has space on disk, if not all of it.
@@ -86,9 +169,7 @@ pub fn allocated(path: &Path) -> Option<u64> {
 /// others.
 pub fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
     let missing = bytes.saturating_sub(allocated(path).unwrap_or(bytes));
-    if free_bytes(path) < missing {
-        return Err(Errno::ENOSPC.into());
-    }
+    require(free_bytes(path), missing)?;
     fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, bytes as i64)?;
     file.sync_data()
 }
@@ -136,8 +217,8 @@ pub fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ids::SegmentId;
-    use crate::runtime::data_dir::segment_path;
+    use crate::model::ids::{DenseId, SegmentId};
+    use crate::runtime::data_dir::{dense_path, segment_path};
 
     const BYTES: u64 = 3 << 20;
 
@@ -166,6 +247,28 @@ mod tests {
         checkpoint.set_len(large).unwrap();
         let full = check(&dir, GroupId(0), large).unwrap_err();
         assert_eq!(full.raw_os_error(), Some(Errno::ENOSPC as i32));
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn only_a_file_that_frees_space_gets_the_reserve_and_spares_count_as_room() {
+        let dir = new_dir("reserve", 1);
+        let (group, large) = (GroupId(0), free_bytes(&dir) / 3 * 2);
+        fs::write(segment_path(&dir, group, SegmentId(1)), []).unwrap();
+        let dense = File::create(dense_path(&dir, group, DenseId(1))).unwrap();
+        assert!(check(&dir, group, large).is_ok(), "a small disk needs no reserve");
+        assert!(make_for_dense(&dir, large, BYTES, false).is_ok());
+        dense.set_len(large).unwrap();
+        assert!(check(&dir, group, large).is_err());
+        assert!(make_for_dense(&dir, large, BYTES, false).is_err());
+        assert!(make_for_dense(&dir, large, large, true).is_ok());
+        assert!(make_for_dense(&dir, large, 2 * large, true).is_err());
+        let spare = group_dir(&dir, group).join(format!("spare-{:020}.journal", 0));
+        fs::write(&spare, []).unwrap();
+        assert!(make_for_dense(&dir, large, BYTES, false).is_ok() && spare.exists());
+        dense.set_len(2 * large).unwrap();
+        assert!(may_reuse(&dir, large) && !may_reuse(&dir, 2 * large));
+        assert!(make_for_dense(&dir, large, 2 * large, true).is_ok() && !spare.exists());
         fs::remove_dir_all(&dir).unwrap();
     }
 

@@ -26,7 +26,7 @@ use crate::runtime::journal_files::FileKey;
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::logging::core_line;
 use crate::runtime::mesh::ShardMail;
-use crate::runtime::read_task::read_journal;
+use crate::runtime::read_task::{read_dense, read_journal};
 use crate::runtime::segment_files::FileJob;
 use crate::runtime::shard_io::ShardIo;
 use crate::shard::Shard;
@@ -163,6 +163,14 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
         Output::ReadJournal { group, read, segment, at, bytes } => {
             read_journal(io, group, read, segment, at, bytes);
         }
+        Output::ReadDense { group, file, read, at, bytes } => {
+            read_dense(io, group, file, read, at, bytes);
+        }
+        Output::RemoveDense { group, file } => {
+            io.files.forget(FileKey::Dense(group, file));
+            io.helper.dense.remove(group, file);
+        }
+        Output::RunJob(job) => io.helper.dense.run(job, io.mailbox()),
         Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
         Output::CreateSegment { group, segment, header } => {
             // After a truncation, an older file with this name may still be open.

@@ -162,6 +162,7 @@ fn report(
 pub fn failed(did: &str, key: FileKey, error: std::io::Error) -> IoFailure {
     let name = match key {
         FileKey::Segment(group, segment) => format!("segment {segment} of group {group}"),
+        FileKey::Dense(group, file) => format!("dense file {file} of group {group}"),
         FileKey::Vote(group) => format!("the vote of group {group}"),
     };
     failure(did, Path::new(&name), &error)

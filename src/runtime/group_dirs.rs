@@ -14,7 +14,7 @@ use crate::journal::source::GroupFiles;
 use crate::model::ids::GroupId;
 use crate::runtime::aligned::sync_dir;
 use crate::runtime::data_dir::{
-    GONE, group_dir, group_files, names_in, prepare_group, replace_file,
+    GONE, group_dir, group_files, names_in, prepare_group, remove_if_there, replace_file,
 };
 use crate::runtime::segment_files::failure;
 use crate::shard::input::IoFailure;
@@ -55,7 +55,7 @@ pub fn remove(data_dir: &Path, group: GroupId, checkpoint: &[u8]) -> Result<()> 
     for name in names_in(&dir)? {
         if !["vote", "checkpoint", GONE].contains(&name.as_str()) {
             let path = dir.join(name);
-            fs::remove_file(&path).with_context(|| format!("can't remove {}", path.display()))?;
+            remove_if_there(&path).with_context(|| format!("can't remove {}", path.display()))?;
         }
     }
     sync_dir(&dir).with_context(|| format!("can't sync {}", dir.display()))
@@ -77,6 +77,7 @@ mod tests {
         let dir = group_dir(&data_dir, group);
         fs::write(dir.join("vote"), [7; 8192]).unwrap();
         fs::write(dir.join(format!("segment-{:020}.journal", 0)), b"entries").unwrap();
+        fs::write(dir.join(format!("dense-{:020}.records", 0)), b"blocks").unwrap();
         remove(&data_dir, group, b"gone").unwrap();
         let mut names = names_in(&dir).unwrap();
         names.sort();

@@ -1,31 +1,34 @@
-//! The open journal and vote files of a shard.
+//! The open segments, votes and dense files of a shard.
 //!
 //! A file is opened when it is first needed, and stays open. When there are too many, the unused
-//! ones are closed.
+//! ones are closed. Dense files have a smaller limit of their own, so that a consumer that goes
+//! through thousands of them doesn't close the segments that are being written.
 
 use std::cell::RefCell;
-use std::future::poll_fn;
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::task::{Poll, Waker};
 
 use nix::libc;
 use rustc_hash::FxHashMap;
 
-use crate::model::ids::{GroupId, SegmentId};
-use crate::runtime::data_dir::{group_dir, segment_path};
+use crate::model::ids::{DenseId, GroupId, SegmentId};
+use crate::runtime::data_dir::{dense_path, group_dir, segment_path};
 use crate::runtime::direct_file::DirectFile;
 use crate::runtime::segment_files::failure;
 use crate::shard::input::IoFailure;
 
 /// How many files may be open before the unused ones are closed.
 const OPEN_FILES_MAX: usize = 256;
+/// How many of them may be dense files.
+const OPEN_DENSE_MAX: usize = 64;
 
 /// One file of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FileKey {
     Segment(GroupId, SegmentId),
     Vote(GroupId),
+    Dense(GroupId, DenseId),
 }
 
 /// How a journal write is made durable.
@@ -38,7 +41,8 @@ pub enum Durability {
 }
 
 enum Slot {
-    Opening(Vec<Waker>),
+    /// The channel is disconnected when the task that opens the file is done.
+    Opening(flume::Receiver<Infallible>),
     Open(Rc<DirectFile>),
 }
 
@@ -63,27 +67,30 @@ impl JournalFiles {
     /// Returns the file, and opens it first if necessary.
     pub async fn get(&self, key: FileKey) -> Result<Rc<DirectFile>, IoFailure> {
         loop {
-            match self.slots.borrow_mut().get(&key) {
+            let opening = match self.slots.borrow().get(&key) {
                 Some(Slot::Open(file)) => return Ok(file.clone()),
-                Some(Slot::Opening(_)) => {}
+                Some(Slot::Opening(opening)) => opening.clone(),
                 None => break,
+            };
+            let _ = opening.recv_async().await;
+            // The file may be about to be removed, and must not be opened and kept once more.
+            if !self.slots.borrow().contains_key(&key) {
+                return self.open(key).await;
             }
-            self.opened(key).await;
         }
-        self.slots.borrow_mut().insert(key, Slot::Opening(Vec::new()));
+        self.make_room();
+        let (_until_done, opening) = flume::bounded(0);
+        self.slots.borrow_mut().insert(key, Slot::Opening(opening.clone()));
         let opened = self.open(key).await;
         let mut slots = self.slots.borrow_mut();
-        let waiters = match slots.remove(&key) {
-            Some(Slot::Opening(waiters)) => waiters,
-            _ => Vec::new(),
-        };
-        if let Ok(file) = &opened {
-            if slots.len() >= OPEN_FILES_MAX {
-                slots.retain(|_, slot| !is_unused(slot));
-            }
-            slots.insert(key, Slot::Open(file.clone()));
+        // A file that was forgotten meanwhile isn't kept. It would hold on to its disk space, and
+        // be taken for a later one with its name.
+        if matches!(slots.get(&key), Some(Slot::Opening(it)) if it.same_channel(&opening)) {
+            match &opened {
+                Ok(file) => slots.insert(key, Slot::Open(file.clone())),
+                Err(_) => slots.remove(&key),
+            };
         }
-        waiters.into_iter().for_each(Waker::wake);
         opened
     }
 
@@ -95,26 +102,24 @@ impl JournalFiles {
     /// Closes all files of a group, because they will be deleted.
     pub fn forget_group(&self, group: GroupId) {
         self.slots.borrow_mut().retain(|key, _| match key {
-            FileKey::Segment(of, _) | FileKey::Vote(of) => *of != group,
+            FileKey::Segment(of, _) | FileKey::Vote(of) | FileKey::Dense(of, _) => *of != group,
         });
     }
 
-    /// Waits until another task has opened the file or failed to.
-    async fn opened(&self, key: FileKey) {
-        let mut waited = false;
-        poll_fn(|context| match self.slots.borrow_mut().get_mut(&key) {
-            Some(Slot::Opening(waiters)) if !waited => {
-                waited = true;
-                waiters.push(context.waker().clone());
-                Poll::Pending
-            }
-            _ => Poll::Ready(()),
-        })
-        .await;
+    fn make_room(&self) {
+        let mut slots = self.slots.borrow_mut();
+        let is_dense = |key: &FileKey| matches!(key, FileKey::Dense(..));
+        if slots.keys().filter(|key| is_dense(key)).count() >= OPEN_DENSE_MAX {
+            slots.retain(|key, slot| !(is_dense(key) && is_unused(slot)));
+        }
+        if slots.len() >= OPEN_FILES_MAX {
+            slots.retain(|_, slot| !is_unused(slot));
+        }
     }
 
     async fn open(&self, key: FileKey) -> Result<Rc<DirectFile>, IoFailure> {
         let (path, flags) = match (key, self.durability) {
+            (FileKey::Dense(group, file), _) => (dense_path(&self.data_dir, group, file), 0),
             (FileKey::Vote(group), _) => {
                 (group_dir(&self.data_dir, group).join("vote"), libc::O_DSYNC)
             }
@@ -137,4 +142,38 @@ impl JournalFiles {
 
 fn is_unused(slot: &Slot) -> bool {
     matches!(slot, Slot::Open(open) if Rc::strong_count(open) == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use futures_lite::future::zip;
+
+    use super::*;
+    use crate::runtime::executor::start_executor;
+
+    #[test]
+    fn few_dense_files_stay_open_and_none_that_was_forgotten_while_it_was_opened() {
+        let test = || async {
+            let dir = std::env::temp_dir().join(format!("hutong-open-{}", std::process::id()));
+            let (group, files) = (GroupId(1), JournalFiles::new(&dir, Durability::Dsync));
+            let is_open = |key| files.slots.borrow().contains_key(&key);
+            fs::create_dir_all(group_dir(&dir, group)).unwrap();
+            fs::write(group_dir(&dir, group).join("vote"), []).unwrap();
+            files.get(FileKey::Vote(group)).await.unwrap();
+            for file in (0..=OPEN_FILES_MAX as u32).map(DenseId) {
+                fs::write(dense_path(&dir, group, file), []).unwrap();
+                files.get(FileKey::Dense(group, file)).await.unwrap();
+                assert!(files.slots.borrow().len() <= OPEN_DENSE_MAX + 1);
+            }
+            assert!(is_open(FileKey::Vote(group)));
+            let key = FileKey::Dense(group, DenseId(0));
+            let readers = zip(files.get(key), files.get(key));
+            let ((first, second), ()) = zip(readers, async { files.forget(key) }).await;
+            assert!(first.is_ok() && second.is_ok() && !is_open(key));
+            fs::remove_dir_all(&dir).unwrap();
+        };
+        start_executor("open", None, test).unwrap().join().unwrap();
+    }
 }

@@ -11,7 +11,7 @@ use crate::journal::source::GroupFiles;
 use crate::model::ids::NodeId;
 use crate::runtime::aligned::sync_dir;
 use crate::runtime::data_dir::{
-    DataDir, GONE, group_dir, names_in, prepare_group, replace_file, segment_of_name,
+    DataDir, GONE, dense_of_name, group_dir, names_in, prepare_group, replace_file, segment_of_name,
 };
 use crate::runtime::known_nodes;
 use crate::runtime::segment_source::DirSource;
@@ -90,7 +90,7 @@ fn write_group(data_dir: &Path, group: &GroupAlone) -> Result<()> {
             // The group counts as missing until all its files are complete.
             replace_file(&dir, GONE, b"")?;
             for name in names_in(&dir)? {
-                if segment_of_name(&name, "segment-").is_some() {
+                if segment_of_name(&name, "segment-").is_some() || dense_of_name(&name).is_some() {
                     fs::remove_file(dir.join(name))?;
                 }
             }

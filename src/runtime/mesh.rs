@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use crate::dense::Report;
 use crate::journal::source::GroupFiles;
 use crate::model::ids::{ConnectionId, GroupId, SegmentId, ShardId};
 use crate::model::position::Position;
@@ -50,6 +51,7 @@ pub enum ShardMail {
         connection: ConnectionId,
         verdict: Verdict,
     },
+    JobDone(Box<Report>),
     /// Answer a question between two turns.
     Ask(Question),
     /// Stop: accept no more clients, and finish what is under way.
@@ -80,6 +82,7 @@ pub async fn receive_mail(io: Rc<ShardIo>, mail: flume::Receiver<ShardMail>) {
             ShardMail::LoginChecked { connection, verdict } => {
                 Input::LoginChecked { connection, verdict }
             }
+            ShardMail::JobDone(report) => Input::JobDone(report),
             ShardMail::Shutdown => {
                 io.stop_accepting();
                 Input::Shutdown

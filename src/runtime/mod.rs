@@ -6,7 +6,8 @@
 //! [`read_task`] (the journal), [`mesh`] (other threads), [`metrics`] (what is reported about all
 //! this), and [`node`] (start and stop). Below all of them is [`executor`], with [`socket`] and
 //! [`direct_file`], for which tasks wait, and [`disk_memory`]. [`tls`] encrypts connections, and
-//! [`access`] has the threads that check logins and write the audit log.
+//! [`access`] has the threads that check logins and write the audit log. [`dense_worker`] is the
+//! thread that settles and compacts.
 
 pub mod access;
 pub mod alarm;
@@ -18,6 +19,8 @@ pub mod clock;
 pub mod connection;
 pub mod counters;
 pub mod data_dir;
+pub mod dense_files;
+pub mod dense_worker;
 pub mod dial;
 pub mod direct_file;
 pub mod disk_memory;

@@ -183,7 +183,8 @@ fn start_shards(
     news: &flume::Sender<News>,
     running: &flume::Receiver<Infallible>,
 ) -> Result<Vec<flume::Sender<ShardMail>>> {
-    let helper = FileHelper::start(dir.path(), dir.facts().segment_bytes)
+    let journal_bytes = config.settling.journal_bytes;
+    let helper = FileHelper::start(dir.path(), dir.facts().segment_bytes, journal_bytes)
         .context("can't start the file threads")?;
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
@@ -301,6 +302,8 @@ fn shard_config(
         data_directory: config.data_dir.display().to_string(),
         segment_bytes: dir.facts().segment_bytes,
         journal_cache_bytes: config.journal_cache_bytes,
+        journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
+        compaction_keys: config.settling.compaction_keys,
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         auto_create_topics: config.auto_create_topics,

@@ -1,9 +1,9 @@
-//! Reads journals, with a short task for each read. The reads bypass the page cache, so they don't
-//! displace anything there.
+//! Reads journals and dense files, with a short task for each read. The reads bypass the page
+//! cache, so they don't displace anything there.
 
 use std::rc::Rc;
 
-use crate::model::ids::{GroupId, ReadId, SegmentId};
+use crate::model::ids::{DenseId, GroupId, ReadId, SegmentId};
 use crate::runtime::executor::spawn_local;
 use crate::runtime::flush_task::failed;
 use crate::runtime::journal_files::FileKey;
@@ -20,10 +20,28 @@ pub fn read_journal(
     at: u64,
     bytes: usize,
 ) {
+    io.counters.journal_reads.up();
     let io = io.clone();
     spawn_local(async move {
         let result = read_page(&io, FileKey::Segment(group, segment), at, bytes).await;
         io.inbox.push(Input::JournalRead { group, read, result });
+    })
+    .detach();
+}
+
+/// Begins a read. `Input::DenseRead` follows.
+pub fn read_dense(
+    io: &Rc<ShardIo>,
+    group: GroupId,
+    file: DenseId,
+    read: u64,
+    at: u64,
+    bytes: usize,
+) {
+    let io = io.clone();
+    spawn_local(async move {
+        let result = read_page(&io, FileKey::Dense(group, file), at, bytes).await;
+        io.inbox.push(Input::DenseRead { read, result });
     })
     .detach();
 }
@@ -35,7 +53,6 @@ async fn read_page(
     bytes: usize,
 ) -> Result<JournalPage, IoFailure> {
     let file = io.files.get(key).await?;
-    io.counters.journal_reads.up();
     match file.read_at(at, bytes).await {
         Ok(read) if read.bytes().len() == bytes => Ok(JournalPage(Rc::new(read))),
         Ok(read) => Err(IoFailure::Failed(format!(

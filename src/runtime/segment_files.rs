@@ -4,6 +4,9 @@
 //! existing blocks are faster than writes that must allocate them (`kernel-notes/001-*`). They are
 //! also durable without a change of the file's metadata. If the journal needs the segment earlier,
 //! it gets it unfinished. All its space is allocated, but the unwritten part is slower to write.
+//!
+//! The journals of a node are a ring. The files of removed segments become spares and are used
+//! again, so that a steady load needs no zeros.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,11 +19,17 @@ use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 
 use crate::journal::page::align_up;
+use crate::limits::SEGMENTS_AHEAD;
 use crate::model::ids::{GroupId, SegmentId};
 use crate::model::position::Position;
 use crate::model::release::Level;
 use crate::runtime::aligned::{AlignedMemory, open_direct, sync_dir};
-use crate::runtime::data_dir::{group_dir, names_in, replace_file, segment_of_name, segment_path};
+use crate::runtime::data_dir::{
+    group_dir, names_in, remove_if_there, replace_file, segment_of_name, segment_path,
+};
+use crate::runtime::dense_files::DenseFiles;
+use crate::runtime::dense_worker::DenseWorker;
+use crate::runtime::disk_room::{Listed, count};
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::process::disk;
 use crate::runtime::zero_pace::{Progress, ZERO_BLOCK_BYTES, ZeroPace};
@@ -29,10 +38,10 @@ use crate::shard::NodeAddress;
 use crate::shard::input::{DiskSpace, IoFailure};
 
 /// At least this many files of removed segments are kept for reuse in each group.
-const SPARES_MIN: usize = 2;
+const SPARES_MIN: u64 = 2;
 /// One file is kept for this many segments of the group's journal, if that is more. Retention frees
 /// many segments at once, which are then needed again one by one.
-const SEGMENTS_PER_SPARE: usize = 8;
+const SEGMENTS_PER_SPARE: u64 = 8;
 
 /// A job for a helper thread. The answer goes to the mailbox that was sent with it.
 #[derive(Debug)]
@@ -58,7 +67,7 @@ pub enum FileJob {
     MeasureDisk,
 }
 
-/// Sends jobs to the two helper threads of a node. They end when the last copy of this is dropped.
+/// Sends jobs to the helper threads of a node. They end when the last copy of this is dropped.
 #[derive(Clone)]
 pub struct FileHelper {
     segments: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
@@ -66,6 +75,24 @@ pub struct FileHelper {
     // zeros.
     checkpoints: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
     progress: flume::Sender<Progress>,
+    pub dense: DenseWorker,
+}
+
+/// The size of a node's ring of segments.
+#[derive(Clone, Copy)]
+struct Ring {
+    segment_bytes: u64,
+    /// How much the journals keep together, besides the segments that each one needs to go on.
+    journal_bytes: u64,
+}
+
+impl Ring {
+    /// Whether these groups have more segments and spares than belong to the ring.
+    fn is_exceeded(self, groups: &[Listed]) -> bool {
+        let files = groups.iter().map(|(_, it)| count(it, "segment-") + count(it, "spare-"));
+        let shared = files.map(|files| files.saturating_sub(1 + SEGMENTS_AHEAD + SPARES_MIN));
+        shared.sum::<u64>() * self.segment_bytes > self.journal_bytes
+    }
 }
 
 impl FileHelper {
@@ -74,22 +101,28 @@ impl FileHelper {
     ///
     /// # Errors
     /// If the system refuses a thread.
-    pub fn start(data_dir: &Path, segment_bytes: u64) -> io::Result<FileHelper> {
+    pub fn start(
+        data_dir: &Path,
+        segment_bytes: u64,
+        journal_bytes: u64,
+    ) -> io::Result<FileHelper> {
         let (progress, heard) = flume::unbounded();
         let start = |name, heard| {
             let pace = ZeroPace::new(data_dir, segment_bytes, heard);
-            start_thread(name, data_dir, segment_bytes, pace)
+            start_thread(name, data_dir, Ring { segment_bytes, journal_bytes }, pace)
         };
         Ok(FileHelper {
             segments: start("segment-files", heard)?,
             checkpoints: start("checkpoints", flume::unbounded().1)?,
             progress,
+            dense: DenseWorker::start(DenseFiles::new(data_dir, segment_bytes))?,
         })
     }
 
     /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
     /// pace of the helpers.
     pub fn note_write(&self, group: GroupId, segment: SegmentId, at: u64, bytes: usize) {
+        self.dense.note_write();
         if let Some(progress) = Progress::of_write(group, segment, at, bytes as u64) {
             // This can't fail, since the thread only ends when all senders are gone.
             let _ = self.progress.send(progress);
@@ -118,14 +151,14 @@ impl FileHelper {
 fn start_thread(
     name: &str,
     data_dir: &Path,
-    segment_bytes: u64,
+    ring: Ring,
     mut pace: ZeroPace,
 ) -> io::Result<flume::Sender<(FileJob, flume::Sender<ShardMail>)>> {
     let (sender, jobs) = flume::unbounded::<(FileJob, flume::Sender<ShardMail>)>();
     let data_dir = data_dir.to_path_buf();
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
         while let Ok((job, answer_to)) = jobs.recv() {
-            if let Some(answer) = run(&data_dir, segment_bytes, &mut pace, job) {
+            if let Some(answer) = run(&data_dir, ring, &mut pace, job) {
                 // A shard that has stopped needs no answers.
                 let _ = answer_to.send(answer);
             }
@@ -134,12 +167,8 @@ fn start_thread(
     Ok(sender)
 }
 
-fn run(
-    data_dir: &Path,
-    segment_bytes: u64,
-    pace: &mut ZeroPace,
-    job: FileJob,
-) -> Option<ShardMail> {
+fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option<ShardMail> {
+    let segment_bytes = ring.segment_bytes;
     match job {
         FileJob::Create { group, segment, header } => {
             let path = segment_path(data_dir, group, segment);
@@ -160,7 +189,7 @@ fn run(
         }
         FileJob::Remove { group, segment } => {
             let path = segment_path(data_dir, group, segment);
-            if let Err(error) = remove_segment(&path, segment) {
+            if let Err(error) = remove_segment(data_dir, ring, group, segment) {
                 tracing::warn!("can't remove {}: {error}", path.display());
             }
             None
@@ -224,9 +253,14 @@ fn create_segment(
 ) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let half_made = path.with_extension("tmp");
-    let made = match take_spare(path, &half_made, segment_bytes)? {
+    let data_dir = dir.parent().unwrap_or(dir);
+    let spare = match disk_room::may_reuse(data_dir, segment_bytes) {
+        true => take_spare(path, &half_made, segment_bytes)?,
+        false => None,
+    };
+    let made = match spare {
         Some(file) => Ok(file),
-        None => disk_room::check(dir.parent().unwrap_or(dir), group, segment_bytes)
+        None => disk_room::check(data_dir, group, segment_bytes)
             .and_then(|()| zeroed_file(&half_made, segment_bytes, pace)),
     };
     finish(made, header, &half_made, path)
@@ -275,12 +309,15 @@ fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Result<O
         if number(&spare, "spare-") >= new {
             continue;
         }
-        if fs::metadata(&spare)?.len() != segment_bytes {
-            fs::remove_file(&spare)?;
-            continue;
+        match fs::rename(&spare, half_made) {
+            // A dense file has needed its room.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            renamed => renamed?,
         }
-        fs::rename(&spare, half_made)?;
-        return open_direct(half_made, false, 0).map(Some);
+        if fs::metadata(half_made)?.len() == segment_bytes {
+            return open_direct(half_made, false, 0).map(Some);
+        }
+        fs::remove_file(half_made)?;
     }
     Ok(None)
 }
@@ -322,17 +359,34 @@ fn write_header(file: &File, header: &[u8]) -> io::Result<()> {
     file.sync_data()
 }
 
-fn remove_segment(path: &Path, segment: SegmentId) -> io::Result<()> {
-    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let names = names_in(dir).map_err(io::Error::other)?;
-    let count =
-        |prefix| names.iter().filter(|name| segment_of_name(name, prefix).is_some()).count();
-    if count("spare-") < SPARES_MIN.max(count("segment-") / SEGMENTS_PER_SPARE) {
-        fs::rename(path, dir.join(format!("spare-{:020}.journal", segment.0)))?;
-    } else {
-        fs::remove_file(path)?;
+/// Makes a segment a spare. While the ring is too large then, the group with the most spares beyond
+/// its own share loses one. So the ring moves from groups that were busy to those that are.
+fn remove_segment(
+    data_dir: &Path,
+    ring: Ring,
+    group: GroupId,
+    segment: SegmentId,
+) -> io::Result<()> {
+    let dir = group_dir(data_dir, group);
+    let spare = dir.join(format!("spare-{:020}.journal", segment.0));
+    let path = segment_path(data_dir, group, segment);
+    // On a full disk there may be no room for another name.
+    fs::rename(&path, spare).or_else(|_| fs::remove_file(&path))?;
+    let surplus = |names: &[String]| {
+        let share = SPARES_MIN.max(count(names, "segment-") / SEGMENTS_PER_SPARE);
+        count(names, "spare-").saturating_sub(share)
+    };
+    sync_dir(&dir)?;
+    let mut groups = disk_room::groups(data_dir);
+    while ring.is_exceeded(&groups) {
+        let richest = groups.iter_mut().max_by_key(|(_, names)| surplus(names));
+        let Some((group, names)) = richest.filter(|(_, names)| surplus(names) > 0) else { break };
+        // The highest number is the last that can be used again.
+        let last = (0..names.len()).max_by_key(|at| segment_of_name(&names[*at], "spare-"));
+        let name = names.swap_remove(last.expect("it has a spare"));
+        remove_if_there(&group_dir(data_dir, *group).join(name))?;
     }
-    sync_dir(dir)
+    Ok(())
 }
 
 fn spares(dir: &Path) -> io::Result<Vec<PathBuf>> {
@@ -360,7 +414,8 @@ mod tests {
     }
 
     fn remove(dir: &Path, number: u64) {
-        remove_segment(&segment_path(dir, GROUP, SegmentId(number)), SegmentId(number)).unwrap();
+        let ring = Ring { segment_bytes: BYTES, journal_bytes: 0 };
+        remove_segment(dir, ring, GROUP, SegmentId(number)).unwrap();
     }
 
     fn calm() -> ZeroPace {
@@ -371,7 +426,7 @@ mod tests {
     fn segments_are_made_recycled_and_bounded() {
         let dir = new_dir("segments");
         let path = |n| segment_path(&dir, GROUP, SegmentId(n));
-        for n in 0..4 {
+        for n in 0..6 {
             create(&dir, n, b"header", &mut calm());
         }
         let content = fs::read(path(2)).unwrap();
@@ -383,7 +438,7 @@ mod tests {
         // Spare files with the same or a higher number may hold entries with the same positions.
         create(&dir, 0, b"first", &mut calm());
         assert!(fs::read(path(0)).unwrap()[5..].iter().all(|b| *b == 0));
-        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), SPARES_MIN);
+        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len() as u64, SPARES_MIN);
         create(&dir, 9, b"again", &mut calm());
         assert!(fs::read(path(9)).unwrap().starts_with(b"again"));
         assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 1);
@@ -400,8 +455,34 @@ mod tests {
         for n in 0..5 {
             remove(&dir, n);
         }
-        // When the fourth one was removed, there were 29 segments.
+        // There are 27 segments left.
         assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 3);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_journal_that_is_trimmed_all_at_once_gets_all_its_files_again() {
+        let dir = new_dir("ring");
+        let ring = Ring { segment_bytes: BYTES, journal_bytes: 4 * BYTES };
+        let fill_and_trim = |group, segments: u64| {
+            fs::create_dir_all(group_dir(&dir, group)).unwrap();
+            for n in (0..segments).map(SegmentId) {
+                let file = File::create(segment_path(&dir, group, n)).unwrap();
+                file.write_all_at(b"old", BYTES - 3).unwrap();
+            }
+            for n in (0..segments - 3).map(SegmentId) {
+                remove_segment(&dir, ring, group, n).unwrap();
+            }
+        };
+        let kept = |group| spares(&group_dir(&dir, group)).unwrap().len();
+        fill_and_trim(GroupId(1), 12);
+        assert_eq!(kept(GroupId(1)), 6);
+        fill_and_trim(GROUP, 9);
+        assert_eq!((kept(GroupId(1)), kept(GROUP)), (2, 6));
+        for n in 9..15 {
+            create(&dir, n, b"header", &mut calm());
+            assert!(fs::read(segment_path(&dir, GROUP, SegmentId(n))).unwrap().ends_with(b"old"));
+        }
         fs::remove_dir_all(&dir).unwrap();
     }
 

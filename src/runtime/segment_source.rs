@@ -1,4 +1,4 @@
-//! Reads segment files for recovery and the offline tools.
+//! Reads segments and dense files for recovery and the offline tools.
 //!
 //! After a crash, the start has to wait for these reads. None of the data is in the page cache,
 //! since journals bypass it. With the kernel's read-ahead alone, a disk delivers only a fraction of
@@ -14,27 +14,26 @@ use nix::libc;
 
 use crate::journal::source::SegmentSource;
 use crate::limits::ENTRY_ALIGN_BYTES;
-use crate::model::ids::{GroupId, SegmentId};
+use crate::model::ids::{DenseId, GroupId, SegmentId};
 use crate::runtime::aligned::AlignedMemory;
-use crate::runtime::data_dir::segment_path;
+use crate::runtime::data_dir::{dense_path, segment_path};
 
 /// How much one thread reads.
 const PIECE_BYTES: usize = 1 << 20;
 /// How many pieces are read at the same time. This is as much as recovery requests at once.
 const PIECES_MAX: usize = 8;
 
-/// Reads the segment files of one data directory.
+/// Reads the files of one data directory.
 pub struct DirSource {
     data_dir: PathBuf,
-    open: Option<OpenSegment>,
+    open: Option<OpenFile>,
     /// The buffers for the pieces, since direct reads need aligned memory.
     buffers: Vec<AlignedMemory>,
 }
 
-/// The segment that was last read.
-struct OpenSegment {
-    group: GroupId,
-    segment: SegmentId,
+/// The file that was last read.
+struct OpenFile {
+    path: PathBuf,
     file: File,
     /// The same file for direct reads, if the file system supports them.
     direct: Option<File>,
@@ -46,13 +45,27 @@ impl DirSource {
         DirSource { data_dir: data_dir.to_path_buf(), open: None, buffers: Vec::new() }
     }
 
-    fn open(&mut self, group: GroupId, segment: SegmentId, path: &Path) -> io::Result<()> {
-        let same = |open: &OpenSegment| (open.group, open.segment) == (group, segment);
-        if !self.open.as_ref().is_some_and(same) {
+    fn open(&mut self, path: &Path) -> io::Result<()> {
+        if self.open.as_ref().is_none_or(|open| open.path != path) {
             let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path).ok();
-            self.open = Some(OpenSegment { group, segment, file: File::open(path)?, direct });
+            self.open =
+                Some(OpenFile { path: path.to_path_buf(), file: File::open(path)?, direct });
         }
         Ok(())
+    }
+
+    fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), String> {
+        let fail = |error: io::Error| format!("can't read {}: {error}", path.display());
+        self.open(path).map_err(fail)?;
+        let open = self.open.as_ref().expect("it was just opened");
+        let whole_blocks = at.is_multiple_of(ENTRY_ALIGN_BYTES as u64)
+            && into.len().is_multiple_of(ENTRY_ALIGN_BYTES);
+        match &open.direct {
+            Some(direct) if whole_blocks && into.len() > PIECE_BYTES => {
+                read_in_pieces(direct, at, into, &mut self.buffers).map_err(fail)
+            }
+            _ => read_all(&open.file, at, into).map_err(fail),
+        }
     }
 }
 
@@ -64,18 +77,17 @@ impl SegmentSource for DirSource {
         at: u64,
         into: &mut [u8],
     ) -> Result<(), String> {
-        let path = segment_path(&self.data_dir, group, segment);
-        let fail = |error: io::Error| format!("can't read {}: {error}", path.display());
-        self.open(group, segment, &path).map_err(fail)?;
-        let open = self.open.as_ref().expect("it was just opened");
-        let whole_blocks = at.is_multiple_of(ENTRY_ALIGN_BYTES as u64)
-            && into.len().is_multiple_of(ENTRY_ALIGN_BYTES);
-        match &open.direct {
-            Some(direct) if whole_blocks && into.len() > PIECE_BYTES => {
-                read_in_pieces(direct, at, into, &mut self.buffers).map_err(fail)
-            }
-            _ => read_all(&open.file, at, into).map_err(fail),
-        }
+        self.read_file(&segment_path(&self.data_dir, group, segment), at, into)
+    }
+
+    fn read_dense(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        self.read_file(&dense_path(&self.data_dir, group, file), at, into)
     }
 }
 
@@ -115,7 +127,7 @@ fn read_in_pieces(
 }
 
 /// Fills `into`. Bytes behind the end of the file become zeros.
-fn read_all(file: &File, at: u64, into: &mut [u8]) -> io::Result<()> {
+pub(super) fn read_all(file: &File, at: u64, into: &mut [u8]) -> io::Result<()> {
     let mut done = 0;
     while done < into.len() {
         match file.read_at(&mut into[done..], at + done as u64) {

@@ -245,6 +245,9 @@ impl ShardIo {
                 Question::Ends(group, from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.ends(group, from));
                 }
+                Question::Topics(from, reply) if !reply.is_disconnected() => {
+                    let _ = reply.try_send(shard.topic_sizes(from));
+                }
                 _ => {}
             }
         }

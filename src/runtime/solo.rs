@@ -35,7 +35,7 @@ pub fn serve_alone<C: Core>(
     let address = addresses[0];
     // Neither of these uses the path unless the core asks for files.
     let no_files = Path::new("/");
-    let helper = FileHelper::start(no_files, 0).context("can't start the file threads")?;
+    let helper = FileHelper::start(no_files, 0, 0).context("can't start the file threads")?;
     let (mailbox, mail) = flume::unbounded();
     let executor = start_executor("sink", cpu, move || async move {
         let files = JournalFiles::new(no_files, Durability::Dsync);

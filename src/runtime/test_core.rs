@@ -233,6 +233,8 @@ impl Core for EchoCore {
                 self.answer(reason);
             }
             Input::ConnectionOpened { .. }
+            | Input::DenseRead { .. }
+            | Input::JobDone(_)
             | Input::Secured { .. }
             | Input::LoginChecked { .. }
             | Input::Receiving { .. }

@@ -70,7 +70,7 @@ impl EchoShard {
                 Clock::start(),
                 connections_max,
                 JournalFiles::new(dir.path(), durability),
-                FileHelper::start(dir.path(), SEGMENT_BYTES).unwrap(),
+                FileHelper::start(dir.path(), SEGMENT_BYTES, 0).unwrap(),
                 vec![mailbox],
             );
             spawn_local(receive_mail(io.clone(), receiver)).detach();

@@ -19,7 +19,7 @@
 //! 7. Every queue has a bound in `limits`. A full queue leads to `PauseReading` or an error.
 //! 8. Payload bytes are passed across the boundary by handle, and never copied there.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use slab::Slab;
 
@@ -71,6 +71,7 @@ pub mod peers;
 pub mod repair;
 pub mod replication;
 pub mod report;
+mod settle;
 pub mod start;
 mod turn;
 
@@ -97,6 +98,8 @@ pub struct Shard<P: Page> {
     last_topic: u32,
     fetches: Fetches<P>,
     repairs: Repairs,
+    /// The work on each group's dense files.
+    settling: BTreeMap<GroupId, settle::Plan>,
     admin_requests: AdminRequests,
     producer_ids: ProducerIds,
     consumer_groups: ConsumerGroups,
@@ -187,6 +190,7 @@ impl<P: Page> Shard<P> {
             last_topic: 0,
             fetches: Fetches::default(),
             repairs: Repairs::new(config.scrub_bytes_per_second, now.time),
+            settling: BTreeMap::new(),
             admin_requests: AdminRequests::default(),
             producer_ids: ProducerIds::default(),
             consumer_groups: ConsumerGroups::default(),
@@ -262,7 +266,7 @@ impl<P: Page> Shard<P> {
         }
         let groups = self.groups.iter().flat_map(|group| {
             let queued = group.queue.next_deadline();
-            [group.pending.next_deadline(), group.space_deadline(), queued]
+            [group.pending.next_deadline(), group.space_deadline(), queued, group.settled.due]
         });
         let others = [
             self.connections.next_deadline(),

@@ -21,7 +21,7 @@ use hutong::journal::format::{Entry, RunKind};
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
 use hutong::limits::CHECKPOINT_JOURNAL_BYTES;
-use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
+use hutong::model::ids::{ConnectionId, DenseId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
 use hutong::model::position::Position;
 use hutong::model::release::{Level, Release};
 use hutong::model::time::{Now, Time, Wallclock};
@@ -140,6 +140,16 @@ impl SegmentSource for Disks<'_> {
     ) -> Result<(), String> {
         self.0.disk_of(group).read(group, segment, at, into)
     }
+
+    fn read_dense(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        self.0.disk_of(group).read_dense(group, file, at, into)
+    }
 }
 
 /// The group whose disk an output needs, or group 0 if it needs none.
@@ -149,7 +159,10 @@ fn group_of(output: &Output<MemoryPage>) -> GroupId {
         | Output::WriteVote { group, .. }
         | Output::CreateSegment { group, .. }
         | Output::WriteCheckpoint { group, .. }
+        | Output::ReadDense { group, .. }
+        | Output::RemoveDense { group, .. }
         | Output::RemoveSegment { group, .. } => *group,
+        Output::RunJob(job) => job.group,
         _ => GroupId(0),
     }
 }
@@ -185,6 +198,8 @@ impl Cluster {
                 journal_cache_bytes: 16 << 20,
                 scrub_bytes_per_second: 0,
                 checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+                journal_bytes: u64::MAX,
+                compaction_keys: 1000,
                 auto_create_topics: false,
                 default_partitions: 1,
                 connections_max_idle: None,
@@ -385,6 +400,11 @@ impl Cluster {
         self.nodes[node].segments_max = segments;
     }
 
+    /// The dense files of group 0 on a node's disk.
+    pub fn dense_files(&mut self, node: usize) -> &mut BTreeMap<DenseId, Vec<u8>> {
+        &mut self.nodes[node].disk.dense
+    }
+
     /// The number of groups on a node.
     pub fn groups_of(&self, node: usize) -> usize {
         self.nodes[node].shard.as_ref().expect("it runs").groups().len()
@@ -445,6 +465,8 @@ impl Cluster {
                 let this = &mut self.nodes[node];
                 let Some(shard) = &mut this.shard else { continue };
                 let now = Now { wallclock: Wallclock(now.wallclock.0 + this.ahead_ms), ..now };
+                let has_room = !this.disk_is_full && this.segments_max == usize::MAX;
+                this.disk.job_time = has_room.then_some(now.wallclock);
                 for input in this.inputs.drain(..) {
                     shard.handle(now, input);
                 }

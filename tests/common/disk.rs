@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hutong::dense::Storage;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::model::ids::{GroupId, SegmentId};
+use hutong::model::ids::{DenseId, GroupId, SegmentId};
+use hutong::model::time::Wallclock;
 use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::output::Output;
 
@@ -20,8 +22,11 @@ pub struct Disk {
     pub checkpoint: Option<Vec<u8>>,
     /// Blocks that the disk can't read until they are written again.
     lost: BTreeSet<(u64, u64)>,
-    /// Journal bytes that the shard has read while running. Reads at its start don't count.
+    /// Bytes that the shard has read while running. Reads at its start don't count.
     pub read_bytes: u64,
+    pub dense: BTreeMap<DenseId, Vec<u8>>,
+    /// The time that jobs are told. Without it, the disk has no room for dense files.
+    pub job_time: Option<Wallclock>,
 }
 
 impl SegmentSource for Disk {
@@ -39,6 +44,64 @@ impl SegmentSource for Disk {
             }
         }
         Ok(())
+    }
+
+    fn read_dense(
+        &mut self,
+        _: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        let rest = self.dense.get(&file).ok_or("no such file")?.get(at as usize..).unwrap_or(&[]);
+        let bytes = rest.len().min(into.len());
+        into[..bytes].copy_from_slice(&rest[..bytes]);
+        into[bytes..].fill(0);
+        Ok(())
+    }
+}
+
+/// The disk as jobs see it. Each job is done at once, so no crash can find half a file.
+struct ForJobs<'a>(&'a mut Disk);
+
+impl Storage for ForJobs<'_> {
+    fn read_journal(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        self.0.read(group, segment, at, into).map_err(IoFailure::Failed)
+    }
+
+    fn read(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        self.0.read_dense(group, file, at, into).map_err(IoFailure::Failed)
+    }
+
+    fn create(&mut self, _: GroupId, file: DenseId, _: u64, _: bool) -> Result<(), IoFailure> {
+        self.0.job_time.ok_or(IoFailure::NoSpace)?;
+        assert!(self.0.dense.insert(file, Vec::new()).is_none(), "file {file} exists");
+        Ok(())
+    }
+
+    fn append(&mut self, _: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+        self.0.dense.get_mut(&file).expect("it was created").extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finish(&mut self, _: GroupId, _: DenseId) -> Result<(), IoFailure> {
+        Ok(())
+    }
+
+    fn discard(&mut self, _: GroupId, file: DenseId) {
+        self.0.dense.remove(&file);
     }
 }
 
@@ -76,6 +139,7 @@ impl Disk {
         GroupFiles {
             segments: self.segments.clone(),
             last_segment_bytes: self.part.map(|(_, bytes)| bytes),
+            dense: self.dense.iter().map(|(file, bytes)| (*file, bytes.len() as u64)).collect(),
             vote: self.vote.clone(),
             checkpoint: self.checkpoint.clone(),
             ..GroupFiles::new(GroupId(0))
@@ -141,7 +205,29 @@ impl Disk {
                 self.blocks.retain(|(of, _), _| *of != segment.0);
                 return None;
             }
-            _ => return None,
+            output => return self.perform_dense(output),
         })
+    }
+
+    fn perform_dense(&mut self, output: Output<MemoryPage>) -> Option<Input<MemoryPage>> {
+        match output {
+            Output::RunJob(mut job) => loop {
+                let now = self.job_time.unwrap_or(Wallclock(0));
+                if let Some(report) = job.step(&mut ForJobs(self), now) {
+                    return Some(Input::JobDone(Box::new(report)));
+                }
+            },
+            Output::ReadDense { group, file, read, at, bytes } => {
+                self.read_bytes += bytes as u64;
+                let mut page = vec![0; bytes];
+                let result = ForJobs(self).read(group, file, at, &mut page).map(|()| page.into());
+                Some(Input::DenseRead { read, result })
+            }
+            Output::RemoveDense { file, .. } => {
+                self.dense.remove(&file);
+                None
+            }
+            _ => None,
+        }
     }
 }

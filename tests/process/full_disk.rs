@@ -123,6 +123,38 @@ fn a_full_disk_refuses_records_serves_readers_and_takes_records_when_there_is_ro
     assert!(status.success(), "{}", broker.said());
 }
 
+#[test]
+fn a_full_disk_gets_emptier_although_each_segment_has_a_record_that_stays() {
+    let disk = match SmallDisk::mount() {
+        Ok(disk) => disk,
+        Err(why) => return println!("SKIPPED: the full disk can't be tested here: {why}"),
+    };
+    let flags = ["--no-pin", "--segment-bytes", "32MiB"];
+    let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
+    let mut client = RawClient::connect(&broker.address());
+    client.create_topic("full", 1, &[]);
+    client.create_topic("quiet", 1, &[]);
+    // Together, the rounds write more than the disk holds.
+    let (mut end, mut quiet) = (0, 0);
+    for _ in 0..2 {
+        for _ in 0..16 {
+            quiet = append_when_taken(&mut client, "quiet", quiet, b"stays");
+            end = (0..19).fold(end, |end, _| produce_again(&mut client, end));
+        }
+        end = fill(&mut client, end);
+        delete_records(&mut client, end - 1);
+    }
+    broker.kill();
+    broker.restart();
+    let mut client = RawClient::connect(&broker.address());
+    end = produce_again(&mut client, end);
+    check(&mut client, end - 2, end);
+    for offset in 0..quiet {
+        let (error, _, _, records) = client.fetch("quiet", 0, offset);
+        assert!(error == 0 && records.starts_with(&offset.to_be_bytes()), "{offset}: {error}");
+    }
+}
+
 fn is_ready(broker: &Broker) -> String {
     scrape::exchange(&scrape::metrics_address(broker), b"GET /ready HTTP/1.1\r\nHost: x\r\n\r\n")
 }
@@ -143,8 +175,12 @@ fn fill(client: &mut RawClient, mut end: i64) -> i64 {
 
 /// Waits until a record can be appended again. Returns the new end.
 fn produce_again(client: &mut RawClient, end: i64) -> i64 {
-    wait_until("records are taken again", Duration::from_secs(30), || {
-        let (error, offset) = client.produce("full", 0, batch_of(&value(end)));
+    append_when_taken(client, "full", end, &value(end))
+}
+
+fn append_when_taken(client: &mut RawClient, topic: &str, end: i64, value: &[u8]) -> i64 {
+    wait_until("records are taken again", Duration::from_secs(60), || {
+        let (error, offset) = client.produce(topic, 0, batch_of(value));
         assert!(error == 0 && offset == end || error == KAFKA_STORAGE_ERROR, "{error}");
         error == 0
     });

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
+use hutong::kafka::record_batch::{self, build_batch};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -83,6 +84,10 @@ fn what_was_sent_is_what_is_counted() {
     let append = of("hutong_group_position_bytes", "position", "append");
     let start = of("hutong_group_position_bytes", "position", "start");
     assert_eq!(sum("hutong_group_journal_bytes"), append - start);
+    assert_eq!(
+        of("hutong_topic_bytes", "topic", "counted"),
+        sum("hutong_group_record_bytes_total")
+    );
     assert_eq!(sum("hutong_group_partitions"), f64::from(PARTITIONS));
     assert_eq!(sum("hutong_group_pending_responses"), 0.0);
     assert!(sum("hutong_data_dir_free_bytes") <= sum("hutong_data_dir_size_bytes"));
@@ -125,6 +130,47 @@ fn what_one_client_does_is_counted_to_the_byte() {
     assert_eq!(sum("hutong_received_bytes_total"), received);
     assert_eq!(sum("hutong_sent_bytes_total"), sum("hutong_response_bytes_total"));
     assert_eq!(sum("hutong_errors_total"), 0.0);
+}
+
+/// Runs `hutong topic` with these words, and returns what it prints.
+fn topic_command(broker: &Broker, words: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+    command.arg("topic").args(words.split(' ')).args(["--bootstrap", &broker.address()]);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_size_of_a_topic_follows_its_compaction() {
+    let broker = start(1);
+    let mut client = RawClient::connect(&broker.address());
+    client.create_topic("prices", 1, &[("segment.ms", "1"), ("retention.ms", "-1")]);
+    let batch = |key| build_batch(&[(key, &[7; 100])], 1, record_batch::Producer::NONE);
+    let (keyless, keyed) = (batch(None), batch(Some(&b"tea"[..])));
+    for batch in [&keyless, &keyed, &keyed] {
+        assert_eq!(client.produce("prices", 0, batch.clone()).0, 0);
+    }
+    let described = topic_command(&broker, "describe prices");
+    let size = format!("  {} B", keyless.len() + 2 * keyed.len());
+    assert_eq!(described.matches(&size).count(), 2, "topic and partition: {described}");
+    let said = topic_command(&broker, "alter prices --config cleanup.policy=compact");
+    assert!(said.contains("records without a key will vanish"), "{said}");
+    wait_until("one record is left", Duration::from_secs(120), || {
+        let told = Scrape::of(&broker);
+        let of = |name| told.sum(name, &[("topic", "prices")]);
+        of("hutong_topic_bytes") == keyed.len() as f64
+            && of("hutong_topic_settled_bytes") == keyed.len() as f64
+            && of("hutong_topic_dirty_ratio") == 0.0
+            && of("hutong_topic_compaction_partitions") == 1.0
+    });
+    let told = Scrape::of(&broker);
+    for name in ["dense_files", "dense_bytes", "settled_bytes_total", "compacted_bytes_total"] {
+        assert!(told.sum(&format!("hutong_group_{name}"), &[]) > 0.0, "{name}");
+    }
+    let described = topic_command(&broker, "describe prices --json");
+    let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+    assert_eq!(described[0]["bytes"], keyed.len());
 }
 
 #[test]
@@ -202,6 +248,8 @@ fn a_wide_consumer_group_is_told_and_hides_no_other() {
         assert_eq!(of("hutong_consumer_group_total_lag_records"), lag, "{group}");
         assert_eq!(of("hutong_consumer_group_lag_records"), told_each, "{group}");
     }
+    // A shard tells of so many partitions in several parts.
+    assert_eq!(told.sum("hutong_topic_bytes", &[]), 2.0 * one_record(10).len() as f64);
     assert_eq!(told.sum("hutong_consumer_lag_omitted_partitions", &[]), f64::from(WIDE));
     assert_eq!(told.sum("hutong_consumer_lag_unknown_partitions", &[]), 0.0);
 }
@@ -251,8 +299,8 @@ fn the_documents_name_what_there_is() {
     let broker = Broker::start(1, &flags);
     let mut client = RawClient::connect(&broker.address());
     client.produce("missing", 0, one_record(10));
-    // There are metrics of consumer groups only if there is a group.
-    records::create_topic(&broker.address(), "read", 1);
+    // There are metrics of consumer groups only with a group, and of compaction with such a topic.
+    client.create_topic("read", 1, &[("cleanup.policy", "compact")]);
     assert!(commit(&mut client, "reader", "read", 1));
     let told = Scrape::of(&broker);
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -45,7 +45,11 @@ fn a_gibibyte_of_journal_is_ready_again_soon_after_a_kill_and_after_a_stop() {
 }
 
 /// What must be ready again within `TEN_READY_MAX`: 10 GiB in batches of 64 KiB, on two shards.
-const TEN_BATCHES: i32 = 10 << 14;
+/// `HUTONG_RESTART_GIB` sets another size.
+fn ten_batches() -> i32 {
+    std::env::var("HUTONG_RESTART_GIB").map_or(10, |gib| gib.parse::<i32>().unwrap()) << 14
+}
+
 const TEN_TOPICS: [&str; 4] = ["ten-a", "ten-b", "ten-c", "ten-d"];
 const TEN_PARTITIONS: i32 = 8;
 const TEN_READY_MAX: Duration = Duration::from_secs(2);
@@ -53,7 +57,7 @@ const RESTARTS: usize = 5;
 
 #[test]
 #[ignore = "writes 10 GiB, and its times mean something only in a release build"]
-fn ten_gibibytes_of_journal_are_ready_again_in_two_seconds_after_a_kill() {
+fn ten_gibibytes_of_records_are_ready_again_in_two_seconds_after_a_kill() {
     let mut broker = Broker::start(2, &[]);
     let mut clients = [0, 1].map(|shard| RawClient::connect(&broker.shard_address(shard)));
     for topic in TEN_TOPICS {
@@ -68,7 +72,7 @@ fn ten_gibibytes_of_journal_are_ready_again_in_two_seconds_after_a_kill() {
     let wrote = began.elapsed();
     // The ends of the partitions before the first kill. No record may be missing later.
     let ends = ten_ends(&mut clients);
-    println!("10 GiB in {wrote:.1?}; {} MB resident", broker.rss() >> 20);
+    println!("{} GiB in {wrote:.1?}; {} MB resident", ten_batches() >> 14, broker.rss() >> 20);
     let mut worst = Duration::ZERO;
     for _ in 0..RESTARTS {
         broker.kill();
@@ -78,7 +82,7 @@ fn ten_gibibytes_of_journal_are_ready_again_in_two_seconds_after_a_kill() {
         println!("ready {ready:.2?} after a kill");
         worst = worst.max(ready);
     }
-    assert!(ends.iter().sum::<i64>() == i64::from(TEN_BATCHES), "{ends:?}");
+    assert!(ends.iter().sum::<i64>() == i64::from(ten_batches()), "{ends:?}");
     assert!(worst < TEN_READY_MAX, "{worst:?}");
 }
 
@@ -104,13 +108,13 @@ fn fill_ten(client: &mut RawClient) {
     let batch = one_record((64 << 10) - 80);
     let requests: Vec<_> =
         places.into_iter().map(|(t, p)| produce(t, p, -1, batch.clone())).collect();
-    let window = 16 * WINDOW;
-    for number in 0..TEN_BATCHES / 2 + window {
+    let (window, half) = (16 * WINDOW, ten_batches() / 2);
+    for number in 0..half + window {
         if number >= window {
             let answer = client.try_receive::<ProduceRequest>(PRODUCE, number - window).unwrap();
             assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
         }
-        if number < TEN_BATCHES / 2 {
+        if number < half {
             let request = &requests[number as usize % requests.len()];
             client.stream.write_all(&frame_of(PRODUCE, number, request)).unwrap();
         }

@@ -36,7 +36,7 @@ fn segments(data_dir: &Path) -> (Vec<String>, i64) {
 
 #[test]
 fn retention_by_size_moves_the_log_start_and_frees_segments() {
-    let mut broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
+    let mut broker = Broker::start(1, &["--segment-bytes", "32MiB", "--journal-bytes", "64MiB"]);
     let mut client = RawClient::connect(&broker.address());
     let (keep, keep_bytes) = (40, (40 * MEGABYTE).to_string());
     client.create_topic("short", 1, &[("retention.bytes", &keep_bytes)]);

@@ -121,6 +121,7 @@ fn settings_that_cannot_be_meant_are_one_sentence_and_code_2() {
         ("", &["--cpus", "99999"], &["99999"]),
         ("", &["--segment-bytes", "5MiB"], &["--segment-bytes", "32MiB"]),
         ("", &["--segment-bytes", "a lot"], &["a lot"]),
+        ("", &["--compaction-memory", "64"], &["--compaction-memory", "64KiB"]),
         ("", &["--listen", "nowhere"], &["nowhere"]),
         ("", &["--listen", "0.0.0.0:9092"], &["--advertise"]),
         ("", &["--groups", "0"], &["--groups"]),

@@ -725,6 +725,8 @@ fn open(shards: u16, disk: &mut Disk, now: Now) -> Shard<MemoryPage> {
         journal_cache_bytes: 1 << 20,
         scrub_bytes_per_second: 0,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+        journal_bytes: u64::MAX,
+        compaction_keys: 1000,
         auto_create_topics: false,
         default_partitions: 1,
         connections_max_idle: Some(Duration::from_secs(3600)),

@@ -23,7 +23,8 @@ const OPERATION_DELETE: i8 = 1;
     about = "Change a topic's settings, or give it more partitions",
     long_about = "Change a topic's settings, or give it more partitions.\n\n\
                   Settings that are not named stay as they are. Partitions can only become more, \
-                  and records with a key may then go to another partition than before.\n\n\
+                  and records with a key may then go to another partition than before. With \
+                  cleanup.policy=compact, records without a key will vanish.\n\n\
                   Examples:\n\n  \
                   hutong topic alter orders --config retention.ms=3600000\n  \
                   hutong topic alter orders --delete-config retention.ms\n  \
@@ -50,12 +51,22 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     if settings > 0 {
         alter_settings(cluster, args)?;
         print(&format!("topic {}: {} changed\n", args.name, plural(settings, "setting")))?;
+        if args.config.iter().any(asks_for_compaction) {
+            print(
+                "compaction keeps the last record of each key: records without a key will vanish, \
+                 and new ones are refused\n",
+            )?;
+        }
     }
     if let Some(count) = args.partitions {
         add_partitions(cluster, &args.name, count)?;
         print(&format!("topic {} has {} now\n", args.name, plural(count as usize, "partition")))?;
     }
     Ok(())
+}
+
+fn asks_for_compaction(setting: &Setting) -> bool {
+    setting.key == "cleanup.policy" && setting.value.split(',').any(|it| it.trim() == "compact")
 }
 
 fn alter_settings(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {

@@ -21,8 +21,8 @@ const CLUSTER_DECIDES: i32 = -1;
 #[command(long_about = "Make a topic.\n\n\
                   Examples:\n\n  \
                   hutong topic create orders --partitions 8 --replication-factor 3\n  \
-                  hutong topic create orders --config retention.ms=86400000 --config \
-                  cleanup.policy=delete\n  \
+                  hutong topic create orders --config retention.ms=86400000\n  \
+                  hutong topic create prices --config cleanup.policy=compact\n  \
                   hutong topic create orders --if-not-exists")]
 pub struct CreateArgs {
     /// The topic's name

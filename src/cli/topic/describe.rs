@@ -15,9 +15,10 @@ use serde_json::{Value, json};
 
 use super::super::client::error_name;
 use super::super::cluster::Cluster;
-use super::super::output::{Table, plural, print, print_json, printable};
+use super::super::output::{Table, human_bytes, plural, print, print_json, printable};
 use super::list::{name, replicas};
 use super::offsets::{Ends, Offsets, offsets};
+use super::sizes::Sizes;
 use super::{RESOURCE_TOPIC, UNKNOWN_TOPIC_OR_PARTITION, server_error};
 
 /// The source of a setting that nobody has set.
@@ -25,10 +26,11 @@ const SOURCE_DEFAULT: i8 = 5;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show topics: their partitions, leaders, replicas, offsets and settings",
-    long_about = "Show topics: their partitions, leaders, replicas, offsets, and the settings \
-                  that are not the default.\n\n\
-                  EARLIEST is the first offset that can be read, LATEST the one after the last.\n\n\
+    about = "Show topics: their partitions, leaders, replicas, offsets, sizes and settings",
+    long_about = "Show topics: their partitions, leaders, replicas, offsets, sizes, and the \
+                  settings that are not the default.\n\n\
+                  EARLIEST is the first offset that can be read, LATEST the one after the last. \
+                  SIZE is that of one replica, and needs the right DESCRIBE on the cluster.\n\n\
                   Examples:\n\n  \
                   hutong topic describe orders\n  \
                   hutong topic describe --json | jq '.[] | {name, id}'"
@@ -61,13 +63,17 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     }
     let offsets = offsets(cluster, &topics);
     let settings = settings(cluster, &topics)?;
+    let sizes = Sizes::ask(cluster, &topics, &offsets);
     if args.json {
-        return print_json(&topics.iter().map(|t| to_json(t, &offsets, &settings)).collect());
+        return print_json(
+            &topics.iter().map(|t| to_json(t, &offsets, &sizes, &settings)).collect(),
+        );
     }
     if topics.is_empty() {
         return print("there are no topics\n");
     }
-    let blocks: Vec<String> = topics.iter().map(|t| to_text(t, &offsets, &settings)).collect();
+    let blocks: Vec<String> =
+        topics.iter().map(|t| to_text(t, &offsets, &sizes, &settings)).collect();
     print(&blocks.join("\n"))
 }
 
@@ -109,10 +115,18 @@ fn settings(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> anyhow::
     Ok(found)
 }
 
-fn to_text(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings) -> String {
+fn to_text(
+    topic: &MetadataResponseTopic,
+    offsets: &Offsets,
+    sizes: &Sizes,
+    settings: &Settings,
+) -> String {
     let mut text = format!("{}  id {}", name(topic), topic.topic_id);
     let partitions = plural(topic.partitions.len(), "partition");
     text.push_str(&format!("  {partitions} of {}", plural(replicas(topic), "replica")));
+    if let Some(bytes) = sizes.of_topic(topic) {
+        text.push_str(&format!("  {}", human_bytes(bytes)));
+    }
     if topic.is_internal {
         text.push_str("  internal");
     }
@@ -121,10 +135,12 @@ fn to_text(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings
     }
     text.push('\n');
     let set = settings.get(&name(topic)).map_or(Some(&[][..]), Option::as_deref);
-    let headings = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "EARLIEST", "LATEST", ""];
+    let headings =
+        ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "EARLIEST", "LATEST", "SIZE", ""];
     let mut table = Table::new(2, &headings);
     for partition in &topic.partitions {
-        table.row(partition_row(partition, ends(topic, partition, offsets)));
+        let bytes = sizes.of_partition(topic, partition.partition_index);
+        table.row(partition_row(partition, ends(topic, partition, offsets), bytes));
     }
     text.push_str(&table.render());
     let Some(set) = set else { return text + "  its settings need the right DESCRIBE_CONFIGS\n" };
@@ -150,7 +166,8 @@ fn ends<'a>(
 fn partition_row(
     partition: &MetadataResponsePartition,
     ends: Option<&Result<Ends, String>>,
-) -> [String; 8] {
+    bytes: Option<u64>,
+) -> [String; 9] {
     let known = |number: i32| if number >= 0 { number.to_string() } else { "-".to_owned() };
     let (earliest, latest, mut note) = match ends {
         Some(Ok(ends)) => (ends.earliest.to_string(), ends.latest.to_string(), String::new()),
@@ -168,6 +185,7 @@ fn partition_row(
         ids(&partition.isr_nodes),
         earliest,
         latest,
+        bytes.map_or_else(|| "?".to_owned(), human_bytes),
         note,
     ]
 }
@@ -195,7 +213,12 @@ fn source(setting: &DescribeConfigsResourceResult) -> &'static str {
     }
 }
 
-fn to_json(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings) -> Value {
+fn to_json(
+    topic: &MetadataResponseTopic,
+    offsets: &Offsets,
+    sizes: &Sizes,
+    settings: &Settings,
+) -> Value {
     let partitions = topic.partitions.iter().map(|partition| {
         let ends = ends(topic, partition, offsets);
         let known = ends.and_then(|ends| ends.as_ref().ok());
@@ -212,6 +235,7 @@ fn to_json(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings
             "offline": numbers(&partition.offline_replicas),
             "earliest": known.map(|ends| ends.earliest),
             "latest": known.map(|ends| ends.latest),
+            "bytes": sizes.of_partition(topic, partition.partition_index),
             "error": error,
         })
     });
@@ -226,6 +250,7 @@ fn to_json(topic: &MetadataResponseTopic, offsets: &Offsets, settings: &Settings
         "id": topic.topic_id.to_string(),
         "internal": topic.is_internal,
         "error": (topic.error_code != 0).then(|| error_name(topic.error_code)),
+        "bytes": sizes.of_topic(topic),
         "partitions": partitions.collect::<Vec<_>>(),
         "configs": set.map(|_| configs.collect::<serde_json::Map<_, _>>()),
     })

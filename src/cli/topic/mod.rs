@@ -9,6 +9,7 @@ mod delete;
 mod describe;
 mod list;
 pub(super) mod offsets;
+mod sizes;
 
 use clap::{Args, Subcommand};
 

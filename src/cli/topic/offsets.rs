@@ -68,7 +68,8 @@ pub fn at_time(
 type Keys = Vec<(TopicName, i32)>;
 type Answers = Result<BTreeMap<(TopicName, i32), ListOffsetsPartitionResponse>, String>;
 
-fn by_leader(topics: &[MetadataResponseTopic]) -> BTreeMap<i32, Keys> {
+/// The partitions that each broker leads, in the order of `topics`.
+pub(super) fn by_leader(topics: &[MetadataResponseTopic]) -> BTreeMap<i32, Keys> {
     let mut leaders: BTreeMap<i32, Keys> = BTreeMap::new();
     for topic in topics {
         let Some(name) = &topic.name else { continue };

@@ -9,7 +9,14 @@ use super::*;
 use crate::metadata::ConfigChange;
 
 fn setting() -> impl Strategy<Value = String> {
-    let names = ["retention.ms", "cleanup.policy", "hutong.acks.one", "num.partitions", "what"];
+    let names = [
+        "retention.ms",
+        "cleanup.policy",
+        "hutong.acks.one",
+        "num.partitions",
+        "log.cleanup.policy",
+        "what",
+    ];
     prop::sample::select(names.to_vec()).prop_map(str::to_owned)
 }
 
@@ -54,6 +61,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => (changes(), any::<bool>()).prop_map(|(changes, replace_all)| {
             Command::AlterBrokerConfig { changes, replace_all }
         }),
+        1 => (0..2u64).prop_map(|epoch| Command::RaiseLevel { to: Level(2), epoch }),
         1 => (0..2000u32).prop_map(|count| Command::AllocateProducerIds { count }),
     ]
 }

@@ -53,8 +53,8 @@ fn acks_settings_take_every_level_with_a_response() {
 
 #[test]
 fn refusals_say_why() {
-    assert!(refusal("cleanup.policy", "compact").contains("doesn't compact topics yet"));
-    assert!(refusal("cleanup.policy", "compact,delete").contains("doesn't compact topics yet"));
+    assert!(refusal("cleanup.policy", "compact").contains("hutong cluster upgrade"));
+    assert!(refusal("cleanup.policy", "compact,delete").contains("hutong cluster upgrade"));
     assert!(refusal("compression.type", "zstd").contains("as their producer compressed them"));
     assert!(refusal("retention.ms", "-2").contains("at least -1"));
     assert!(refusal("retention.msec", "1").contains("retention.msec"));
@@ -118,4 +118,54 @@ fn a_later_level_keeps_what_does_nothing() {
     assert!(TopicConfig::from_map(&raw, ForAllTopics::NOTHING).is_err());
     let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
     assert_eq!(TopicConfig::from_map(&raw, all).unwrap().raw, raw);
+}
+
+fn at_level_two(pairs: &[(&str, &str)]) -> TopicConfig {
+    let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
+    TopicConfig::from_map(&pairs.iter().map(|&(k, v)| (k.into(), v.into())).collect(), all).unwrap()
+}
+
+#[test]
+fn retention_acts_only_with_delete_in_the_policy() {
+    let (compacted, limited) = (Some(Compaction::DEFAULT), (Some(5), Some(6)));
+    for (policy, compaction, retention) in [
+        ("delete", None, limited),
+        ("compact", compacted, (None, None)),
+        ("delete, compact", compacted, limited),
+        ("", None, (None, None)),
+    ] {
+        let config =
+            at_level_two(&[(CLEANUP_POLICY, policy), (RETENTION_MS, "5"), (RETENTION_BYTES, "6")]);
+        assert_eq!(config.compaction, compaction, "{policy}");
+        assert_eq!((config.retention_ms, config.retention_bytes), retention, "{policy}");
+    }
+}
+
+#[test]
+fn compaction_follows_its_settings() {
+    let config = at_level_two(&[
+        (CLEANUP_POLICY, "compact"),
+        (DIRTY_RATIO, "1e-2"),
+        (DELETE_RETENTION_MS, " 1"),
+        (MIN_LAG_MS, "2"),
+        (MAX_LAG_MS, "3"),
+        (SEGMENT_MS, "4"),
+        (SEGMENT_BYTES, "+50"),
+    ]);
+    let expected = Compaction {
+        dirty_ratio_ppm: 10_000,
+        delete_retention_ms: 1,
+        min_lag_ms: 2,
+        max_lag_ms: 3,
+        segment_ms: 4,
+        segment_bytes: 50,
+    };
+    assert_eq!(config.compaction, Some(expected));
+}
+
+/// The first level accepts such lags, and its catalogs must stay readable.
+#[test]
+fn lags_that_contradict_each_other_keep_records_for_the_longer_time() {
+    let config = at_level_two(&[(CLEANUP_POLICY, "compact"), (MIN_LAG_MS, "9"), (MAX_LAG_MS, "3")]);
+    assert_eq!(config.compaction.map(|it| (it.min_lag_ms, it.max_lag_ms)), Some((9, 9)));
 }

@@ -130,6 +130,7 @@ pub fn page(
         security::of_shard(&mut page, &shard, report);
         for group in &report.core.groups {
             of_group(&mut page, &shard, group);
+            dense_files(&mut page, &shard, group);
         }
     }
     consumer_groups(&mut page, consumers);
@@ -282,4 +283,17 @@ fn of_group(page: &mut Page, shard: &str, group: &GroupNumbers) {
     page.number(families::BATCHES, labels, group.batches);
     page.number(families::RECORDS, labels, group.records);
     page.number(families::RECORD_BYTES, labels, group.record_bytes);
+}
+
+fn dense_files(page: &mut Page, shard: &str, group: &GroupNumbers) {
+    let (id, settled) = (group.group.to_string(), &group.settled);
+    let labels = [shard, id.as_str()];
+    page.number(families::DENSE_FILES, labels, group.dense_files);
+    page.number(families::DENSE_BYTES, labels, group.dense_bytes);
+    page.number(families::SETTLED, labels, settled.settled_bytes);
+    page.number(families::MERGED, labels, settled.merged_bytes);
+    page.number(families::COMPACTED, labels, settled.compacted_bytes);
+    page.number(families::PULLED, labels, settled.pulled_bytes);
+    page.number(families::DENSE_DAMAGED, labels, settled.damaged);
+    page.number(families::MISSING, labels, settled.missing);
 }

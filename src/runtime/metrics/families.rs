@@ -150,7 +150,7 @@ families! {
     CACHE_HITS "hutong_fetch_cache_hits_total" Counter ["shard"]
         "Partitions in Fetch answers that came from the journal cache alone."
     CACHE_MISSES "hutong_fetch_cache_misses_total" Counter ["shard"]
-        "Partitions in Fetch answers that needed the journal on disk."
+        "Partitions in Fetch answers that needed the disk."
     READS_UNDER_WAY "hutong_fetches_under_way" Gauge ["shard"]
         "Fetch and ListOffsets requests that wait for records, the disk or their time."
     DAMAGED "hutong_damaged_entries_total" Counter ["shard"]
@@ -232,6 +232,34 @@ families! {
         "Records appended."
     RECORD_BYTES "hutong_group_record_bytes_total" Counter ["shard", "group"]
         "Bytes of record batches appended."
+
+    DENSE_FILES "hutong_group_dense_files" Gauge ["shard", "group"]
+        "Dense files of the group on this node."
+    DENSE_BYTES "hutong_group_dense_bytes" Gauge ["shard", "group"]
+        "Length of those files, with records that no longer count."
+    SETTLED "hutong_group_settled_bytes_total" Counter ["shard", "group"]
+        "Bytes of dense files that were made from the journal."
+    MERGED "hutong_group_merged_bytes_total" Counter ["shard", "group"]
+        "Bytes of dense files that merges have made from others."
+    COMPACTED "hutong_group_compacted_bytes_total" Counter ["shard", "group"]
+        "Bytes of record batches that compaction has gone through."
+    PULLED "hutong_group_pulled_bytes_total" Counter ["shard", "group"]
+        "Bytes of dense files that were made from the records of other nodes."
+    DENSE_DAMAGED "hutong_group_dense_damaged_total" Counter ["shard", "group"]
+        "Dense files, and blocks of them, that were found damaged."
+    MISSING "hutong_group_missing_ranges" Gauge ["shard", "group"]
+        "Ranges of offsets that this node lacks now, and must get from another one."
+
+    TOPIC_BYTES "hutong_topic_bytes" Gauge ["topic"]
+        "Bytes of record batches that this node keeps of a topic, in journals and dense files."
+    TOPIC_SETTLED "hutong_topic_settled_bytes" Gauge ["topic"]
+        "Those of them that are in dense files."
+    TOPIC_DIRTY "hutong_topic_dirty_ratio" Gauge ["topic"]
+        "Share of a compacted topic's settled bytes that no compaction has reached yet."
+    TOPIC_WAITS "hutong_topic_compaction_partitions" Gauge ["topic", "waits_for"]
+        "Partitions of a compacted topic on this node, by what their compaction waits for."
+    TOPICS_OMITTED "hutong_omitted_topics" Gauge []
+        "Topics without lines of their own, as there are too many."
 
     CONSUMER_MEMBERS "hutong_consumer_group_members" Gauge ["consumer_group"]
         "Members of a consumer group that is coordinated by this node."

@@ -17,9 +17,9 @@ use crate::shard::peers::visit::Visit;
 use crate::shard::report::lag::{OffsetsFrom, OffsetsPart};
 
 /// How long a result is reused, since a new one may take many questions.
-const PERIOD: Duration = Duration::from_secs(1);
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
 /// The time limit for all those questions.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for the questions to other nodes. As leaders, these should be running.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -47,7 +47,7 @@ pub struct ConsumerGroupLag {
 }
 
 /// The mailbox of a shard, if the shard answers.
-type Shard<'a> = Option<&'a flume::Sender<ShardMail>>;
+pub(super) type Shard<'a> = Option<&'a flume::Sender<ShardMail>>;
 
 /// The beginnings and ends of partitions, as far as they are known.
 type Ends = HashMap<PartitionKey, PartitionEnds>;

@@ -18,9 +18,11 @@ use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::collect::Page;
 use crate::runtime::metrics::http::Response;
 use crate::runtime::metrics::lag::LastSeen;
+use crate::runtime::metrics::topics::Topics;
 use crate::shard::boundary::ends::EndsPart;
 use crate::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use crate::shard::report::numbers::ShardNumbers;
+use crate::shard::report::topics::{TopicsFrom, TopicsPart};
 
 pub mod collect;
 pub mod families;
@@ -30,6 +32,7 @@ pub mod lag;
 pub mod process;
 mod security;
 pub mod text;
+mod topics;
 
 /// How long a shard may take to answer before it counts as stuck.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,6 +61,8 @@ pub enum Question {
     Offsets(OffsetsFrom, flume::Sender<OffsetsPart>),
     /// See [`Shard::ends`](crate::shard::Shard::ends).
     Ends(GroupId, u32, flume::Sender<EndsAnswer>),
+    /// See [`Shard::topic_sizes`](crate::shard::Shard::topic_sizes).
+    Topics(TopicsFrom, flume::Sender<TopicsPart>),
 }
 
 /// The ends of a group's partitions. Or the address of the group's leader, if it has one.
@@ -90,7 +95,7 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
     let consumers = LastSeen::new(facts.security.tls.dialer());
-    let mut asked = Asked { facts, at: None, consumers };
+    let mut asked = Asked { facts, at: None, consumers, topics: Topics::default() };
     std::thread::Builder::new()
         .name("metrics".to_string())
         .spawn(move || http::serve(&listener, |path| answer(path, &mut asked)))
@@ -105,6 +110,7 @@ struct Asked {
     facts: NodeFacts,
     at: Option<Instant>,
     consumers: LastSeen,
+    topics: Topics,
 }
 
 impl Asked {
@@ -122,7 +128,10 @@ impl Asked {
         // Stuck shards aren't asked, since they would use up the time of the others.
         let shards = self.facts.shards.iter().zip(&reports);
         let shards: Vec<_> = shards.map(|(shard, it)| it.as_ref().map(|_| shard)).collect();
-        collect::page(&self.facts, &reports, self.consumers.now(&shards))
+        let mut page = collect::page(&self.facts, &reports, self.consumers.now(&shards));
+        self.topics.refresh(&shards);
+        self.topics.report(&mut page);
+        page
     }
 }
 
@@ -207,7 +216,8 @@ mod tests {
         }
         ask_shards(&facts.shards);
         assert_eq!(inbox.len(), SHARD_MAIL_MAX, "no more is asked of one who doesn't listen");
-        let mut asked = Asked { facts, at: None, consumers: LastSeen::default() };
+        let mut asked =
+            Asked { facts, at: None, consumers: LastSeen::default(), topics: Topics::default() };
         let ready = answer("/ready", &mut asked);
         assert!(ready.head().starts_with("HTTP/1.1 503 "), "{}", ready.head());
     }

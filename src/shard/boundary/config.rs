@@ -44,6 +44,10 @@ pub struct ShardConfig {
     pub segment_bytes: u64,
     /// The memory for journal caches. The shard's groups share it evenly.
     pub journal_cache_bytes: usize,
+    /// How many bytes the shard's journals keep together before their records are settled.
+    pub journal_bytes: u64,
+    /// How many keys one round of compaction can know.
+    pub compaction_keys: usize,
     /// How many journal bytes are read per second to look for damage. 0 turns that off.
     pub scrub_bytes_per_second: u64,
     /// The number of journal bytes between two checkpoints of a group.
@@ -97,6 +101,8 @@ pub(crate) mod tests {
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES_MIN,
             journal_cache_bytes: 1 << 20,
+            journal_bytes: u64::MAX,
+            compaction_keys: 1000,
             scrub_bytes_per_second: 0,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             auto_create_topics: false,

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
+use crate::dense::Report;
 use crate::journal::source::GroupFiles;
+pub use crate::model::failure::IoFailure;
 use crate::model::ids::{ConnectionId, GroupId, ListenerId, ReadId, SegmentId, ShardId, WriteId};
 use crate::model::position::Position;
 use crate::model::release::Level;
@@ -40,6 +42,10 @@ pub enum Input<P> {
     JournalWritten { group: GroupId, write: WriteId, result: Result<(), IoFailure> },
     /// `Output::ReadJournal` is done.
     JournalRead { group: GroupId, read: ReadId, result: Result<P, IoFailure> },
+    /// `Output::ReadDense` is done.
+    DenseRead { read: u64, result: Result<P, IoFailure> },
+    /// `Output::RunJob` is done.
+    JobDone(Box<Report>),
     /// `Output::WriteVote` is done. The page is on disk, or the write has failed.
     VoteWritten { group: GroupId, result: Result<(), IoFailure> },
     /// `Output::CreateSegment` is done. The file is on disk with its header, zeros and name, or it
@@ -66,15 +72,4 @@ pub struct DiskSpace {
     pub total: u64,
     /// How much of it this process may still use.
     pub free: u64,
-}
-
-/// Why a disk operation failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum IoFailure {
-    /// The disk is full, or the quota is used up. It may succeed later.
-    #[error("no space left on the device")]
-    NoSpace,
-    /// Any other error, in the system's words.
-    #[error("{0}")]
-    Failed(String),
 }

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::model::ids::{ConnectionId, GroupId, ReadId, SegmentId, ShardId, WriteId};
+use crate::dense::Job;
+use crate::model::ids::{ConnectionId, DenseId, GroupId, ReadId, SegmentId, ShardId, WriteId};
 use crate::model::position::Position;
 use crate::model::release::Level;
 use crate::security::audit::AuditEvent;
@@ -43,6 +44,14 @@ pub enum Output<P> {
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
     /// bytes lie within the file.
     ReadJournal { group: GroupId, read: ReadId, segment: SegmentId, at: u64, bytes: usize },
+    /// Read `bytes` bytes at byte `at` of a dense file. Both numbers are aligned. The file may be
+    /// removed meanwhile, and the read may fail then.
+    ReadDense { group: GroupId, file: DenseId, read: u64, at: u64, bytes: usize },
+    /// Delete a dense file. It does no harm if the file is back after a crash.
+    RemoveDense { group: GroupId, file: DenseId },
+    /// Do the steps of a job, away from the shard's thread. It gets exactly one `Input::JobDone`,
+    /// unless the node stops. A group has one job of each lane at a time.
+    RunJob(Box<Job>),
     /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one
     /// such write at a time.
     WriteVote { group: GroupId, at: u64, page: P },

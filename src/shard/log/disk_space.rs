@@ -178,10 +178,10 @@ impl<P: Page> Log<P> {
     }
 
     /// Refuses waiting entries that must not use up the reserve. These are new partitions, whose
-    /// creators get an error, and log starts that retention has moved, unless they free a segment.
+    /// creators get an error, and log starts that retention has moved, unless they free a file.
     /// Such log starts come again and again, and would use more space in the end than they free.
     fn turn_away(&mut self) {
-        let frees = self.frees_segment();
+        let frees = self.frees_space();
         let (kept, away) = std::mem::take(&mut self.control).into_iter().partition(|item| {
             let ControlItem::Command { command, .. } = item else {
                 return frees || !matches!(item, ControlItem::LogStart { request: None, .. });
@@ -193,19 +193,19 @@ impl<P: Page> Log<P> {
         self.lost.extend(away);
     }
 
-    /// Whether the oldest segment can be deleted once all waiting log starts have moved.
-    fn frees_segment(&self) -> bool {
+    /// Whether the oldest segment or a dense file can go once all waiting log starts have moved.
+    fn frees_space(&self) -> bool {
         let moves = self.control.iter().filter_map(|item| match item {
             ControlItem::LogStart { partition, offset, .. } => Some((*partition, *offset)),
             _ => None,
         });
         let moves: BTreeMap<PartitionKey, Offset> = moves.collect();
         let oldest = |partition: &Partition| match moves.get(&partition.key) {
-            Some(start) if *start >= partition.log_end() => None,
-            Some(start) => partition.index.position_of(*start),
+            Some(start) => partition.position_from(*start),
             None => partition.oldest_position(),
         };
-        !moves.is_empty() && self.is_behind_first_segment(self.oldest_needed(oldest))
+        self.settled.frees_file(&moves)
+            || (!moves.is_empty() && self.is_behind_first_segment(self.oldest_needed(oldest)))
     }
 
     fn oldest_needed(&self, oldest: impl Fn(&Partition) -> Option<Position>) -> Position {

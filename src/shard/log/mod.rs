@@ -31,6 +31,7 @@ use crate::shard::log::outcome::PendingProduce;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::pending_responses::{PendingResponses, Progress};
 use crate::shard::log::request_queue::RequestQueue;
+use crate::shard::log::settled::Settled;
 
 pub mod append;
 pub mod checkpoint;
@@ -44,6 +45,7 @@ pub mod pending_responses;
 pub mod replay;
 pub mod request_queue;
 pub mod retention;
+pub mod settled;
 
 /// The log of a group.
 pub struct Log<P> {
@@ -51,6 +53,7 @@ pub struct Log<P> {
     pub journal: Journal<P>,
     pub replica: Replica,
     pub partitions: Partitions,
+    pub settled: Settled,
     /// The committed state of the consumer groups that this group stores.
     pub consumer_groups: Store,
     pub queue: RequestQueue,
@@ -116,6 +119,7 @@ impl<P: Page> Log<P> {
             journal: parts.journal,
             replica: parts.replica,
             partitions: parts.partitions,
+            settled: Settled::default(),
             consumer_groups: parts.consumer_groups,
             queue: RequestQueue::default(),
             pending: PendingResponses::default(),

@@ -67,6 +67,11 @@ impl Upkeep {
         due
     }
 
+    /// Makes the next check due now.
+    pub fn hurry(&mut self, now: Time) {
+        self.next = now;
+    }
+
     /// When the next check is due.
     pub fn next(&self) -> Time {
         self.next
@@ -138,7 +143,8 @@ fn moves<P: Page>(
             bytes: config.retention_bytes,
         };
         let end = partition.high_watermark();
-        if let Some(offset) = partition.index.retained_from(&retention, end)
+        let settled = log.settled.retained_from(partition, &retention);
+        if let Some(offset) = partition.index.retained_from(&retention, end).max(settled)
             && offset > partition.log_start()
         {
             removed.records += offset.0 - partition.log_start().0;
@@ -155,6 +161,6 @@ fn moves<P: Page>(
 pub fn trim<P: Page>(log: &mut Log<P>, pinned: Option<Position>) -> usize {
     let oldest = log.partitions.iter().filter_map(|partition| partition.oldest_position()).min();
     let needed = oldest.unwrap_or(Position(u64::MAX));
-    let needed = pinned.map_or(needed, |pinned| pinned.min(needed));
+    let needed = pinned.into_iter().chain(log.settled.pin()).fold(needed, Position::min);
     log.journal.trim(needed.min(log.checkpoint.position))
 }

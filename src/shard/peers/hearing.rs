@@ -15,6 +15,7 @@ use crate::shard::peers::hello::VISITOR;
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
 use crate::shard::peers::link::Asked;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::Visit;
 use crate::shard::peers::wire::{self, MembersTold, Request};
@@ -69,6 +70,10 @@ pub enum PeerEvent {
     /// The answer to a request for the journal entry that follows position `at`. `bytes` is `None`
     /// if the other node doesn't have it.
     Entry { from: NodeId, group: GroupId, at: Position, bytes: Option<Bytes> },
+    /// Another member asks about a group's settled records.
+    AsksSettled { group: GroupId, question: SettledQuestion, reply: ReplyTo },
+    /// The answer to such a question.
+    Settled { from: NodeId, group: GroupId, number: u64, answer: SettledAnswer },
     /// The cluster is about to rise to this level, and this node must mark its data directory for
     /// it.
     AsksMark { level: Level, reply: ReplyTo },
@@ -201,6 +206,9 @@ impl<P> Peers<P> {
                 PeerEvent::Part { group, head, bytes: wire::share(bytes, part), reply }
             }
             Request::Journal(question) => PeerEvent::Asked { question, reply },
+            Request::Settled { group, question } => {
+                PeerEvent::AsksSettled { group, question, reply }
+            }
             Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
             Request::Give { node, place, entry } => {
                 PeerEvent::Given { from: node, place, entry: wire::share(bytes, entry) }
@@ -256,7 +264,11 @@ impl<P> Peers<P> {
                 let layout = wire::layout(payload).map_err(|error| error.to_string())?;
                 self.events.extend(layout.map(|layout| PeerEvent::Layout(Box::new(layout))));
             }
-            (Asked::Nothing, _) => {}
+            (Asked::Settled { group, number }, Some(from)) => {
+                let answer = SettledAnswer::decode(payload).map_err(|error| error.to_string())?;
+                self.events.push(PeerEvent::Settled { from, group, number, answer });
+            }
+            (Asked::Nothing, _) | (Asked::Settled { .. }, None) => {}
             (
                 Asked::Raft { .. } | Asked::Where { .. } | Asked::Entry { .. } | Asked::Mark,
                 None,

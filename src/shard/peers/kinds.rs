@@ -102,4 +102,6 @@ requests! {
     Led      = 19, since 7, from All,   answer Full;
     Damaged  = 20, since 7, from All,   answer Full;
     Give     = 21, since 7, from All,   answer Empty;
+    Records  = 22, since 8, from Nodes, answer Full;
+    Cleaned  = 23, since 8, from Nodes, answer Full;
 }

@@ -36,6 +36,10 @@ pub enum Asked {
     Members {
         group: GroupId,
     },
+    Settled {
+        group: GroupId,
+        number: u64,
+    },
     /// The journal entry that follows position `at`.
     Entry {
         group: GroupId,

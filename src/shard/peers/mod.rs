@@ -28,6 +28,7 @@ use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
 use crate::shard::peers::link::{Asked, Link, Peer, Place};
 use crate::shard::peers::refusal::Refused;
+use crate::shard::peers::settled_wire::SettledAnswer;
 use crate::shard::peers::trust::Trust;
 use crate::shard::peers::wire::Request;
 
@@ -41,6 +42,7 @@ mod layouts;
 pub mod link;
 pub mod refusal;
 pub mod repair_wire;
+pub mod settled_wire;
 pub mod snapshot_wire;
 mod speaking;
 pub mod trust;
@@ -290,8 +292,15 @@ impl<P> Peers<P> {
             self.dials.lost(place, now);
         }
         for (_, asked) in link.outstanding.give_up() {
-            if let Asked::Propose { proposal } = asked {
-                self.events.push(PeerEvent::Proposed { proposal, version: None });
+            match (asked, link.peer) {
+                (Asked::Propose { proposal }, _) => {
+                    self.events.push(PeerEvent::Proposed { proposal, version: None });
+                }
+                (Asked::Settled { group, number }, Some(peer)) => {
+                    let (from, answer) = (peer.place.node, SettledAnswer::Nothing);
+                    self.events.push(PeerEvent::Settled { from, group, number, answer });
+                }
+                _ => {}
             }
         }
         if let Some(Peer { place, .. }) = link.peer

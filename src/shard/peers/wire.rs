@@ -17,6 +17,7 @@ use crate::shard::peers::hello::Hello;
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::settled_wire::SettledQuestion;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::{self, Visit};
 
@@ -105,6 +106,11 @@ pub enum Request<'a> {
     },
     /// Asks what the receiver's journal of a group holds at some place.
     Journal(JournalQuestion),
+    /// Asks about the settled records of a group.
+    Settled {
+        group: GroupId,
+        question: SettledQuestion,
+    },
     /// Asks which entries of a group are damaged at the receiver, and couldn't be repaired from any
     /// running node.
     Damaged {
@@ -153,6 +159,7 @@ impl Request<'_> {
             Request::Unfit { .. } => RequestKind::Unfit,
             Request::Mark { .. } => RequestKind::Mark,
             Request::Journal(question) => question.kind(),
+            Request::Settled { question, .. } => question.kind(),
             Request::Damaged { .. } => RequestKind::Damaged,
             Request::Give { .. } => RequestKind::Give,
         })
@@ -207,6 +214,10 @@ impl Request<'_> {
             }
             Request::Mark { level } => out.extend(level.0.to_le_bytes()),
             Request::Journal(question) => question.encode(out),
+            Request::Settled { group, question } => {
+                out.extend(group.0.to_le_bytes());
+                question.encode(out);
+            }
             Request::Give { node, place, entry } => {
                 out.extend(node.0.to_le_bytes());
                 place.encode(out);
@@ -266,6 +277,10 @@ impl Request<'_> {
                 let group = reader.group()?;
                 reader.end()?;
                 Request::Damaged { group }
+            }
+            RequestKind::Records | RequestKind::Cleaned => {
+                let group = reader.group()?;
+                Request::Settled { group, question: SettledQuestion::decode(kind, reader)? }
             }
             RequestKind::Give => {
                 let node = NodeId(reader.u32()?);

@@ -152,6 +152,7 @@ fn told<P: Page>(group: &Group<P>, at: Position, found_by: FoundBy, is_mendable:
         }
         FoundBy::CatchUp => "a member that is behind needs it".to_string(),
         FoundBy::Scrub => "the scrub has found it".to_string(),
+        FoundBy::Settling => "the journal is not settled beyond it".to_string(),
         FoundBy::Comparison => "a comparison with another node has found it".to_string(),
         FoundBy::Disk => "the disk can't read it".to_string(),
     };

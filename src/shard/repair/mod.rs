@@ -192,6 +192,8 @@ pub enum FoundBy {
     /// The leader, while it read for a member that lacks entries.
     CatchUp,
     Scrub,
+    /// A job that moves records to a dense file.
+    Settling,
     /// Another node or a tool that compares journals.
     Comparison,
     /// A consumer whose chunk the disk could not read.

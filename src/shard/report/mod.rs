@@ -2,3 +2,4 @@
 
 pub mod lag;
 pub mod numbers;
+pub mod topics;

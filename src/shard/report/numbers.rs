@@ -6,6 +6,7 @@ use crate::journal::page::Page;
 use crate::model::position::LogIndex;
 use crate::model::qos::Qos;
 use crate::shard::counters::{AccessMetrics, ApiTraffic, FetchMetrics, Stages};
+use crate::shard::log::settled::SettledMetrics;
 use crate::shard::peers::PeerMetrics;
 use crate::shard::repair::RepairMetrics;
 use crate::shard::repair::scrub::Scrub;
@@ -103,6 +104,11 @@ pub struct GroupNumbers {
     pub batches: u64,
     pub records: u64,
     pub record_bytes: u64,
+    /// How many dense files it has. `dense_bytes` is their length together.
+    pub dense_files: usize,
+    pub dense_bytes: u64,
+    /// What the jobs on them have done.
+    pub settled: SettledMetrics,
 }
 
 impl<P: Page> Shard<P> {
@@ -185,6 +191,9 @@ impl<P: Page> Group<P> {
             batches: metrics.batches,
             records: metrics.records,
             record_bytes: metrics.record_bytes,
+            dense_files: self.log.settled.shelf.file_count(),
+            dense_bytes: self.log.settled.shelf.file_bytes(),
+            settled: self.log.settled.metrics,
         }
     }
 

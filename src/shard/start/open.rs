@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::coordinator::Store;
+use crate::dense::Shelf;
 use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use crate::journal::page::Page;
 use crate::journal::recovery::{self, Cut, JournalFiles, RecoverError, Recovered};
@@ -22,6 +23,7 @@ use crate::shard::log::entry::{AppendedEntry, ControlItem};
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::replay::replay;
+use crate::shard::log::settled::Settled;
 use crate::shard::repair::at_start::{Believed, DamageAtStart};
 use crate::shard::replication::Group;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
@@ -40,6 +42,23 @@ pub struct Opened<P> {
 /// # Errors
 /// A message with the group, segment and position of what can't be trusted.
 pub fn open_group<P: Page>(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    source: &mut dyn SegmentSource,
+) -> Result<Opened<P>, String> {
+    let mut opened = open_journal(config, files, source)?;
+    let (group, mut settled) = (files.group, Settled::new(Shelf::open(files, source)));
+    for (file, why) in &settled.shelf.unreadable {
+        opened.notes.push(format!("group {group}: dense file {file} can't be read: {why}"));
+    }
+    if !opened.group.is_filling() {
+        settled.adopt(&opened.group.partitions);
+    }
+    opened.group.log.settled = settled;
+    Ok(opened)
+}
+
+fn open_journal<P: Page>(
     config: &ShardConfig,
     files: &GroupFiles,
     source: &mut dyn SegmentSource,

@@ -1,5 +1,7 @@
 //! What applied entries change in the shard, and who is told about it.
 
+use std::time::Duration;
+
 use crate::journal::page::Page;
 use crate::model::time::Now;
 use crate::shard::Shard;
@@ -43,6 +45,11 @@ impl<P: Page> Shard<P> {
         // This happens only once, however many log starts have moved, because it checks every
         // partition.
         for index in trimmable {
+            let settled = &mut self.groups.at_mut(index).log.settled;
+            if settled.shelf.file_count() > 0 {
+                // Not at once, because Kafka Streams moves log starts all the time.
+                settled.plan_by(now.time + Duration::from_secs(1));
+            }
             self.groups.at_mut(index).trim();
             self.groups.at_mut(index).log.give_out(&mut self.outputs);
         }

@@ -37,6 +37,10 @@ impl<P: Page> Shard<P> {
                 }
                 ReadFor::Repair => self.repair().on_repair_read(read, result.ok(), now),
             },
+            Input::DenseRead { read, result } => self.on_dense_read(read, result, now),
+            Input::JobDone(report) => {
+                self.settle(report.group, now, |settle| settle.on_report(*report));
+            }
             Input::VoteWritten { group, result } => match result {
                 Ok(()) => self.with(group, |group| group.log.on_vote_written()),
                 Err(failure) => self.fatal(group, "writing the vote", failure),

@@ -270,7 +270,10 @@ impl<P: Page> Shard<P> {
 
     /// Deletes the groups that this node no longer belongs to. Called between two turns.
     pub(crate) fn let_go(&mut self) {
-        let quiet = |group: &GroupId| self.groups.get(*group).is_none_or(|group| group.is_quiet());
+        let quiet = |group: &GroupId| {
+            self.groups.get(*group).is_none_or(|group| group.is_quiet())
+                && self.settling.get(group).is_none_or(|plan| plan.is_quiet())
+        };
         let done: Vec<GroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
         for group in done {
             self.holdings.leaving.remove(&group);
@@ -278,6 +281,7 @@ impl<P: Page> Shard<P> {
             self.answer_for(removed);
             self.fetches.on_truncated(group, Position(0));
             self.repairs.forget(group);
+            self.settling.remove(&group);
             // If the group ever returns, it must open like one that has lost its journal. Members
             // that don't know of the removal may still count on what this node had acknowledged.
             let checkpoint = Bytes::from(marker(group, None));

@@ -21,6 +21,7 @@ pub mod nodes;
 mod repairs;
 mod requests;
 pub mod serving;
+mod settling;
 mod snapshots;
 mod upkeep;
 mod visits;
@@ -49,6 +50,8 @@ impl<P: Page> Shard<P> {
         // Requests whose deadline has passed get an error, and old records are deleted.
         self.expire(now);
         self.retire(now);
+        // Records that stay leave the journals for dense files.
+        self.plan_settling(now);
         // Sessions follow changed users and ACLs, and logins that take too long end.
         self.tend_access(now);
         // A new layout may give this node groups. Changes of the catalog go to the node that leads

@@ -186,6 +186,12 @@ impl<P: Page> Shard<P> {
             PeerEvent::Entry { from, group, at, bytes } => {
                 self.repair().on_entry(from, group, at, bytes)
             }
+            PeerEvent::AsksSettled { group, question, reply } => {
+                self.on_settled_question(group, question, reply, now);
+            }
+            PeerEvent::Settled { from, group, number, answer } => {
+                self.settle(group, now, |settle| settle.on_answer(from, number, answer));
+            }
             PeerEvent::Lost { reason } => self.outputs.push_back(Output::Fatal { reason }),
             PeerEvent::Note(line) => {
                 self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });

@@ -19,6 +19,7 @@ impl<P: Page> Shard<P> {
         self.repair().go_on(now.time);
         for outcome in self.repairs.take_outcomes() {
             self.repair().on_outcome(&outcome);
+            self.settle(outcome.group, now, |it| it.on_journal_repair(outcome.at, outcome.mended));
             let (fetches, mut parts) = self.fetch_parts();
             fetches.on_repair(now.time, outcome.group, outcome.at, outcome.mended, &mut parts);
         }

@@ -145,6 +145,9 @@ impl<P: Page> Shard<P> {
         let catalog = open::go_on_from(&self.config, group, checkpoint);
         group.snapshots.metrics.received += 1;
         let standing = group.standing();
+        if let Some(leader) = self.cluster.leading(id).filter(|_| replies.is_empty()) {
+            self.peers.tell_standing(leader.node, id, standing);
+        }
         for to in replies {
             self.answer_standing(to, standing);
         }

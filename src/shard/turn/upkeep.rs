@@ -61,6 +61,7 @@ impl<P: Page> Shard<P> {
         // Segments can also become useless after a shutdown or when a topic is deleted. Then no log
         // start moves that would free them, and the next checkpoint may be far away.
         for index in 0..self.groups.len() {
+            self.groups.at_mut(index).log.settled.plan_now();
             if self.groups.at_mut(index).trim() > 0 {
                 self.groups.at_mut(index).log.give_out(&mut self.outputs);
             }
@@ -84,6 +85,7 @@ impl<P: Page> Shard<P> {
             let catalog = (group.id == CATALOG_GROUP).then_some(&self.control.catalog);
             let bytes = Bytes::from(checkpoint::encode(group, catalog));
             group.log.checkpoint.take(applied, bytes);
+            group.log.settled.on_checkpoint_taken();
         }
         let flushed = group.progress().flush;
         if let Some((until, bytes)) = group.log.checkpoint.poll(flushed) {
@@ -115,6 +117,7 @@ impl<P: Page> Shard<P> {
         let group = self.groups.at_mut(index);
         group.log.checkpoint.done(position, written);
         if written {
+            group.log.settled.on_checkpoint_written();
             group.trim();
             self.groups.at_mut(index).log.give_out(&mut self.outputs);
         }
@@ -127,6 +130,9 @@ impl<P: Page> Shard<P> {
         result: Result<(), IoFailure>,
         now: Now,
     ) {
+        if result.is_ok() {
+            self.on_journal_grown(group, now);
+        }
         let Some(created) = self.groups.get_mut(group) else { return };
         if result == Err(IoFailure::NoSpace) && created.space_deadline().is_none() {
             let what = match created.has_nothing_left() {

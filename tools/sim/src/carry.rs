@@ -111,6 +111,7 @@ impl World {
         let deadline = running.shard.next_deadline().unwrap_or(Time::NEVER).0;
         let elected = self.checks.turned(place, &running.shard, self.now)?;
         self.check_level()?;
+        self.check_retention()?;
         for (group, term) in elected {
             self.checks.durability.elected(group, node, &self.away_from(node));
             self.trace.event(self.now, &[10], || {
@@ -123,6 +124,7 @@ impl World {
                 return Ok(());
             }
         }
+        self.check_shelves(place)?;
         self.plan_wake(place, deadline);
         self.all_stopped(node)
     }

@@ -61,6 +61,8 @@ pub enum What {
         name: String,
     },
     Configure,
+    /// Changes a topic's `cleanup.policy`.
+    ChangePolicy,
     /// A step of a login, or a request about users, ACLs or quotas.
     Access,
     /// Adds or removes nodes or groups.

@@ -13,7 +13,7 @@ use hutong::journal::format::ENTRY_HEADER_BYTES;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
 use hutong::limits::{ENTRY_ALIGN_BYTES, JOURNAL_WRITES_IN_FLIGHT_MAX, REPAIRS_IN_FLIGHT_MAX};
-use hutong::model::ids::{GroupId, ReadId, SegmentId, WriteFor, WriteId};
+use hutong::model::ids::{DenseId, GroupId, ReadId, SegmentId, WriteFor, WriteId};
 use hutong::model::position::Position;
 use hutong::model::release::Level;
 use hutong::replica::vote::VOTE_FILE_BYTES;
@@ -22,6 +22,7 @@ use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::log::checkpoint;
 use hutong::shard::log::marker::is_marker;
 
+use crate::dense::files::DenseFiles;
 use crate::lie::Lie;
 use crate::random::Random;
 use crate::segment::Segment;
@@ -36,6 +37,7 @@ const SPARES_MAX: usize = 2;
 pub struct Disk {
     segment_bytes: u64,
     groups: BTreeMap<u32, Files>,
+    pub dense: DenseFiles,
     /// The nodes of the cluster, as this node last stored them.
     known_nodes: Vec<NodeAddress>,
     /// The level that the data directory is marked for.
@@ -139,6 +141,7 @@ impl Disk {
         Disk {
             segment_bytes,
             groups: groups.map(|group| (group, Files::default())).collect(),
+            dense: DenseFiles::default(),
             known_nodes: Vec::new(),
             marked: Level::FIRST,
             operations: BTreeMap::new(),
@@ -346,6 +349,7 @@ impl Disk {
     /// Loses all data and all operations in progress.
     pub fn wipe(&mut self) {
         self.groups.clear();
+        self.dense = DenseFiles::default();
         self.known_nodes.clear();
         self.operations.clear();
         self.helper.clear();
@@ -510,6 +514,7 @@ impl Disk {
         let vote = std::mem::take(&mut files.vote);
         let checkpoint = Some(checkpoint.to_vec());
         *files = Files { vote, checkpoint, is_gone: true, ..Files::default() };
+        self.dense.remove_group(group);
     }
 
     /// Returns the data that was replaced.
@@ -744,6 +749,7 @@ impl Disk {
         let files = &self.groups[&group.0];
         GroupFiles {
             segments: files.segments.keys().copied().map(SegmentId).collect(),
+            dense: self.dense.list(group),
             vote: files.vote.clone(),
             checkpoint: files.checkpoint.clone(),
             ..GroupFiles::new(group)
@@ -767,6 +773,16 @@ impl SegmentSource for Disk {
         let file = self.files(group).segments.get(&segment.0).ok_or("no such file")?;
         file.read(at, into);
         Ok(())
+    }
+
+    fn read_dense(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        self.dense.read((group, file), at, into)
     }
 
     /// Small enough for a CPU's cache, because most of the data is zeros.

@@ -18,6 +18,8 @@ pub enum Event {
     Mesh { node: usize, life: u64, from: ShardId, to: ShardId },
     /// An operation of a disk is done.
     Disk { node: usize, operation: u64 },
+    /// A job takes a step, or another work on dense files is done.
+    Work { node: usize, life: u64, shard: u16, number: u64 },
     /// A node's dial has reached the other node, or has failed.
     Dial { link: u64, since: u64 },
     /// Something reaches one end of a connection between two nodes.
@@ -44,6 +46,8 @@ pub enum Event {
     Fail,
     /// A bit flips on a disk.
     Rot,
+    /// A dense file is damaged or lost.
+    Damage,
     /// A node's disk is lost with all data.
     Wipe,
     /// A wall clock is changed.

@@ -15,6 +15,8 @@ use crate::world::{Phase, World};
 /// How long a node may take to stop. In a cluster, a clean stop may be impossible because a group
 /// has no leader.
 const STOP_TIMEOUT: u64 = 5 * SECOND;
+/// The mean time for which a node stays off so that it needs a snapshot.
+const LONG_ABSENCE: u64 = 25 * SECOND;
 
 impl World {
     /// Kills a node or stops it cleanly.
@@ -88,6 +90,7 @@ impl World {
         // progress.
         host.disk.crash(&mut self.random);
         host.mending.clear();
+        self.end_work(node)?;
         self.hang_up(node);
         let of_node = self.connections.iter().filter(|(_, c)| c.place.node == node);
         let connections: Vec<u64> = of_node.map(|(id, _)| *id).collect();
@@ -111,9 +114,15 @@ impl World {
         self.topics.forget_leaders(node);
         if self.random.chance(20) && !clean {
             // The clock may change while a machine starts.
-            self.hosts[node].wallclock_ahead += self.random.between(0, 4000) as i64 - 2000;
+            self.step_clock(node, 2000);
         }
-        let at = self.now + self.random.around(self.plan.restart);
+        // While one node stays away for long, the others settle and trim what it lacks.
+        let is_only = self.hosts.iter().filter(|it| it.node.is_none() && !it.is_gone).count() == 1;
+        let may_stay =
+            self.plan.settling.dwells && self.is_cluster() && self.is_loaded() && is_only;
+        let stays = may_stay && self.random.chance(15);
+        let at =
+            self.now + self.random.around(if stays { LONG_ABSENCE } else { self.plan.restart });
         self.events.push(at, Event::Start { node });
         Ok(())
     }
@@ -218,6 +227,7 @@ impl World {
             let host = &mut self.hosts[node];
             host.full_until = until;
             host.full_last = until;
+            host.disk.dense.reserve = self.plan.segment_bytes;
             host.full_since_start = true;
             self.trace.event(self.now, &[55, node as u64, until], || {
                 format!("the disk of node {node} is full until {until}")
@@ -261,9 +271,15 @@ impl World {
             return;
         }
         let node = self.random_node();
-        self.hosts[node].wallclock_ahead += self.random.between(0, 6000) as i64 - 3000;
+        self.step_clock(node, 3000);
         let next = self.now + self.random.around(self.plan.step_every);
         self.events.push(next, Event::Step);
+    }
+
+    fn step_clock(&mut self, node: usize, max_ms: u64) {
+        let step = self.random.between(0, 2 * max_ms) as i64 - max_ms as i64;
+        self.hosts[node].wallclock_ahead += step;
+        self.checks.compaction.clock_steps_ms += step.abs();
     }
 
     pub(crate) fn disconnect_someone(&mut self) {

@@ -1,11 +1,12 @@
 //! A machine: its disk, its clocks, its current faults, and its process if that runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hutong::model::ids::{GroupId, WriteId};
 use hutong::model::position::Position;
 use hutong::model::time::{Now, Time, Wallclock};
 
+use crate::dense::work::Work;
 use crate::disk::Disk;
 use crate::node::Node;
 use crate::plan::MS;
@@ -48,6 +49,12 @@ pub struct Host {
     pub mended_at: u64,
     /// Damaged entries that are being written again.
     pub mending: BTreeMap<(GroupId, WriteId), Position>,
+    /// The work on dense files that is under way.
+    pub work: BTreeMap<u64, Work>,
+    /// The groups whose files have changed since `checkers/shelves` has seen them.
+    pub unchecked: BTreeSet<GroupId>,
+    /// When damage to dense files was last found to be over.
+    pub dense_mended_at: u64,
     /// No shard takes a turn before this time.
     pub paused_until: u64,
     /// The process can't start until other nodes have repaired its journals.
@@ -85,6 +92,9 @@ impl Host {
             rotten: Vec::new(),
             mended_at: 0,
             mending: BTreeMap::new(),
+            work: BTreeMap::new(),
+            unchecked: BTreeSet::new(),
+            dense_mended_at: 0,
             paused_until: 0,
             awaits_others: false,
             is_gone: false,
@@ -116,6 +126,11 @@ impl Host {
         self.full_until = 0;
         self.slow_until = 0;
         self.failing_until = 0;
+    }
+
+    /// Whether a journal or a dense file may be damaged.
+    pub fn is_damaged(&self) -> bool {
+        !self.rotten.is_empty() || !self.disk.dense.damaged.is_empty()
     }
 
     /// Whether the process runs and wasn't told to stop.

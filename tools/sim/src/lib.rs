@@ -10,6 +10,7 @@
 //! - `host`, `node`, `disk` and `network` are the simulated machines.
 //! - `carry` and `storage` do the driver's part.
 //! - `faults`, `rot` and `membership` have the faults, and add and remove nodes.
+//! - `dense` has the files of settled records, the jobs on them, and their faults.
 //! - `access` has the settings of runs with security.
 //! - `clients`, `replies` and `group_replies` are the load.
 //! - `checkers` has the rules that must always hold.
@@ -20,6 +21,7 @@ pub mod carry;
 pub mod checkers;
 pub mod clients;
 pub mod connection;
+pub mod dense;
 pub mod disk;
 pub mod events;
 pub mod faults;
@@ -53,6 +55,9 @@ pub struct Options {
     pub nodes: usize,
     /// The planted bug.
     pub lie: Lie,
+    /// Whether the seed may choose small journals and compacted topics. Without them, a seed that
+    /// once found a bug elsewhere keeps its run.
+    pub settles: bool,
     /// Whether to print all events to standard error.
     pub print: bool,
 }
@@ -60,7 +65,7 @@ pub struct Options {
 impl Options {
     /// The options for a cluster of `nodes` nodes without a planted bug.
     pub fn new(seed: u64, nodes: usize) -> Options {
-        Options { seed, nodes, lie: Lie::Honest, print: false }
+        Options { seed, nodes, lie: Lie::Honest, settles: true, print: false }
     }
 }
 
@@ -110,6 +115,7 @@ pub struct Report {
     pub logins: u64,
     /// Acknowledged changes of users, ACLs and quotas.
     pub access_changes: u64,
+    pub dense: dense::Counts,
 }
 
 impl Report {
@@ -142,6 +148,7 @@ impl Report {
         self.rises += other.rises;
         self.logins += other.logins;
         self.access_changes += other.access_changes;
+        self.dense.add(other.dense);
     }
 }
 

@@ -53,6 +53,27 @@ pub enum Lie {
     KeepsOldPassword,
     /// An ACL for one user reaches the node as one for all users.
     GrantsToAll,
+    /// Settling leaves out the first records of each partition.
+    LeavesRunOut,
+    /// After a crash, the newest dense file is missing. So a journal is trimmed before the file is
+    /// on disk.
+    ForgetsDenseFile,
+    /// A bit flips in the head of a batch, and the checksum of its block doesn't show that.
+    SealsWithoutHead,
+    /// Compaction doesn't spare the last record of a partition.
+    DropsLastRecord,
+    /// A node drops tombstones without asking the other members.
+    DropsTombstonesAlone,
+    /// A node drops tombstones once the running members have compacted that far.
+    ForgetsMembersThatAreDown,
+    /// The last batch of each block from another node is lost.
+    PullsTooLittle,
+    /// Dense files are never removed.
+    KeepsDeadFiles,
+    /// Settling achieves nothing, so journals grow without end.
+    NeverSettles,
+    /// The shard takes new blocks for much older than they are, so they expire at once.
+    BackdatesBlocks,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.

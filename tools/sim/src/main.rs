@@ -11,6 +11,7 @@ use hutong_sim::{Options, Report, run};
 
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
+                  [--large-journals]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -18,6 +19,8 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --jobs N      so many seeds at a time, each in a thread of its own (default 1)
   --keep-going  run the other seeds too when one fails; a panic ends all in a release build
   --trace       write all that happens to standard error
+  --large-journals
+                leave out small journals, compacted topics and damage to dense files
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -35,6 +38,7 @@ struct Arguments {
     jobs: usize,
     keep_going: bool,
     trace: bool,
+    settles: bool,
 }
 
 /// The combined results of all threads.
@@ -64,11 +68,11 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let Arguments { from, to, nodes, jobs, keep_going, .. } = arguments;
+    let Arguments { from, to, nodes, jobs, keep_going, settles, .. } = arguments;
     if !keep_going || cfg!(panic = "abort") {
         // A release build ends at a panic, so the hook must print the seed.
         std::panic::set_hook(Box::new(move |info| {
-            fail(SEED.get(), nodes, &format!("panic: {info}"));
+            fail(SEED.get(), nodes, settles, &format!("panic: {info}"));
             std::process::exit(1);
         }));
     }
@@ -91,21 +95,21 @@ fn main() -> ExitCode {
 
 /// Runs seeds until none are left.
 fn work(arguments: &Arguments, next: &AtomicU64, totals: &Mutex<Totals>, began: Instant) {
-    let Arguments { from, to, nodes, keep_going, trace, .. } = *arguments;
+    let Arguments { from, to, nodes, keep_going, trace, settles, .. } = *arguments;
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= to {
             return;
         }
         SEED.set(seed);
-        let result = run(&Options { seed, nodes, lie: Lie::Honest, print: trace });
+        let result = run(&Options { seed, nodes, lie: Lie::Honest, settles, print: trace });
         let mut totals = totals.lock().expect("no thread has died");
         totals.seeds += 1;
         match result {
             // The sum doesn't depend on the order in which threads finish.
             Ok(report) => totals.report.add(&report),
             Err(why) => {
-                fail(seed, nodes, &why);
+                fail(seed, nodes, settles, &why);
                 if !keep_going {
                     std::process::exit(1);
                 }
@@ -133,7 +137,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
          lost, {} network troubles, {} elections, {} requests, {} records acknowledged, {} \
          fetched, {} journal reads, {} checkpoints, {} snapshots, {} segments removed, {} group \
          assignments, {} group commits, {} live switches of a group's protocol, {} rises of the \
-         level, {} logins, {} changes of access; trace {:016x}",
+         level, {} logins, {} changes of access, {}; trace {:016x}",
         simulated / seconds,
         total.crashes,
         total.clean_stops,
@@ -159,25 +163,28 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
         total.rises,
         total.logins,
         total.access_changes,
+        total.dense,
         total.trace_hash
     );
 }
 
-fn fail(seed: u64, nodes: usize, why: &str) {
+fn fail(seed: u64, nodes: usize, settles: bool, why: &str) {
+    let more = if settles { "" } else { " --large-journals" };
     println!(
         "seed {seed} failed: {why}\n\
-         replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace"
+         replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace{more}"
     );
 }
 
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
-    let (mut keep_going, mut trace) = (false, false);
+    let (mut keep_going, mut trace, mut settles) = (false, false, true);
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
         match argument.as_str() {
             "--trace" => trace = true,
+            "--large-journals" => settles = false,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
             "--seed" => {
@@ -205,7 +212,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     if !(1..=JOBS_MAX).contains(&jobs) {
         return Err(format!("--jobs is {jobs}; it must be 1 to {JOBS_MAX}"));
     }
-    Ok(Arguments { from, to, nodes, jobs, keep_going, trace })
+    Ok(Arguments { from, to, nodes, jobs, keep_going, trace, settles })
 }
 
 fn number(text: &str) -> Result<u64, String> {

@@ -85,7 +85,7 @@ fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
 }
 
 /// A node's replica of a group, if the node runs and has one.
-fn held(host: &Host, group: GroupId) -> Option<&Group<MemoryPage>> {
+pub(crate) fn held(host: &Host, group: GroupId) -> Option<&Group<MemoryPage>> {
     let node = host.node.as_ref()?;
     node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)
 }
@@ -293,7 +293,7 @@ impl World {
         };
         let mut asked = self.connections.values().flat_map(|connection| &connection.awaiting);
         nodes.all(is_whole)
-            && self.hosts.iter().all(|host| host.rotten.is_empty())
+            && !self.hosts.iter().any(Host::is_damaged)
             && self.layout_followed().is_ok()
             && in_state(self.layout(), NodeState::Leaving).is_empty()
             && !asked.any(|asked| matches!(asked.what, What::Change(_)))

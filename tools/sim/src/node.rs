@@ -56,7 +56,7 @@ pub struct Running {
     /// Whether the shard heard from a leader of one of its groups when its last turn began.
     /// Otherwise, it sends away clients that look for a leader.
     pub heard_leader: bool,
-    /// The number of journal reads in progress. `last_read_at` is when the last one ended. Fetch
+    /// The number of disk reads in progress. `last_read_at` is when the last one ended. Fetch
     /// requests may wait for these reads.
     pub reads: usize,
     pub last_read_at: u64,
@@ -103,6 +103,8 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         data_directory: "/sim".into(),
         segment_bytes: plan.segment_bytes,
         journal_cache_bytes: plan.journal_cache_bytes,
+        journal_bytes: plan.settling.journal_bytes(node),
+        compaction_keys: plan.settling.compaction_keys,
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
         checkpoint_bytes: plan.checkpoint_bytes,
         auto_create_topics: false,

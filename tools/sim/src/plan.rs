@@ -1,7 +1,7 @@
 //! The circumstances of a run, which its seed decides: sizes, speeds, and the kinds and rates of
 //! faults.
 
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, SEGMENT_BYTES_MIN};
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, COMPACTION_KEYS_DEFAULT, SEGMENT_BYTES_MIN};
 
 use crate::random::Random;
 
@@ -16,6 +16,10 @@ const SEGMENT_BYTES_SMALL: u64 = 12 << 20;
 /// Even smaller, for runs with small batches. A node that is away for seconds then lacks whole
 /// segments.
 const SEGMENT_BYTES_TINY: u64 = 3 << 20;
+/// Just enough for a full entry and the reserve for a full disk.
+const SEGMENT_BYTES_LEAST: u64 = 3 << 19;
+/// More than a run writes.
+const JOURNAL_BYTES_LARGE: u64 = 1 << 40;
 
 /// The circumstances of a run.
 #[derive(Clone, Debug)]
@@ -102,6 +106,54 @@ pub struct Plan {
     pub drift: u64,
     /// Whether nodes and clients must prove who they are: see `access`.
     pub secured: bool,
+    pub settling: Settling,
+}
+
+/// The circumstances of settling and compaction.
+#[derive(Clone, Debug)]
+pub struct Settling {
+    /// The size of each node's journals. Empty if they are larger than a run can fill.
+    journal_bytes: Vec<u64>,
+    pub compaction_keys: usize,
+    /// The number of compacted topics.
+    pub topics: u32,
+    /// The mean time of a step of a job that isn't urgent.
+    pub step: u64,
+    /// The percentage of steps and reads that fail although the disk is well otherwise.
+    pub fail_percent: u64,
+    /// The percentage of new files after which their node crashes.
+    pub crash_percent: u64,
+    /// The mean time between two damaged files.
+    pub damage_every: u64,
+    /// Whether the run goes on until compaction has nothing more to do, which takes long.
+    pub awaits_compaction: bool,
+    /// Whether the run has little other load, and begins at the newest level.
+    pub dwells: bool,
+}
+
+impl Settling {
+    /// Records are only settled when a disk is full.
+    const OFF: Settling = Settling {
+        journal_bytes: Vec::new(),
+        compaction_keys: COMPACTION_KEYS_DEFAULT,
+        topics: 0,
+        step: MS,
+        fail_percent: 0,
+        crash_percent: 0,
+        damage_every: RARE,
+        awaits_compaction: false,
+        dwells: false,
+    };
+
+    /// Whether journals are small.
+    pub fn is_on(&self) -> bool {
+        !self.journal_bytes.is_empty()
+    }
+
+    /// The size of the journals of each shard of a node.
+    pub fn journal_bytes(&self, node: usize) -> u64 {
+        self.journal_bytes.get(node).copied().unwrap_or(JOURNAL_BYTES_LARGE)
+    }
 }
 
 impl Plan {
@@ -161,11 +213,55 @@ impl Plan {
             vote_crash_percent: 0,
             drift: 0,
             secured: false,
+            settling: Settling::OFF,
         };
         if nodes > 1 {
             plan.becomes_cluster(random);
         }
         plan
+    }
+
+    /// Makes journals small, and adds compacted topics and the faults of dense files. With
+    /// `must_dwell`, the run has little other load.
+    pub fn settles(&mut self, random: &mut Random, must_dwell: bool) {
+        self.fat &= !must_dwell;
+        self.segment_bytes = if self.fat { SEGMENT_BYTES_SMALL } else { SEGMENT_BYTES_TINY };
+        self.retained_percent = random.pick(&[0, 30, 70]);
+        let sizes = [0, 0, 0, 0, 3 * self.segment_bytes, JOURNAL_BYTES_LARGE];
+        let is_cluster = self.nodes > 1;
+        self.settling = Settling {
+            journal_bytes: (0..self.nodes + self.spares).map(|_| random.pick(&sizes)).collect(),
+            compaction_keys: random.pick(&[14, 56, 56, COMPACTION_KEYS_DEFAULT]),
+            topics: random.pick(&[0, 1, 1, 2]),
+            step: random.pick(&[MS, 20 * MS, 200 * MS]),
+            fail_percent: random.pick(&[0, 0, 0, 5]),
+            crash_percent: random.pick(&[0, 0, 2, 10]),
+            damage_every: or_rare(random, if is_cluster { 50 } else { 20 }, 1, 6),
+            awaits_compaction: random.chance(25),
+            dwells: false,
+        };
+        if must_dwell || !self.fat && random.chance(60) {
+            self.dwells_on_settling(random);
+        }
+        if is_cluster && self.settling.damage_every < RARE {
+            self.scrub_bytes_per_second = self.scrub_bytes_per_second.max(8 << 20);
+        }
+    }
+
+    /// Merges and tombstones take many rounds. With less other load, a run can be long enough for
+    /// them at the same cost.
+    fn dwells_on_settling(&mut self, random: &mut Random) {
+        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
+        (self.producers, self.consumers, self.think) = (1, 1, 50 * MS);
+        self.groups = random.pick(&[1, 1, 2]);
+        self.segment_bytes = SEGMENT_BYTES_LEAST;
+        self.faults_for *= 2;
+        self.settling.topics = self.settling.topics.max(1);
+        self.settling.dwells = true;
+        if self.nodes > 1 {
+            self.settling.damage_every = or_rare(random, 65, 1, 2);
+            self.vote_crash_percent = self.vote_crash_percent.min(10);
+        }
     }
 
     /// Whether nodes and groups are added and removed.
@@ -175,7 +271,7 @@ impl Plan {
 
     /// Whether segments are likely to be removed.
     pub fn trims(&self) -> bool {
-        self.fat || self.segment_bytes < SEGMENT_BYTES_MIN
+        self.fat || self.segment_bytes < SEGMENT_BYTES_MIN || self.settling.is_on()
     }
 
     fn becomes_cluster(&mut self, random: &mut Random) {

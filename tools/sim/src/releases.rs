@@ -31,10 +31,10 @@ pub struct Releases {
 }
 
 impl Releases {
-    /// The releases and levels for a seed. The older release has no security.
-    pub fn new(seed: u64, secured: bool) -> Releases {
+    /// The releases and levels for a seed. The older release has no security, and doesn't settle.
+    pub fn new(seed: u64, needs_newest: bool) -> Releases {
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
-        let has_older = random.chance(40) && !secured;
+        let has_older = random.chance(40) && !needs_newest;
         let formed = if has_older { Level::FIRST } else { Level::NEWEST };
         let raise_at = has_older.then(|| random.below(60 * SECOND));
         Releases { random, formed, raise_at, stays_until: 0, has_risen: false }

@@ -108,12 +108,8 @@ impl World {
                 self.topics.stale = true;
                 Ok(Reply::Done)
             }
-            What::Configure => {
-                let response: IncrementalAlterConfigsResponse = wire::response(version, frame)?;
-                let code = response.responses.first().map_or(-1, |resource| resource.error_code);
-                self.configured |= code == ErrorCode::NONE.code();
-                self.expect(asked, code, &[ErrorCode::NONE, ErrorCode::REQUEST_TIMED_OUT])?;
-                Ok(Reply::Done)
+            What::Configure | What::ChangePolicy => {
+                self.altered(asked, &wire::response(version, frame)?)
             }
             What::Change(change) => self.changed(change, frame),
             What::Access => Ok(Reply::Frame(frame.clone())),
@@ -137,6 +133,23 @@ impl World {
             }
             _ => self.read_group_reply(place, asked, frame),
         }
+    }
+
+    fn altered(
+        &mut self,
+        asked: &Asked,
+        response: &IncrementalAlterConfigsResponse,
+    ) -> Result<Reply, String> {
+        let code = response.responses.first().map_or(-1, |resource| resource.error_code);
+        let mut allowed = vec![ErrorCode::NONE, ErrorCode::REQUEST_TIMED_OUT];
+        if matches!(asked.what, What::Configure) {
+            self.configured |= code == ErrorCode::NONE.code();
+        } else {
+            // The shard's catalog may not have the topic yet, or the newest level.
+            allowed.push(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+            allowed.extend(self.releases.may_rise().then_some(ErrorCode::INVALID_CONFIG));
+        }
+        self.expect(asked, code, &allowed).map(|()| Reply::Done)
     }
 
     /// Checks that an error about a topic is possible at this moment.
@@ -182,7 +195,9 @@ impl World {
     /// damaged data.
     fn disk_failed(&self, node: usize, asked: &Asked) -> bool {
         let host = &self.hosts[node];
-        host.failed_at.is_some_and(|at| at >= asked.sent_at) || !host.rotten.is_empty()
+        host.failed_at.is_some_and(|at| at >= asked.sent_at)
+            || host.is_damaged()
+            || host.dense_mended_at >= asked.sent_at
     }
 
     fn expect(&self, asked: &Asked, code: i16, allowed: &[ErrorCode]) -> Result<(), String> {
@@ -212,6 +227,8 @@ impl World {
         for batch in batches {
             let part = parts.iter().find(|part| part.index == batch.partition.1);
             let part = part.ok_or("responses: a partition is missing")?;
+            let lacks_keys =
+                self.checks.compaction.keyless.contains(&(batch.partition, batch.first));
             match ErrorCode(part.error_code) {
                 ErrorCode::NONE if self.topics.is_live(&batch.partition.0) => {
                     let level = Qos::from_acks(acks, Qos::Flushed, Qos::Durable);
@@ -228,6 +245,7 @@ impl World {
                 ErrorCode::NONE | ErrorCode::REQUEST_TIMED_OUT => {}
                 // Only a producer that got no response for an earlier batch gets this error.
                 ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {}
+                ErrorCode::INVALID_RECORD if lacks_keys => {}
                 ErrorCode::KAFKA_STORAGE_ERROR if self.lacks_space(place.node) => {}
                 _ => self.allowed(asked, &batch.partition.0, part.error_code)?,
             }
@@ -256,20 +274,26 @@ impl World {
                 quiet = false;
                 continue;
             }
+            let batches = part.records.as_deref().unwrap_or_default();
+            let is_keyed = self.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some());
             let checked = FetchedPart {
                 partition: *partition,
                 from: *from,
                 high_watermark: part.high_watermark,
                 log_start: part.log_start_offset,
-                records: wire::records(part.records.as_deref().unwrap_or_default())?,
+                // The checks of these records allow no gaps.
+                records: if is_keyed { Vec::new() } else { wire::records(batches)? },
             };
-            quiet &= part.error_code == 0 && checked.records.is_empty();
+            quiet &= part.error_code == 0 && batches.is_empty();
             match ErrorCode(part.error_code) {
                 ErrorCode::NONE => {
                     self.checks.fetched(place.node, &checked)?;
                     self.report.fetched += checked.records.len() as u64;
-                    let end = checked.records.last().map_or(*from, |last| last.offset + 1);
-                    next.push((*partition, 0, end.max(*from)));
+                    let end = self.check_served((place.node, asked.sent_at), &checked, batches)?;
+                    if is_keyed && end == *from && end < part.high_watermark {
+                        return Err(format!("dense: no record below the end in {checked:?}"));
+                    }
+                    next.push((*partition, 0, end));
                     fetched.push(checked);
                 }
                 ErrorCode::KAFKA_STORAGE_ERROR if self.disk_failed(place.node, asked) => {

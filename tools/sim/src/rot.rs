@@ -77,6 +77,10 @@ impl World {
         let minority = copies.saturating_sub(1) / 2;
         let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != node);
         let others = others.map(|(_, host)| host);
+        if others.clone().any(|host| !host.disk.dense.damaged.is_empty()) {
+            // This node may have the only other copy of what is lost there.
+            return false;
+        }
         let same = others.clone().filter(|host| host.rotten.contains(&(group, position))).count();
         let may_lack = self.plan.trims() || !self.checks.consensus.is_committed(group, position);
         let waits = may_lack && is_read_at_start(&self.hosts[node], group, position);

@@ -8,6 +8,7 @@ use hutong::shard::input::Input;
 use hutong::shard::log::marker::is_marker;
 use hutong::shard::output::Output;
 
+use crate::dense::work::Work;
 use crate::disk::Done;
 use crate::events::Event;
 use crate::host::Place;
@@ -67,7 +68,10 @@ impl World {
                     format!("  group {group} checkpoint at {position}")
                 });
                 self.report.checkpoints += 1;
-                self.report.snapshots += u64::from(is_marker(&bytes));
+                if is_marker(&bytes) {
+                    self.report.snapshots += 1;
+                    self.checks.compaction.repaired.insert((node, group));
+                }
                 disk.write_checkpoint(group, position, bytes)?
             }
             Output::CreateGroup { group, checkpoint } => {
@@ -78,16 +82,45 @@ impl World {
                 disk.create_group(group, checkpoint)?
             }
             Output::RemoveGroup { group, checkpoint } => {
-                self.trace.event(self.now, &[12, u64::from(group.0)], || {
-                    format!("  group {group} goes from node {node}")
-                });
-                self.let_go(node, group);
+                self.removes_group(node, group)?;
                 self.hosts[node].disk.remove_group(group, checkpoint)?
             }
             Output::RememberNodes { nodes } => disk.remember(nodes),
-            other => return Err(format!("{other:?}, which nobody asked for")),
+            other => return self.carry_to_dense(place, other),
         };
         self.schedule_disk(node, operation);
+        Ok(())
+    }
+
+    fn carry_to_dense(&mut self, place: Place, output: Output<MemoryPage>) -> Result<(), String> {
+        match output {
+            Output::RunJob(job) => self.run_job(place, job)?,
+            Output::RemoveDense { group, file } => self.remove_dense(place.node, (group, file)),
+            Output::ReadDense { group, file, read, at, bytes } => {
+                let found = self.hosts[place.node].disk.dense.files.get(&(group, file));
+                if found.is_some_and(|found| at as usize + bytes > found.len()) {
+                    return Err(format!(
+                        "a read of {bytes} bytes at {at} leaves dense file {file}"
+                    ));
+                }
+                if let Some(running) = self.running(place) {
+                    running.reads += 1;
+                }
+                self.begin_work(place, Work::Read { name: (group, file), read, at, bytes });
+            }
+            other => return Err(format!("{other:?}, which nobody asked for")),
+        }
+        Ok(())
+    }
+
+    fn removes_group(&mut self, node: usize, group: GroupId) -> Result<(), String> {
+        self.trace.event(self.now, &[12, u64::from(group.0)], || {
+            format!("  group {group} goes from node {node}")
+        });
+        if self.hosts[node].work.values().any(|work| work.is_job_of(group)) {
+            return Err(format!("group {group} is removed while one of its jobs is under way"));
+        }
+        self.let_go(node, group);
         Ok(())
     }
 
@@ -99,6 +132,7 @@ impl World {
         let first = segment.0 * self.plan.segment_bytes;
         let gone = first..first + self.plan.segment_bytes;
         let host = &mut self.hosts[node];
+        host.unchecked.insert(group);
         let before = host.rotten.len();
         host.rotten.retain(|(of, position)| *of != group || !gone.contains(&position.0));
         if host.rotten.len() < before {

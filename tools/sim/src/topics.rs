@@ -17,12 +17,25 @@ pub struct Topic {
     pub terms: Vec<i32>,
     /// Whether old records may be deleted by retention.
     pub retained: bool,
+    /// Its `retention.ms`, if nothing else limits what it keeps.
+    pub retention_ms: Option<i64>,
+    /// Set if it belongs to `clients/keyed`.
+    pub keyed: Option<Keyed>,
     /// When its creation was acknowledged.
     pub created_at: Option<u64>,
     /// A client has asked for its deletion, so its records may vanish.
     pub doomed: bool,
     /// When its deletion was acknowledged.
     pub deleted_at: Option<u64>,
+}
+
+/// The settings of a topic whose records have keys.
+#[derive(Clone, Copy, Debug)]
+pub struct Keyed {
+    /// Whether a client has ever asked to compact it.
+    pub may_compact: bool,
+    pub delete_retention_ms: i64,
+    pub min_lag_ms: i64,
 }
 
 /// All topics.
@@ -35,7 +48,13 @@ pub struct Topics {
 
 impl Topics {
     /// A client is about to create a topic.
-    pub fn create(&mut self, name: String, partitions: i32, retained: bool) {
+    pub fn create(
+        &mut self,
+        name: String,
+        partitions: i32,
+        retained: bool,
+        keyed: Option<Keyed>,
+    ) -> &mut Topic {
         let topic = Topic {
             name: name.clone(),
             id: None,
@@ -43,17 +62,19 @@ impl Topics {
             leaders: vec![None; partitions as usize],
             terms: vec![-1; partitions as usize],
             retained,
+            retention_ms: None,
+            keyed,
             created_at: None,
             doomed: false,
             deleted_at: None,
         };
-        self.by_name.insert(name, topic);
         self.stale = true;
+        self.by_name.entry(name).or_insert(topic)
     }
 
-    /// The topics that clients may use.
+    /// The topics that clients may use, apart from those with keys.
     pub fn live(&self) -> impl Iterator<Item = &Topic> {
-        self.by_name.values().filter(|topic| topic.id.is_some() && !topic.doomed)
+        self.by_name.values().filter(|it| it.id.is_some() && !it.doomed && it.keyed.is_none())
     }
 
     /// All partitions that clients may use, with their topics' names and their leaders.
@@ -64,6 +85,16 @@ impl Topics {
                 .zip(&topic.leaders)
                 .map(move |(n, leader)| (topic.name.as_str(), (id, n), *leader))
         })
+    }
+
+    /// All partitions of the topics with keys, with their topics' names.
+    pub fn keyed_partitions(&self) -> Vec<(String, PartitionId)> {
+        let mut partitions = Vec::new();
+        for topic in self.by_name.values().filter(|topic| topic.keyed.is_some()) {
+            let Some(id) = topic.id else { continue };
+            partitions.extend((0..topic.partitions).map(|n| (topic.name.clone(), (id, n))));
+        }
+        partitions
     }
 
     /// Finds a topic by its id.

@@ -2,7 +2,8 @@
 //! that our own code isn't tested against itself.
 
 use bytes::{Buf, Bytes};
-use hutong::kafka::record_batch::{self, Producer, build_batch};
+use hutong::journal::format::checksum;
+use hutong::kafka::record_batch::{self, BatchHeader, Producer, build_batch};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, StrBytes};
 
@@ -19,6 +20,18 @@ pub struct RecordId {
 pub struct Fetched {
     pub offset: i64,
     pub record: RecordId,
+}
+
+/// Any record, with all that must stay the same wherever it is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Record {
+    pub offset: i64,
+    pub key: Option<u32>,
+    /// The checksum of its value. A tombstone has none.
+    pub value: Option<u32>,
+    pub timestamp: i64,
+    /// The leader epoch, producer id and base sequence of its batch.
+    batch: (i32, i64, i32),
 }
 
 /// The frame of a request, with its length.
@@ -126,6 +139,56 @@ fn next_record(rest: &mut &[u8]) -> Option<RecordId> {
         producer: u32::from_be_bytes(value.get(0..4)?.try_into().ok()?),
         sequence: u64::from_be_bytes(value.get(4..12)?.try_into().ok()?),
     })
+}
+
+/// Decodes batches that may have lost records by compaction.
+///
+/// # Errors
+/// If a batch is damaged or empty, or if it ends in a gap. Some clients never get past those.
+pub fn stored(bytes: &[u8]) -> Result<Vec<Record>, String> {
+    let mut records = Vec::new();
+    let mut end = 0;
+    for (range, header) in record_batch::batches(bytes) {
+        end = range.end;
+        let batch = &bytes[range];
+        let wrong = |what: &str| format!("the batch at offset {} {what}", header.base_offset);
+        if !record_batch::crc_matches(batch) {
+            return Err(wrong("is damaged"));
+        }
+        if header.record_count == 0 {
+            return Err(wrong("is empty"));
+        }
+        let mut rest = &batch[record_batch::BATCH_HEADER_BYTES..];
+        for _ in 0..header.record_count {
+            records.push(next_stored(&mut rest, &header).ok_or_else(|| wrong("can't be read"))?);
+        }
+        if !rest.is_empty() || records.last().is_none_or(|it| it.offset != header.last_offset()) {
+            return Err(wrong("doesn't end with its last record"));
+        }
+    }
+    if end < bytes.len() {
+        return Err(format!("{} bytes behind the last whole batch", bytes.len() - end));
+    }
+    Ok(records)
+}
+
+fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
+    // The first byte has the attributes.
+    let mut record = field(rest)??.get(1..)?;
+    let created = header.base_timestamp + varint(&mut record)?;
+    Some(Record {
+        offset: header.base_offset + varint(&mut record)?,
+        key: field(&mut record)?.map(<[u8; 4]>::try_from).transpose().ok()?.map(u32::from_be_bytes),
+        value: field(&mut record)?.map(checksum),
+        timestamp: if header.append_time() { header.max_timestamp } else { created },
+        batch: (header.leader_epoch, header.producer_id, header.base_sequence),
+    })
+}
+
+/// Reads a length and that many bytes, or null.
+fn field<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    let Ok(length) = usize::try_from(varint(rest)?) else { return Some(None) };
+    rest.split_off(..length).map(Some)
 }
 
 fn varint(bytes: &mut &[u8]) -> Option<i64> {

@@ -11,6 +11,7 @@ use crate::access::{self, FIRST_PASSWORD, FIRST_USER};
 use crate::checkers::access::Fact;
 use crate::checkers::{Checks, groups, liveness};
 use crate::clients::auditor::Auditor;
+use crate::clients::keyed::{Reader, Writer};
 use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::warden::Warden;
 use crate::clients::{Client, Kind};
@@ -36,6 +37,8 @@ pub enum Phase {
     Faults,
     /// The faults have stopped, and everything in progress must finish.
     Settling,
+    /// The work on dense files must finish, which may take longer.
+    Tidying,
     /// Everything is fetched and checked. The first round uses the processes that wrote the data.
     /// The second one follows a crash of all nodes. In a cluster, a third one has one node down.
     Auditing {
@@ -83,6 +86,11 @@ impl World {
         let mut random = Random::new(options.seed);
         let mut plan = Plan::new(&mut random, options.nodes);
         plan.secured = access::is_secured(options);
+        // Other runs would only cost time in the search for a planted bug of dense files.
+        let must_dwell = options.lie != Lie::Honest;
+        if options.settles && (must_dwell || random.chance(80)) {
+            plan.settles(&mut random, must_dwell);
+        }
         if options.lie == Lie::SaysAllIsWell {
             // This bug only shows in such groups.
             plan.mixed_groups = 2;
@@ -115,7 +123,7 @@ impl World {
             last_owned: Vec::new(),
             configured: false,
             operations: Operations::default(),
-            releases: Releases::new(options.seed, plan.secured),
+            releases: Releases::new(options.seed, plan.secured || plan.settling.dwells),
             plan,
         };
         let nodes = node_ids(&world.plan);
@@ -124,6 +132,7 @@ impl World {
             host.disk.mark(world.releases.formed);
         }
         world.begin();
+        world.begin_settling();
         world
     }
 
@@ -190,6 +199,15 @@ impl World {
         }
         self.events.push(plan.wipe_at, Event::Wipe);
         self.events.push(plan.faults_for, Event::Heal);
+    }
+
+    fn begin_settling(&mut self) {
+        for _ in 0..self.plan.settling.topics {
+            let writer = Writer::new(&mut self.random);
+            self.add_client(Kind::Writer(writer));
+            self.add_client(Kind::Reader(Reader::default()));
+        }
+        self.events.push(self.plan.settling.damage_every, Event::Damage);
     }
 
     pub(crate) fn add_client(&mut self, kind: Kind) -> usize {
@@ -273,7 +291,11 @@ impl World {
                 let connection = ConnectionId(connection);
                 self.input(Place { node, shard }, Input::ConnectionClosed { connection });
             }
+            Event::Work { node, life, shard, number } if self.lives(node, life) => {
+                return self.work(Place { node, shard }, number);
+            }
             Event::Turn { .. }
+            | Event::Work { .. }
             | Event::HangUp { .. }
             | Event::Wake { .. }
             | Event::Mesh { .. }
@@ -291,6 +313,7 @@ impl World {
             Event::Full => self.fill_disk(),
             Event::Fail => self.fail_disk(),
             Event::Rot => self.rot(),
+            Event::Damage => self.damage_dense(),
             Event::Wipe => return self.wipe(),
             Event::Step => self.set_clock(),
             Event::Pause => self.pause_node(),
@@ -332,14 +355,17 @@ impl World {
                 if let Err(why) = self.groups_at_rest() {
                     return self.check_again("a group's coming to rest", self.healed_at, &why);
                 }
-                self.audit(1);
+                self.phase = Phase::Tidying;
+                return self.tidy();
             }
+            Phase::Tidying => return self.tidy(),
             Phase::Auditing { round, since } => {
                 let audit = format!("audit {round}");
                 let done = self.clients.iter().flatten().all(|client| match &client.kind {
                     Kind::Auditor(auditor) => auditor.is_done(),
                     Kind::OffsetAuditor(auditor) => auditor.is_done(),
                     Kind::Warden(warden) => warden.is_done(),
+                    Kind::Reader(reader) => reader.is_done(),
                     _ => true,
                 });
                 if !done {
@@ -352,9 +378,23 @@ impl World {
                     return self.check_again(&audit, since, &why);
                 }
                 self.checks.consensus.at_rest(&mut self.hosts)?;
+                self.audit_shelves()?;
                 self.after_audit(round)?;
             }
             Phase::Faults | Phase::Done => {}
+        }
+        Ok(())
+    }
+
+    /// Begins the audits once the work on dense files is done.
+    fn tidy(&mut self) -> Result<(), String> {
+        self.check_all_shelves();
+        match self.shelves_unfinished() {
+            None => self.audit(1),
+            Some(why) if self.now > self.healed_at + liveness::DENSE_PATIENCE => {
+                return Err(format!("liveness: {why}; {}", liveness::state(&self.hosts)));
+            }
+            Some(_) => self.events.push(self.now + self.random.around(SECOND), Event::Check),
         }
         Ok(())
     }
@@ -406,6 +446,9 @@ impl World {
         self.add_client(Kind::Auditor(Auditor::new(round)));
         let committed = self.checks.groups.places();
         self.add_client(Kind::OffsetAuditor(OffsetAuditor::new(committed)));
+        if self.plan.settling.topics > 0 {
+            self.add_client(Kind::Reader(Reader::auditing(self)));
+        }
         if self.plan.secured {
             self.add_client(Kind::Warden(Warden::auditing(self)));
         }

@@ -5,17 +5,29 @@ use std::hash::{DefaultHasher, Hasher};
 use std::path::Path;
 
 use hutong_sim::access::SECURED_FROM;
-use hutong_sim::{Options, run};
+use hutong_sim::{Options, Report, run};
 
-fn all_pass(seeds: impl Iterator<Item = u64>, nodes: usize) {
+fn all_pass(seeds: impl Iterator<Item = u64>, nodes: usize) -> Report {
+    all_pass_with(seeds, nodes, true)
+}
+
+fn all_pass_with_large_journals(seeds: &[u64], nodes: usize) {
+    all_pass_with(seeds.iter().copied(), nodes, false);
+}
+
+fn all_pass_with(seeds: impl Iterator<Item = u64>, nodes: usize, settles: bool) -> Report {
+    let mut total = Report::default();
+    let more = if settles { "" } else { " --large-journals" };
     for seed in seeds {
-        if let Err(why) = run(&Options::new(seed, nodes)) {
-            panic!(
+        match run(&Options { settles, ..Options::new(seed, nodes) }) {
+            Ok(report) => total.add(&report),
+            Err(why) => panic!(
                 "seed {seed} failed: {why}\n\
-                 replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace"
-            );
+                 replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace{more}"
+            ),
         }
     }
+    total
 }
 
 /// Seeds that have probably never been run before. They depend on the source code, so each change
@@ -47,8 +59,14 @@ fn fixed_seeds_of_one_node_pass() {
 }
 
 #[test]
-fn fixed_seeds_of_three_nodes_pass() {
-    all_pass(1..11, 3);
+fn fixed_seeds_of_three_nodes_pass_and_do_everything_to_dense_files() {
+    let mut counts = all_pass(1..11, 3).dense;
+    // Any change of the core changes the runs, so a rare event may need some more of them.
+    let mut more = 11..60;
+    while let Some((_, never)) = counts.named().find(|(count, _)| *count == 0) {
+        let seed = more.next().unwrap_or_else(|| panic!("no seed has counted '{never}': {counts}"));
+        counts.add(all_pass(seed..=seed, 3).dense);
+    }
 }
 
 #[test]
@@ -73,9 +91,9 @@ fn seeds_that_once_found_something_pass() {
     // - An entry's size was damaged. It was read again and again, or led into the middle of an
     //   entry.
     // - A coordinator that switched a group's protocol didn't know the group's topics.
-    all_pass([57, 261, 346, 770, 2048, 3188, 4111, 5085, 5678].into_iter(), 3);
-    all_pass([7042, 7553, 8466, 20448].into_iter(), 3);
-    all_pass([526].into_iter(), 5);
+    all_pass_with_large_journals(&[57, 261, 346, 770, 2048, 3188, 4111, 5085, 5678], 3);
+    all_pass_with_large_journals(&[7042, 7553, 8466, 20448], 3);
+    all_pass_with_large_journals(&[526], 5);
 }
 
 #[test]
@@ -98,8 +116,8 @@ fn seeds_of_clusters_that_change_that_once_found_something_pass() {
     // - A candidate with a shorter log got votes, because the one with a longer log had asked too
     //   early.
     // - A group was removed while one of its entries was being repaired.
-    all_pass([105, 127, 228, 399, 487, 801, 1329, 1573, 2234, 2514].into_iter(), 3);
-    all_pass([3355, 4233, 4304, 4338, 4359, 5862, 6323, 7205, 910036].into_iter(), 3);
+    all_pass_with_large_journals(&[105, 127, 228, 399, 487, 801, 1329, 1573, 2234, 2514], 3);
+    all_pass_with_large_journals(&[3355, 4233, 4304, 4338, 4359, 5862, 6323, 7205, 910036], 3);
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::kafka::header::RequestHeader;
 use crate::metadata::access::{ACCESS_LEVEL, AccessChange, settings};
 use crate::metadata::{
     Asked, BrokerFacts, Command, ConfigChange, ConfigError, ConfigKind, ConfigSource,
-    DescribedConfig, Topic, default_of_all,
+    DescribedConfig, Topic, TopicConfig, default_of_all,
 };
 use crate::model::time::Time;
 use crate::security::names::PeerSecurity;
@@ -229,7 +229,11 @@ impl<P: Page> Admin<'_, P> {
         let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
         let level = self.control.catalog.level();
         let asked = match kind {
-            TOPIC => Asked::of_topic(&self.topic_named(name)?.config, changes, level),
+            TOPIC => {
+                let (own, blank) = (&self.topic_named(name)?.config, TopicConfig::default());
+                let config = if replace_all { &blank } else { own };
+                Asked::of_topic(config, changes, self.control.catalog.for_all_topics())
+            }
             BROKER => {
                 self.check_broker(name)?;
                 if let Some(change) = self.access_change(&mut changes)? {

@@ -1,5 +1,7 @@
 //! The request DescribeLogDirs: what the data directory holds, and how large its disk is.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -51,21 +53,22 @@ impl<P: Page> Admin<'_, P> {
     /// The partitions of this shard with their sizes, and an error if the disk is full.
     fn log_dir(&self, request: &DescribeLogDirsRequest) -> DescribeLogDirsResult {
         let mut topics = Vec::new();
+        // `hutong topic describe` names every topic, so a search in the list would be quadratic.
+        let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+        for topic in request.topics.iter().flatten() {
+            named.entry(topic.topic.as_str()).or_default().extend(&topic.partitions);
+        }
         for topic in self.control.catalog.topics() {
-            let asked = match &request.topics {
-                None => None,
-                Some(asked) => match asked.iter().find(|other| **other.topic == *topic.name) {
-                    Some(asked) => Some(&asked.partitions),
-                    None => continue,
-                },
-            };
+            let asked = named.get(&*topic.name);
+            if asked.is_none() && request.topics.is_some() {
+                continue;
+            }
             let mine = (0..)
                 .zip(&topic.partitions)
                 .filter(|(number, _)| asked.is_none_or(|numbers| numbers.contains(number)));
             let partitions = mine.filter_map(|(number, placement)| {
-                let partition =
-                    self.groups.get(placement.group)?.partitions.by_key(placement.key)?;
-                let bytes = partition.index.bytes_from(partition.log_start());
+                let log = &self.groups.get(placement.group)?.log;
+                let bytes = log.kept(log.partitions.by_key(placement.key)?).bytes;
                 Some(
                     DescribeLogDirsPartition::default()
                         .with_partition_index(number)

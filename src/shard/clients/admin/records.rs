@@ -100,6 +100,9 @@ impl<P: Page> Admin<'_, P> {
         let group = group.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         let partition = group.partitions.by_key(placement.key);
         let partition = partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        if topic.is_some_and(|topic| topic.config.is_only_compacted) {
+            return Err(ErrorCode::POLICY_VIOLATION);
+        }
         let high_watermark = partition.high_watermark();
         let offset = match offset {
             TO_HIGH_WATERMARK => high_watermark,

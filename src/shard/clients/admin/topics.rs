@@ -92,7 +92,7 @@ impl<P: Page> Admin<'_, P> {
             Some((config.name.to_string(), config.value.as_ref()?.to_string()))
         });
         let (config, without_effect) =
-            Asked::of_new_topic(config.collect(), self.control.catalog.level())
+            Asked::of_new_topic(config.collect(), self.control.catalog.for_all_topics())
                 .map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
         self.log_without_effect(&without_effect);
         let mut partitions = topic.num_partitions;

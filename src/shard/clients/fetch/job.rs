@@ -20,6 +20,7 @@ use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::fetch::behind::Behind;
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::reader::{Goal, PartitionReader};
+use crate::shard::clients::fetch::settled::Reads;
 use crate::shard::clients::fetch::{Cursors, Parts, check_leader, place};
 
 /// A request that reads partitions.
@@ -36,6 +37,8 @@ pub struct Job<P> {
     pub taken: usize,
     /// The parts whose records aren't in the cache, and how far they are.
     pub behind: Behind,
+    /// The blocks of dense files that it reads.
+    pub reads: Reads,
     /// How many parts wait for a damaged entry to be repaired.
     pub lacking: usize,
     /// Whether the request waits until more records are committed.
@@ -74,6 +77,8 @@ pub struct JobPart<P> {
     pub lacks: Option<Position>,
     /// The position of the last damaged entry that it waited for.
     pub lacked: Option<Position>,
+    /// Whether a block is being read for it.
+    pub awaits_block: bool,
     pub asked: Asked,
 }
 
@@ -86,7 +91,16 @@ impl<P: Page> JobPart<P> {
         asked: Asked,
     ) -> JobPart<P> {
         let group = placement.map(|placement| placement.group);
-        JobPart { partition, group, error, reader: None, lacks: None, lacked: None, asked }
+        JobPart {
+            partition,
+            group,
+            error,
+            reader: None,
+            lacks: None,
+            lacked: None,
+            awaits_block: false,
+            asked,
+        }
     }
 
     /// A partition of a ListOffsets request, where records are searched from `offset` on.
@@ -99,6 +113,7 @@ impl<P: Page> JobPart<P> {
             reader: Some(Box::new(PartitionReader::new(key, goal, offset, None))),
             lacks: None,
             lacked: None,
+            awaits_block: false,
             asked: Asked { key, offset, bytes_max: usize::MAX },
         }
     }
@@ -147,7 +162,18 @@ impl<P> Job<P> {
         parts: Vec<JobPart<P>>,
     ) -> Job<P> {
         let behind = Behind::default();
-        Job { ticket, header, purpose, parts, at: 0, taken: 0, behind, lacking: 0, parked: false }
+        Job {
+            ticket,
+            header,
+            purpose,
+            parts,
+            at: 0,
+            taken: 0,
+            behind,
+            reads: Reads::default(),
+            lacking: 0,
+            parked: false,
+        }
     }
 }
 

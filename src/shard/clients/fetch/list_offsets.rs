@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     OffsetForLeaderEpochResponse,
 };
 
+use crate::dense::Shelf;
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
@@ -142,14 +143,14 @@ fn find<P: Page>(
     let found = group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
     match found {
         Some((group, partition)) if error.is_none() => {
-            find_in(partition, group.replica.term(), timestamp)
+            find_in(partition, &group.settled.shelf, group.replica.term(), timestamp)
         }
         _ => Found::Error(error),
     }
 }
 
 /// Looks for an offset in a partition. `current` is the epoch of its leader.
-fn find_in(partition: &Partition, current: Term, timestamp: i64) -> Found {
+fn find_in(partition: &Partition, shelf: &Shelf, current: Term, timestamp: i64) -> Found {
     match timestamp {
         LATEST => Found::Offset(partition.high_watermark(), current),
         EARLIEST | EARLIEST_LOCAL => {
@@ -161,12 +162,12 @@ fn find_in(partition: &Partition, current: Term, timestamp: i64) -> Found {
             // The last record mostly has the largest timestamp, so it is a good guess if nothing is
             // known.
             let last = Offset(partition.high_watermark().0 - 1);
-            let (largest, offset) = partition.largest_timestamp().unwrap_or((i64::MIN, last));
+            let (largest, offset) = largest_known(partition, shelf).unwrap_or((i64::MIN, last));
             let from = offset.max(partition.log_start());
             Found::Lookup(Wanted::Largest, Goal::Timestamp(largest), from)
         }
         timestamp if timestamp < 0 => Found::Error(ErrorCode::INVALID_REQUEST),
-        timestamp => match partition.index.offset_for_timestamp(timestamp) {
+        timestamp => match search_from(partition, shelf, timestamp) {
             Some(offset) => {
                 let from = offset.max(partition.log_start());
                 Found::Lookup(Wanted::From(timestamp), Goal::Timestamp(timestamp), from)
@@ -174,6 +175,37 @@ fn find_in(partition: &Partition, current: Term, timestamp: i64) -> Found {
             None => Found::Nothing,
         },
     }
+}
+
+/// The offset from which to search for the first record with this timestamp or a later one.
+fn search_from(partition: &Partition, shelf: &Shelf, timestamp: i64) -> Option<Offset> {
+    let mut next = partition.log_start();
+    for block in shelf.blocks_from(partition.key, next) {
+        // The record may be among missing ones. Then the search ends with an error.
+        if block.first > next || block.max_timestamp >= timestamp {
+            return Some(next);
+        }
+        next = block.next;
+    }
+    match next < partition.journal_from() {
+        true => Some(next),
+        false => partition.index.offset_for_timestamp(timestamp).map(|offset| offset.max(next)),
+    }
+}
+
+/// The largest timestamp, and the offset from which to search for its record.
+fn largest_known(partition: &Partition, shelf: &Shelf) -> Option<(i64, Offset)> {
+    let (key, start) = (partition.key, partition.log_start());
+    let (largest, offset) = partition.largest_timestamp()?;
+    if shelf.cleaned(key).is_none() || shelf.find(key, offset).is_none() {
+        return Some((largest, offset));
+    }
+    // Compaction may have dropped that record.
+    let blocks = shelf.blocks_from(key, start);
+    let journal_from = blocks.last()?.next;
+    let recent = partition.index.largest_recent_timestamp(journal_from, partition.high_watermark());
+    let all = blocks.iter().map(|block| (block.max_timestamp, block.first)).chain(recent);
+    all.min_by_key(|(timestamp, _)| std::cmp::Reverse(*timestamp))
 }
 
 impl ListOffsets {

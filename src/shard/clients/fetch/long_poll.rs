@@ -6,7 +6,6 @@ use crate::kafka::error_code::ErrorCode;
 use crate::limits::LONG_POLL_PARTITIONS_MAX;
 use crate::model::ids::{ConnectionId, GroupId, PartitionKey};
 use crate::model::time::Time;
-use crate::shard::clients::fetch::behind::Behind;
 use crate::shard::clients::fetch::job::Purpose;
 use crate::shard::clients::fetch::{Fetches, Parts};
 
@@ -60,7 +59,7 @@ impl<P: Page> Fetches<P> {
         job.parked = false;
         self.parked_parts -= job.parts.len();
         (job.at, job.taken, job.lacking) = (0, 0, 0);
-        job.behind = Behind::default();
+        (job.behind, job.reads) = Default::default();
         for part in &job.parts {
             if let Some(parked) = self.parked_on.get_mut(&part.asked.key)
                 && let Ok(at) = parked.binary_search(&id)

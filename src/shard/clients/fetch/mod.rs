@@ -2,8 +2,8 @@
 //!
 //! A fetch is a *job* with one reader for each partition. Readers that find all their records in
 //! the journal cache run one after another. The others go through chunks of the journal together
-//! (`behind`). A job that found too few records waits (`long_poll`). A ListOffsets request by
-//! timestamp is a job, too, because it must read batches.
+//! (`behind`), or read dense files (`settled`). A job that found too few records waits
+//! (`long_poll`). A ListOffsets request by timestamp is a job, too, because it must read batches.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,12 +20,14 @@ use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::model::ids::{ConnectionId, GroupId, PartitionKey, ReadId};
 use crate::model::position::{Offset, Position};
 use crate::model::time::Time;
+use crate::partition::Partition;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::connections::Connections;
+use crate::shard::clients::fetch::blocks::Blocks;
 use crate::shard::clients::fetch::chunks::{Chunks, For};
 use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
@@ -34,21 +36,25 @@ use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
 use crate::shard::cluster::Cluster;
 use crate::shard::counters::FetchMetrics;
 use crate::shard::repair::{FoundBy, Repairs};
+use crate::shard::replication::Group;
 use crate::shard::replication::groups::Groups;
 
 mod behind;
+pub mod blocks;
 mod chunks;
 mod job;
 pub mod list_offsets;
 mod long_poll;
 mod reader;
 mod response;
+mod settled;
 
 /// All jobs of a shard.
 #[derive(Debug)]
 pub struct Fetches<P> {
     jobs: Slab<Job<P>>,
     chunks: Chunks<P>,
+    blocks: Blocks<P>,
     /// For each partition, the jobs that wait for it, in the order of their numbers. A request may
     /// name a partition many times, but its job is listed once.
     parked_on: FxHashMap<PartitionKey, Vec<usize>>,
@@ -93,6 +99,7 @@ impl<P> Default for Fetches<P> {
         Fetches {
             jobs: Slab::new(),
             chunks: Chunks::default(),
+            blocks: Blocks::default(),
             parked_on: FxHashMap::default(),
             parked_parts: 0,
             deadlines: BTreeSet::new(),
@@ -170,10 +177,15 @@ impl<P: Page> Fetches<P> {
     /// Takes the parts that lag behind through the chunks in memory, always the one that is
     /// furthest behind. Then requests the next chunk. Returns false if the job must wait for it.
     fn catch_up(&mut self, id: usize, parts: &mut Parts<'_, P>) -> bool {
-        while let Some(part) = self.jobs[id].behind.furthest() {
+        while self.jobs[id].reads.awaited == 0
+            && let Some(part) = self.jobs[id].behind.furthest()
+        {
             self.step_part(id, part, true, parts);
         }
         let job = &mut self.jobs[id];
+        if job.reads.awaited > 0 {
+            return false;
+        }
         if matches!(job.purpose, Purpose::Fetch(_)) && job.taken > 0 && job.behind.is_enough() {
             for part in job.behind.give_up() {
                 self.keep_cursor(id, part);
@@ -226,17 +238,33 @@ impl<P: Page> Fetches<P> {
             part.asked.offset = partition.log_start();
             reader.begin_again(part.asked.offset);
         }
-        let before = reader.bytes;
         if let Purpose::Fetch(fetch) = &job.purpose {
-            let others = job.taken - before;
+            let others = job.taken - reader.bytes;
             let mut room = fetch.bytes_max.saturating_sub(others);
-            if !allowed && !job.behind.is_empty() {
+            if !allowed && !part.awaits_block && (!job.behind.is_empty() || job.reads.awaited > 0) {
                 // Parts that lag behind come later. Half of the response is kept for them, because
                 // they may come before this part in the request.
                 room = room.saturating_sub(fetch.bytes_max / 2);
             }
             reader.bound(part.asked.bytes_max.min(room), others == 0);
         }
+        if self.take_settled((id, at), (group.id, &group.settled.shelf), partition, parts) {
+            self.take_journal((id, at), allowed, group, partition, parts);
+        }
+    }
+
+    fn take_journal(
+        &mut self,
+        (id, at): (usize, usize),
+        allowed: bool,
+        group: &Group<P>,
+        partition: &Partition,
+        parts: &mut Parts<'_, P>,
+    ) {
+        let job = &mut self.jobs[id];
+        let part = &mut job.parts[at];
+        let reader = part.reader.as_mut().expect("it has begun");
+        let before = reader.bytes;
         let step = reader.step(group, partition, allowed.then_some(&mut self.chunks));
         job.taken += reader.bytes - before;
         match step {
@@ -270,6 +298,7 @@ impl<P: Page> Fetches<P> {
     /// Notes that a group's journal was cut off.
     pub fn on_truncated(&mut self, group: GroupId, cut: Position) {
         self.chunks.truncate(group, cut);
+        self.blocks.forget();
         self.cursors.clear();
     }
 

@@ -1,10 +1,11 @@
-//! Collects the batches of one partition, from the journal cache or from chunks that were read from
-//! disk.
+//! Collects the batches of one partition, from the journal cache, or from chunks and blocks that
+//! were read from disk.
 //!
 //! The result is a list of pieces of pages, which aren't copied. They hold complete batches, from
 //! the one with the requested offset up to the size limit or the high watermark.
 
-use crate::journal::page::Page;
+use crate::dense::Block;
+use crate::journal::page::{Page, align_up};
 use crate::kafka::record_batch;
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position};
@@ -270,7 +271,51 @@ impl<P: Page> PartitionReader<P> {
         scan < start
     }
 
-    fn is_satisfied(&self) -> bool {
+    /// How many more bytes it may take.
+    pub fn room(&self) -> usize {
+        self.bytes_max.saturating_sub(self.bytes)
+    }
+
+    /// Moves behind a block that has nothing of interest. Returns whether it has.
+    pub fn skips(&mut self, block: &Block) -> bool {
+        let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);
+        // The index says anew where the journal goes on behind the blocks.
+        (self.scan, self.previous_crc, self.crc_before_damage, self.passed) = Default::default();
+        if is_older || block.bytes == 0 {
+            self.next = block.next;
+        }
+        self.next == block.next
+    }
+
+    /// Takes the wanted batches before `end` from the extent of a block. Returns whether it goes on
+    /// behind the block.
+    pub fn take_block(&mut self, page: &P, block: &Block, end: Offset) -> bool {
+        self.used_chunks = true;
+        let block = block.within(self.next..end);
+        let place = block.batches(page.bytes());
+        let Goal::Timestamp(wanted) = self.goal else {
+            return self.take_run(page, place, Offset(block.next.0 - 1), block.max_timestamp);
+        };
+        // The batches are copied, because a request may search thousands of partitions. Two are
+        // enough: the log start may cut the wanted record off the first one.
+        let records = &page.bytes()[place];
+        let late = record_batch::batches(records)
+            .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
+        for (range, _) in late.take(2) {
+            let end = range.len();
+            let page = P::build(align_up(end), |into| {
+                into[..end].copy_from_slice(&records[range]);
+                into[end..].fill(0);
+            });
+            self.bytes += end;
+            self.pieces.push(Piece { page, start: 0, end });
+        }
+        self.next = block.next;
+        self.bytes == 0
+    }
+
+    /// Whether it has all that it looks for.
+    pub fn is_satisfied(&self) -> bool {
         match self.goal {
             Goal::Batches if self.bytes == 0 && self.first_at_any_size => false,
             Goal::Batches => self.bytes >= self.bytes_max,
@@ -310,7 +355,7 @@ impl<P: Page> PartitionReader<P> {
         }
         let records = &page.bytes()[place.clone()];
         let start = self.first_wanted(records);
-        let room = self.bytes_max.saturating_sub(self.bytes);
+        let room = self.room();
         let mut end = records.len();
         let mut next = Offset(last_offset.0 + 1);
         if end - start > room {

@@ -9,6 +9,7 @@ use crate::kafka::produce::{
     PartitionOutcome, ProducePartition, ProduceRequest, ProduceResponseEncoder, ResponseTemplate,
     encode_single_response,
 };
+use crate::kafka::record_batch::{BadRecords, BatchError};
 use crate::model::ids::ListenerId;
 use crate::shard::clients::produce::MultiProduce;
 use crate::shard::cluster::Cluster;
@@ -92,16 +93,12 @@ pub fn encode_refusal(
     listener: ListenerId,
 ) {
     let message = message(&outcome);
-    let outcome = wire_outcome(cluster, outcome, message.as_deref());
-    encode_single_response(
-        out,
-        header.api_version,
-        header.correlation_id,
-        partition.topic,
-        partition.partition,
-        &outcome,
-        cluster.hint(outcome.current_leader, listener).as_slice(),
-    );
+    let wire = wire_outcome(cluster, outcome, message.as_deref());
+    let (version, correlation_id) = (header.api_version, header.correlation_id);
+    let mut encoder = ProduceResponseEncoder::begin(out, version, correlation_id, 1);
+    encoder.topic(partition.topic, 1);
+    encoder.partition_blaming(partition.partition, &wire, bad_records(&outcome));
+    encoder.finish(cluster.hint(wire.current_leader, listener).as_slice());
 }
 
 /// Encodes the response to a request with several batches. The names are read from the request's
@@ -128,14 +125,21 @@ pub fn encode_multi(
         for partition in topic {
             let outcome = outcomes.next().expect("one for each partition");
             let message = message(outcome);
-            let outcome = wire_outcome(cluster, *outcome, message.as_deref());
-            hints.extend(cluster.hint(outcome.current_leader, listener));
-            encoder.partition(partition.partition, &outcome);
+            let wire = wire_outcome(cluster, *outcome, message.as_deref());
+            hints.extend(cluster.hint(wire.current_leader, listener));
+            encoder.partition_blaming(partition.partition, &wire, bad_records(outcome));
         }
     }
     hints.sort_unstable_by_key(|hint| hint.node_id);
     hints.dedup();
     encoder.finish(&hints);
+}
+
+fn bad_records(outcome: &ProduceOutcome) -> BadRecords {
+    match outcome {
+        ProduceOutcome::BadBatch(BatchError::NoKey(records)) => *records,
+        _ => BadRecords::NONE,
+    }
 }
 
 /// The error message for the client's log.

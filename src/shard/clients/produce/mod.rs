@@ -384,9 +384,9 @@ impl<'a, P: Page> Produce<'a, P> {
     }
 }
 
-/// Counts a batch's records, and checks whether the topic accepts their timestamps. Returns the
-/// largest timestamp if the header has a different one. The header must then be corrected, because
-/// everything else reads the timestamp from there.
+/// Counts a batch's records, and checks whether the topic accepts their keys and timestamps.
+/// Returns the largest timestamp if the header has a different one. The header must then be
+/// corrected, because everything else reads the timestamp from there.
 #[inline(always)]
 fn look_inside(
     config: &TopicConfig,
@@ -395,7 +395,9 @@ fn look_inside(
     records: &[u8],
     bytes_left: &mut u64,
 ) -> Result<Option<i64>, BatchError> {
-    let timestamps = if config.check_compressed || batch.codec() == CODEC_NONE {
+    let timestamps = if config.compaction.is_some() {
+        record_batch::check_keyed_records(*batch, records, bytes_left)?
+    } else if config.check_compressed || batch.codec() == CODEC_NONE {
         record_batch::check_records(batch, records, bytes_left)?
     } else {
         Timestamps::of_header(batch)

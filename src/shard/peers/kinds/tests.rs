@@ -1,11 +1,12 @@
 //! Tests that each request has the bytes that nodes of other releases know.
 
-use crate::model::ids::{GroupId, NodeId};
-use crate::model::position::{Chain, LogIndex, Position, Term};
+use crate::model::ids::{GroupId, NodeId, PartitionKey};
+use crate::model::position::{Chain, LogIndex, Offset, Position, Term};
 use crate::model::release::Level;
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::{Reach, Request};
 
@@ -89,6 +90,8 @@ fn about_snapshots() -> Vec<Example> {
 fn about_journals() -> Vec<Example> {
     let unknown = JournalPlace { previous_crc: None, ..PLACE };
     let asked = Request::Journal;
+    let settled = |question| Request::Settled { group: GROUP, question };
+    let (key, until) = (PartitionKey(4), Offset(7));
     let give = Request::Give { node: NodeId(3), place: PLACE, entry: b"entry" };
     vec![
         (asked(JournalQuestion::Entry(PLACE)), "10 06000000 0030000000000000 01 cdab0000"),
@@ -99,6 +102,14 @@ fn about_journals() -> Vec<Example> {
             "13 06000000 0030000000000000 01 cdab0000 0900000000000000",
         ),
         (Request::Damaged { group: GROUP }, "14 06000000"),
+        (
+            settled(SettledQuestion::Records(vec![(key, Offset(1)..until)])),
+            "16 06000000 04000000 0100000000000000 0700000000000000",
+        ),
+        (
+            settled(SettledQuestion::Cleaned(vec![CleanedAsked { key, until, age_ms: 2 }])),
+            "17 06000000 04000000 0700000000000000 0200000000000000",
+        ),
         (give, "15 03000000 06000000 0030000000000000 01 cdab0000 656e747279"),
     ]
 }

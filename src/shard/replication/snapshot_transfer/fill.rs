@@ -194,6 +194,16 @@ impl<P: Page> Group<P> {
         self.filling = Some(Box::new(Filling::lost()));
     }
 
+    /// The checkpoint of the snapshot that is arriving, once it is complete.
+    pub fn snapshot(&self) -> Option<&Checkpoint> {
+        self.filling.as_ref()?.decoded.as_ref()
+    }
+
+    /// The node that has offered it.
+    pub fn snapshot_sender(&self) -> Option<NodeId> {
+        Some(self.filling.as_ref()?.offered?.from)
+    }
+
     /// What this member has, as it tells the leader.
     pub fn standing(&self) -> Standing {
         if self.following.is_withdrawn() {
@@ -334,6 +344,8 @@ impl<P: Page> Group<P> {
         if decoded.applied != offer.until {
             return Err("it is as of another entry than was said".into());
         }
+        self.log.settled.adopt(&decoded.partitions);
+        let filling = self.filling_mut();
         filling.decoded = Some(decoded);
         match filling.has_journal() {
             true => filling.unanswered.push_back((offer.until.end, reply)),
@@ -456,16 +468,18 @@ impl<P: Page> Group<P> {
         }
         let flushed = self.log.journal.flush_position();
         let until = self.filling_mut().offer().map_or(Position(0), |offer| offer.until.end);
+        let lacks_settled = self.log.settled.may_lack;
         let filling = self.filling_mut();
-        // The last part is answered once the group is open.
+        // The last part is answered once the group is open, unless that may take long.
         while let Some((end, reply)) = filling.unanswered.front().copied()
             && end <= flushed
-            && end < until
+            && (end < until || lacks_settled)
         {
             filling.answers.push(reply);
             filling.unanswered.pop_front();
         }
         let is_all = filling.decoded.is_some()
+            && !lacks_settled
             && filling.has_journal()
             && filling.waiting.is_empty()
             && flushed >= until;
@@ -544,9 +558,10 @@ impl<P: Page> Group<P> {
     pub fn nudge(&mut self, now: Time) -> Option<Standing> {
         let at_rest = self.log.journal.is_at_rest();
         let filling = self.filling.as_mut()?;
+        let lacks = !filling.has_journal() || self.log.settled.may_lack;
         let is_idle = match filling.stage {
             Stage::Waiting => true,
-            Stage::Taking => filling.waiting.is_empty() && !filling.has_journal() && at_rest,
+            Stage::Taking => filling.waiting.is_empty() && lacks && at_rest,
             Stage::Resting | Stage::Marking | Stage::Finishing => false,
         };
         let is_due = filling.heard == Time(0) || now.since(filling.heard) >= NUDGE_INTERVAL;

@@ -16,7 +16,8 @@
 //! no longer has them. This state must survive a crash. So the checkpoint is replaced by a marker
 //! before anything is removed, and the marker by the new checkpoint once the whole journal is on
 //! disk. A group that opens with a marker waits for a snapshot and starts it from the beginning.
-//! The vote file stays as it is.
+//! The vote file and the dense files stay as they are. The member fetches the settled records that
+//! it lacks (`settle/pull`) before it writes the checkpoint.
 //!
 //! `turn/snapshots` is what a shard does for both.
 

@@ -16,6 +16,7 @@ use hutong::model::position::Position;
 use hutong::model::release::Level;
 use hutong::shard::Shard;
 
+use crate::checkers::ledger::Ledger;
 use crate::checkers::placement::Placement;
 use crate::connection::PartitionId;
 use crate::host::Host;
@@ -48,7 +49,9 @@ pub struct Consensus {
     /// The leader of each group and term, and when it was first seen.
     leaders: BTreeMap<(u32, u64), (usize, u64)>,
     /// The catalog, according to the entries of group 0 that any node has applied.
-    placement: Placement,
+    pub placement: Placement,
+    /// The records in the entries that any node has applied.
+    pub ledger: Ledger,
     /// The entries that each node has written, by group and index.
     written: BTreeMap<(usize, u32), Vec<Option<Written>>>,
     /// The entries that any node has applied.
@@ -144,6 +147,7 @@ impl Consensus {
         written.truncate(at);
         written.resize(at, None);
         written.push(Some(Written::of(head)));
+        self.ledger.wrote(group, head, bytes);
         if group.0 == 0 {
             self.placement.wrote(head, bytes);
         }
@@ -313,6 +317,7 @@ impl Consensus {
                 self.had.insert((node, id), before);
             }
             self.compare(node, id, applied.index.0, flush)?;
+            self.ledger.committed(group.id, applied.index.0, applied.crc);
             if id == 0 {
                 self.placement.committed(applied.index.0, applied.crc);
             }

@@ -13,6 +13,9 @@ pub const SETTLE: u64 = 40 * SECOND;
 const REQUEST: u64 = 20 * SECOND;
 /// How long a clean stop, a start or an audit may take without faults.
 pub const PATIENCE: u64 = 80 * SECOND;
+/// How long the work on dense files may take without faults. The scrub rests between two files, and
+/// tombstones need several rounds.
+pub const DENSE_PATIENCE: u64 = 400 * SECOND;
 
 /// Faults stopped long ago. Checks that no request waits for too long.
 ///

@@ -4,14 +4,17 @@
 //! are told. `progress`, `queues`, `consensus` and `majority` check the state of the shards after
 //! each turn. `responses`, `deadlines` and `liveness` check when clients get responses. `placement`
 //! isn't a rule. It tells the others which group holds a partition. `access` checks passwords,
-//! rights and quotas.
+//! rights and quotas. `compaction` and `shelves` compare dense files with the committed records,
+//! which `ledger` knows. `retention` checks the age of deleted records.
 
 pub mod access;
+pub mod compaction;
 pub mod consensus;
 pub mod deadlines;
 pub mod durability;
 pub mod groups;
 pub mod idempotence;
+pub mod ledger;
 pub mod liveness;
 pub mod majority;
 pub mod offsets;
@@ -20,6 +23,8 @@ pub mod placement;
 pub mod progress;
 pub mod queues;
 pub mod responses;
+pub mod retention;
+pub mod shelves;
 pub mod visibility;
 
 use hutong::journal::page::MemoryPage;
@@ -34,6 +39,7 @@ use crate::wire::Fetched;
 #[derive(Debug, Default)]
 pub struct Checks {
     pub access: access::Access,
+    pub compaction: compaction::Compaction,
     pub durability: durability::Durability,
     pub offsets: offsets::Offsets,
     pub idempotence: idempotence::Idempotence,

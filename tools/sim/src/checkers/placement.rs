@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use hutong::journal::format::{Entry, EntryHead, RunKind};
 use hutong::metadata::{Catalog, Command, Layout};
-use hutong::model::ids::NodeId;
+use hutong::model::ids::{NodeId, PartitionKey};
 use hutong::model::position::Position;
 use hutong::model::release::Level;
+
+use crate::connection::PartitionId;
 
 /// The catalog, according to the entries that any node has applied.
 #[derive(Debug, Default)]
@@ -22,6 +24,9 @@ pub struct Placement {
     pub layouts: Vec<Layout>,
     /// The groups of each topic's partitions.
     pub groups: BTreeMap<[u8; 16], Vec<u32>>,
+    /// The keys under which journals and dense files have the partitions, and the reverse.
+    pub keys: BTreeMap<PartitionId, PartitionKey>,
+    pub ids: BTreeMap<PartitionKey, PartitionId>,
 }
 
 impl Placement {
@@ -85,6 +90,10 @@ impl Placement {
             for topic in catalog.topics() {
                 let groups = topic.partitions.iter().map(|placement| placement.group.0);
                 self.groups.insert(topic.id.0, groups.collect());
+                for (number, placement) in (0..).zip(topic.partitions.iter()) {
+                    self.keys.insert((topic.id.0, number), placement.key);
+                    self.ids.insert(placement.key, (topic.id.0, number));
+                }
             }
         }
     }

@@ -35,6 +35,11 @@ impl Visibility {
         *deletable = offset.max(*deletable);
     }
 
+    /// The highest offset that any DeleteRecords request has named.
+    pub fn deletable(&self, partition: &PartitionId) -> i64 {
+        self.deletable.get(partition).copied().unwrap_or(0)
+    }
+
     /// The highest end of a partition that any client was told.
     pub fn end(&self, partition: &PartitionId) -> i64 {
         let told = self.ends.range((*partition, 0)..=(*partition, usize::MAX));
@@ -50,7 +55,7 @@ impl Visibility {
         high_watermark: Option<i64>,
     ) -> Result<(), String> {
         let may_go = self.retained.contains(&partition.0);
-        let deletable = self.deletable.get(&partition).copied().unwrap_or(0);
+        let deletable = self.deletable(&partition);
         let ends = self.ends.entry((partition, node)).or_default();
         let before = *ends;
         ends.log_start = log_start.unwrap_or(before.log_start);

@@ -70,7 +70,8 @@ impl Admin {
             self.metadata(world, id);
         } else if live < world.plan.topics {
             self.create(world, id);
-        } else {
+        } else if !world.plan.settling.dwells || world.random.chance(10) {
+            // Records that are deleted soon are never settled.
             match world.random.below(100) {
                 0..2 => self.delete(world, id),
                 2..6 => self.delete_records(world, id),
@@ -118,8 +119,11 @@ impl Admin {
             configs.push(CreatableTopicConfig::default().with_name(name).with_value(value));
         };
         let retained = world.random.chance(world.plan.retained_percent);
-        if retained && world.random.chance(50) {
-            set("retention.ms", world.random.between(1000, 20_000).to_string());
+        let by_age = retained && world.random.chance(50);
+        let longest = if world.plan.settling.dwells { 60_000 } else { 20_000 };
+        let retention_ms = by_age.then(|| world.random.between(1000, longest) as i64);
+        if let Some(retention_ms) = retention_ms {
+            set("retention.ms", retention_ms.to_string());
         } else if retained {
             set(
                 "retention.bytes",
@@ -139,7 +143,7 @@ impl Admin {
         let timeout_ms = world.random.pick(&[1, 50, 5000]);
         let request =
             CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
-        world.topics.create(name.clone(), partitions, retained);
+        world.topics.create(name.clone(), partitions, retained, None).retention_ms = retention_ms;
         let what = What::CreateTopic { name };
         world.ask(id, (19, 7), what, Some(timeout_ms as u64 * MS), &request);
     }

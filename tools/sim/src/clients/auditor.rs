@@ -8,7 +8,7 @@ use hutong::kafka::error_code::ErrorCode;
 use crate::clients::consumer::{fetch, list_offsets};
 use crate::clients::producer::produce;
 use crate::connection::{PartitionId, Reply, SentBatch};
-use crate::host::Place;
+use crate::host::{Host, Place};
 use crate::plan::MS;
 use crate::wire::{Fetched, RecordId};
 use crate::world::World;
@@ -139,7 +139,7 @@ impl Auditor {
             Reply::Fetch(next, parts) => {
                 let code = next.first().map_or(0, |(_, code, _)| *code);
                 let is_damaged = ErrorCode(code) == ErrorCode::KAFKA_STORAGE_ERROR;
-                if is_damaged && world.hosts.iter().any(|host| !host.rotten.is_empty()) {
+                if is_damaged && world.hosts.iter().any(Host::is_damaged) {
                     // The leader reports the damage, and returns no other data. In a cluster, other
                     // nodes have the records.
                     if !world.is_cluster() {

@@ -54,7 +54,8 @@ impl Consumer {
         if !world.is_loaded() {
             return None;
         }
-        let again = Some(world.random.around(10 * MS));
+        let think = if world.plan.settling.dwells { 100 * MS } else { 10 * MS };
+        let again = Some(world.random.around(think));
         if self.waiting {
             return again;
         }
@@ -106,7 +107,9 @@ impl Consumer {
             Reply::Fetch(next, _) => {
                 for (partition, code, offset) in next {
                     self.positions.insert(partition, offset);
-                    if code == 0 && world.random.chance(1) {
+                    if code == 0
+                        && world.random.chance(if world.plan.settling.dwells { 20 } else { 1 })
+                    {
                         // Returns to an old record, which is probably only on disk by now.
                         let offset = world.random.below(offset as u64 + 1) as i64;
                         self.positions.insert(partition, offset);

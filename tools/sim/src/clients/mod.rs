@@ -6,6 +6,7 @@ pub mod admin;
 pub mod auditor;
 pub mod consumer;
 pub mod group_requests;
+pub mod keyed;
 pub mod member;
 pub mod offset_auditor;
 pub mod operator;
@@ -22,6 +23,7 @@ use crate::access::{FIRST_LISTENER, LOAD_USER};
 use crate::clients::admin::Admin;
 use crate::clients::auditor::Auditor;
 use crate::clients::consumer::Consumer;
+use crate::clients::keyed::{Reader, Writer};
 use crate::clients::member::Member;
 use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::operator::Operator;
@@ -54,6 +56,8 @@ pub enum Kind {
     Auditor(Auditor),
     OffsetAuditor(OffsetAuditor),
     Warden(Warden),
+    Writer(Writer),
+    Reader(Reader),
     /// Sends random bytes.
     Vandal,
 }
@@ -117,6 +121,8 @@ impl Client {
             Kind::Member(member) => member.disconnected(),
             Kind::Auditor(auditor) => auditor.disconnected(),
             Kind::OffsetAuditor(auditor) => auditor.disconnected(),
+            Kind::Writer(writer) => writer.told(),
+            Kind::Reader(reader) => reader.disconnected(),
             Kind::Warden(_) | Kind::Vandal => {}
         }
     }
@@ -138,6 +144,8 @@ impl World {
             Kind::Auditor(auditor) => auditor.step(self, &mut client.connection, number)?,
             Kind::OffsetAuditor(auditor) => auditor.step(self, &mut client.connection, number),
             Kind::Warden(warden) => warden.step(self, &mut client.connection, number)?,
+            Kind::Writer(writer) => writer.step(self, &mut client.connection, number),
+            Kind::Reader(reader) => reader.step(self, &mut client.connection, number),
             Kind::Vandal => self.step_vandal(&mut client.connection, number),
         };
         self.clients[number] = Some(client);
@@ -158,6 +166,8 @@ impl World {
             Kind::Auditor(auditor) => auditor.told(self, reply)?,
             Kind::OffsetAuditor(auditor) => auditor.told(reply),
             Kind::Warden(warden) => warden.told(reply),
+            Kind::Writer(writer) => writer.told(),
+            Kind::Reader(reader) => reader.told(self, reply),
             Kind::Vandal => {}
         }
         self.clients[number] = Some(client);

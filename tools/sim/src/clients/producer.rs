@@ -294,6 +294,11 @@ pub fn produce(world: &mut World, id: u64, topic: &str, batch: SentBatch) {
     let timestamp = world.clocks(0).wallclock.0;
     let none = record_batch::Producer::NONE;
     let records = wire::batch(batch.first, batch.count, 0, timestamp, none);
+    produce_records(world, id, topic, batch, records);
+}
+
+/// The same for a batch that is already built.
+pub fn produce_records(world: &mut World, id: u64, topic: &str, batch: SentBatch, records: Bytes) {
     let partition =
         PartitionProduceData::default().with_index(batch.partition.1).with_records(Some(records));
     let topic = TopicProduceData::default()

@@ -1,0 +1,61 @@
+//! The sizes of partitions, requested from their leaders.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
+
+use super::super::cluster::Cluster;
+use super::offsets::{Offsets, by_leader};
+
+/// How many bytes the leaders keep of their partitions, as far as they have told.
+#[derive(Debug)]
+pub struct Sizes(BTreeMap<(TopicName, i32), u64>);
+
+impl Sizes {
+    /// Asks each leader that has told any `offsets`, so a dead one isn't waited for again. A
+    /// refusal is no error: it takes a right on the cluster that most users lack, and some services
+    /// don't offer the request.
+    pub fn ask(
+        cluster: &mut Cluster,
+        topics: &[MetadataResponseTopic],
+        offsets: &Offsets,
+    ) -> Sizes {
+        let mut sizes = BTreeMap::new();
+        for (leader, keys) in by_leader(topics) {
+            if !keys.iter().any(|key| offsets.get(key).is_some_and(Result::is_ok)) {
+                continue;
+            }
+            let asked = keys.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
+                DescribableLogDirTopic::default()
+                    .with_topic(of_topic[0].0.clone())
+                    .with_partitions(of_topic.iter().map(|key| key.1).collect())
+            });
+            let request = DescribeLogDirsRequest::default().with_topics(Some(asked.collect()));
+            let Ok(connection) = cluster.broker(leader) else { continue };
+            let Ok(answer) = connection.send(&request) else { continue };
+            for topic in answer.results.iter().flat_map(|directory| &directory.topics) {
+                // Kafka also lists copies that are on their way to another of its directories.
+                for partition in topic.partitions.iter().filter(|it| !it.is_future_key) {
+                    if let Ok(bytes) = u64::try_from(partition.partition_size) {
+                        sizes.insert((topic.name.clone(), partition.partition_index), bytes);
+                    }
+                }
+            }
+        }
+        Sizes(sizes)
+    }
+
+    /// The size of one replica of a partition.
+    pub fn of_partition(&self, topic: &MetadataResponseTopic, partition: i32) -> Option<u64> {
+        self.0.get(&(topic.name.clone()?, partition)).copied()
+    }
+
+    /// The size of one replica of each partition together, if all are known.
+    pub fn of_topic(&self, topic: &MetadataResponseTopic) -> Option<u64> {
+        topic.partitions.iter().try_fold(0u64, |sum, partition| {
+            sum.checked_add(self.of_partition(topic, partition.partition_index)?)
+        })
+    }
+}

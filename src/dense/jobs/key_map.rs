@@ -1,0 +1,44 @@
+//! The last offset of each key, in bounded memory.
+
+use rustc_hash::FxHashMap;
+use siphasher::sip128::SipHasher13;
+
+/// Keys are known by 128 bits of a keyed hash, so their length doesn't matter.
+#[derive(Debug)]
+pub struct KeyMap {
+    hasher: SipHasher13,
+    last: FxHashMap<(u64, u64), i64>,
+    keys_max: usize,
+}
+
+impl KeyMap {
+    /// A map for up to `keys_max` keys. Clients must not know the `seed`.
+    pub fn new(seed: u64, keys_max: usize) -> KeyMap {
+        // The table has a power of two of slots, and uses seven eighths of them.
+        let slots = 1 << (keys_max / 7 * 8).max(8).ilog2();
+        let hasher = SipHasher13::new_with_keys(seed, !seed);
+        KeyMap { hasher, last: FxHashMap::default(), keys_max: slots / 8 * 7 }
+    }
+
+    /// Forgets all keys, and makes room for those of this many records. A table that grew later
+    /// would need its old and its new memory at the same time.
+    pub fn begin(&mut self, records: usize) {
+        self.last = FxHashMap::default();
+        self.last.reserve(records.min(self.keys_max));
+    }
+
+    /// Notes a key's latest offset. Returns false if there is no room for the key.
+    pub fn insert(&mut self, key: &[u8], offset: i64) -> bool {
+        let hash = self.hasher.hash(key).as_u64();
+        if self.last.len() < self.keys_max {
+            self.last.insert(hash, offset);
+            return true;
+        }
+        self.last.get_mut(&hash).map(|last| *last = offset).is_some()
+    }
+
+    /// Whether the key has a later record than this.
+    pub fn is_replaced(&self, key: &[u8], offset: i64) -> bool {
+        self.last.get(&self.hasher.hash(key).as_u64()).is_some_and(|last| *last > offset)
+    }
+}

@@ -1,0 +1,199 @@
+//! Copies blocks into one new file, and joins neighbours. That is a merge. Compaction is a merge
+//! that drops records.
+
+use crate::dense::jobs::key_map::KeyMap;
+use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::{Block, Class, Cleaned, Storage};
+use crate::kafka::compact::{self, Keyed};
+use crate::kafka::record_batch;
+use crate::model::ids::{DenseId, PartitionKey};
+use crate::model::position::Offset;
+use crate::model::time::Wallclock;
+
+/// The blocks of one partition that are rewritten.
+#[derive(Debug)]
+pub struct Source {
+    pub key: PartitionKey,
+    pub blocks: Vec<Block>,
+    /// A block expires as a whole. So only blocks of the same period are joined, up to a size.
+    pub period_ms: i64,
+    pub joined_bytes_max: u64,
+    pub cleaned: Option<Cleaned>,
+    /// Set for compaction. Then the blocks begin at the log start, and have no gaps between them.
+    pub round: Option<Round>,
+}
+
+/// One round of compaction.
+#[derive(Clone, Copy, Debug)]
+pub struct Round {
+    /// Where the round ends. It ends earlier if the keys don't fit into the map.
+    pub until: Offset,
+    /// Tombstones before this offset are dropped.
+    pub tombstones_before: Offset,
+    /// The partition's last record. It always stays, so that every fetch finds a record.
+    pub last: Offset,
+    pub delete_retention_ms: i64,
+}
+
+/// The task.
+#[derive(Debug)]
+pub struct Rewrite {
+    pub sources: Vec<Source>,
+    output: (DenseId, Class),
+    frees_space: bool,
+    keys: KeyMap,
+    /// The current source, and how many of its blocks were searched for keys and were copied.
+    source: usize,
+    mapped: usize,
+    copied: usize,
+    read_bytes: u64,
+    scratch: Vec<u8>,
+    kept: Vec<u8>,
+}
+
+impl Rewrite {
+    /// A task that writes these sources to one file.
+    pub fn new(
+        output: (DenseId, Class),
+        sources: Vec<Source>,
+        keys: KeyMap,
+        frees_space: bool,
+    ) -> Rewrite {
+        Rewrite {
+            sources,
+            output,
+            frees_space,
+            keys,
+            source: 0,
+            mapped: 0,
+            copied: 0,
+            read_bytes: 0,
+            scratch: Vec::new(),
+            kept: Vec::new(),
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        desk: &mut Desk,
+        storage: &mut dyn Storage,
+        now: Wallclock,
+    ) -> Result<Progress, Stop> {
+        let Some(writer) = &mut desk.writer else {
+            let blocks = self.sources.iter().flat_map(|source| &source.blocks);
+            let bytes = blocks.map(|block| u64::from(block.bytes)).sum();
+            return desk.create(storage, self.output, bytes, self.frees_space);
+        };
+        let Some(source) = self.sources.get_mut(self.source) else {
+            return self.finish(desk, storage, now);
+        };
+        if source.round.is_some() && self.mapped < source.blocks.len() {
+            return self.map_block(desk, storage);
+        }
+        let Some(&block) = source.blocks.get(self.copied) else {
+            (self.source, self.mapped, self.copied) = (self.source + 1, 0, 0);
+            return Ok(Progress::Bytes(0));
+        };
+        self.copied += 1;
+        self.read_bytes += u64::from(block.bytes);
+        let mut batches = desk.reader.read(storage, desk.group, (source.key, block))?;
+        if let Some(round) = source.round {
+            let cleaned = source.cleaned.get_or_insert_default();
+            self.kept.clear();
+            for (range, _) in record_batch::batches(batches) {
+                let (batch, start, mut keeps_all) = (&batches[range], self.kept.len(), true);
+                compact::retain(batch, &mut self.scratch, &mut self.kept, |record| {
+                    let keeps = round.keeps(&record, &self.keys, cleaned);
+                    keeps_all &= keeps;
+                    keeps
+                });
+                cleaned.has_leftovers |= !keeps_all && self.kept[start..] == *batch;
+            }
+            batches = &self.kept;
+        }
+        // A block that was partly clean would count as dirty.
+        let turns_dirty = source.round.is_none()
+            && source.cleaned.as_ref().is_some_and(|it| it.until() == block.first);
+        let period = |timestamp: i64| timestamp / source.period_ms.max(1);
+        let stays_apart = |open: Block| {
+            period(open.max_timestamp) < period(block.max_timestamp)
+                || u64::from(open.bytes) + batches.len() as u64 > source.joined_bytes_max
+        };
+        if turns_dirty || (!batches.is_empty() && writer.open_block().is_some_and(stays_apart)) {
+            writer.cut(storage)?;
+        }
+        writer.add(storage, (source.key, block.first..block.next), batches, block.max_timestamp)?;
+        Ok(Progress::Bytes(block.extent().1))
+    }
+
+    /// Notes the keys of the next block, as far as it is dirty.
+    fn map_block(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Result<Progress, Stop> {
+        let source = &mut self.sources[self.source];
+        let round = source.round.as_mut().expect("only a round needs keys");
+        let cleaned = source.cleaned.get_or_insert_default();
+        let (block, dirty) = (source.blocks[self.mapped], cleaned.until());
+        if self.mapped == 0 {
+            cleaned.tombstone = None;
+            self.keys.begin((round.until.0 - dirty.max(block.first).0).max(0) as usize);
+        }
+        self.mapped += 1;
+        if block.next <= dirty {
+            return Ok(Progress::Bytes(0));
+        }
+        let batches = desk.reader.read(storage, desk.group, (source.key, block))?;
+        for (range, _) in record_batch::batches(batches) {
+            compact::keys(&batches[range], &mut self.scratch, |Keyed { offset, key, .. }| {
+                if (dirty.0..round.until.0).contains(&offset)
+                    && key.is_some_and(|key| !self.keys.insert(key, offset))
+                {
+                    round.until = Offset(offset);
+                }
+            });
+        }
+        if round.until < block.next {
+            source.blocks.truncate(self.mapped);
+        }
+        Ok(Progress::Bytes(block.extent().1))
+    }
+
+    fn finish(
+        &mut self,
+        desk: &mut Desk,
+        storage: &mut dyn Storage,
+        now: Wallclock,
+    ) -> Result<Progress, Stop> {
+        let (mut states, mut done) = (Vec::new(), Done::Merged);
+        for source in self.sources.drain(..) {
+            let Some(mut cleaned) = source.cleaned else { continue };
+            if let Some(round) = source.round {
+                cleaned.add_round(round.until, now, round.delete_retention_ms);
+                done = Done::Compacted { read_bytes: self.read_bytes };
+            }
+            states.push((source.key, cleaned));
+        }
+        desk.finish(storage, states)?;
+        Ok(Progress::Done(done))
+    }
+}
+
+impl Round {
+    fn keeps(&self, record: &Keyed<'_>, keys: &KeyMap, cleaned: &mut Cleaned) -> bool {
+        let offset = Offset(record.offset);
+        if offset >= self.until {
+            return true;
+        }
+        if offset < self.last {
+            if record.key.is_none_or(|key| keys.is_replaced(key, offset.0)) {
+                return false;
+            }
+            if record.is_tombstone && offset < self.tombstones_before {
+                cleaned.dropped = cleaned.dropped.max(Offset(offset.0 + 1));
+                return false;
+            }
+        }
+        if record.is_tombstone {
+            cleaned.tombstone.get_or_insert(offset);
+        }
+        true
+    }
+}

@@ -1,0 +1,233 @@
+//! Settles a stretch of the journal: sorts its runs by partition, and writes a file for each class.
+
+use std::ops::Range;
+
+use rustc_hash::FxHashMap;
+
+use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::{Class, Storage};
+use crate::journal::format::{Entry, EntryHead, RunKind, SEGMENT_HEADER_BYTES};
+use crate::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES, SETTLE_BYTES_MAX};
+use crate::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use crate::model::position::{Offset, Position};
+
+/// A partition that is settled. The job moves `next`, `bytes_before` and `max_timestamp` on.
+#[derive(Clone, Copy, Debug)]
+pub struct Settler {
+    pub key: PartitionKey,
+    pub class: Class,
+    /// The entry from which its runs are counted.
+    pub from: Position,
+    /// The offset of its next record, and how many bytes it has before that.
+    pub next: Offset,
+    pub bytes_before: u64,
+    pub max_timestamp: i64,
+    /// Blocks already cover the records before this offset.
+    pub copy_from: Offset,
+}
+
+/// The part of a journal that is settled.
+#[derive(Clone, Copy, Debug)]
+pub struct Stretch {
+    /// The position of its first entry.
+    pub from: Position,
+    /// It ends before the first entry at or behind this position.
+    pub until: Position,
+    /// The end of the last entry that is committed and on disk. That entry isn't settled, so that
+    /// readers of the journal can begin at an entry that exists.
+    pub limit: Position,
+    pub segment_bytes: u64,
+}
+
+/// How far a job has come.
+#[derive(Debug)]
+pub struct Pass {
+    /// The position of an intact entry. The settlers have no unsettled record before it.
+    pub reached: Position,
+    pub settlers: Vec<Settler>,
+    /// The place of the damaged entry that has ended the pass, and the checksum before it.
+    pub damage: Option<(Position, Option<u32>)>,
+}
+
+/// The task.
+#[derive(Debug)]
+pub struct Settle {
+    pub stretch: Stretch,
+    pub settlers: Vec<Settler>,
+    /// The file for each class.
+    files: [DenseId; 3],
+    by_key: FxHashMap<PartitionKey, usize>,
+    window: Window,
+    /// The next entry to settle, and the checksum before it.
+    at: (Position, Option<u32>),
+    /// The last entry that was settled.
+    last: Position,
+    damage: Option<(Position, Option<u32>)>,
+    /// Set once the journal has been read.
+    reached: Option<Position>,
+    /// Once they are sorted, the last one is written first.
+    runs: Vec<Gathered>,
+    data: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Gathered {
+    class: Class,
+    key: PartitionKey,
+    offsets: Range<Offset>,
+    data: Range<u32>,
+    timestamp: i64,
+}
+
+impl Settle {
+    /// A task that writes up to three files, one for each class.
+    pub fn new(stretch: Stretch, settlers: Vec<Settler>, files: [DenseId; 3]) -> Settle {
+        Settle {
+            stretch,
+            settlers,
+            files,
+            by_key: FxHashMap::default(),
+            window: Window::default(),
+            at: (stretch.from, None),
+            last: stretch.from,
+            damage: None,
+            reached: None,
+            runs: Vec::new(),
+            data: Vec::new(),
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        desk: &mut Desk,
+        storage: &mut dyn Storage,
+    ) -> Result<Progress, Stop> {
+        let Some(reached) = self.reached else { return self.read_entry(desk.group, storage) };
+        let Some(run) = self.runs.last() else {
+            let (settlers, damage) = (std::mem::take(&mut self.settlers), self.damage);
+            return Ok(Progress::Done(Done::Settled(Pass { reached, settlers, damage })));
+        };
+        let class = run.class;
+        let Some(writer) = &mut desk.writer else {
+            let runs = self.runs.iter().filter(|run| run.class == class);
+            let bytes = runs.map(|run| run.data.len() as u64).sum();
+            return desk.create(storage, (self.files[class as usize - 1], class), bytes, true);
+        };
+        let batches = &self.data[run.data.start as usize..run.data.end as usize];
+        writer.add(storage, (run.key, run.offsets.clone()), batches, run.timestamp)?;
+        self.runs.pop();
+        if self.runs.last().is_none_or(|next| next.class != class) {
+            desk.finish(storage, Vec::new())?;
+        }
+        Ok(Progress::Bytes(batches.len()))
+    }
+
+    fn read_entry(&mut self, group: GroupId, storage: &mut dyn Storage) -> Result<Progress, Stop> {
+        if self.by_key.is_empty() {
+            self.by_key.extend(self.settlers.iter().enumerate().map(|(at, it)| (it.key, at)));
+        }
+        let mut window = std::mem::take(&mut self.window);
+        let Some(entry) = window.entry_behind(storage, group, &self.stretch, self.at)? else {
+            self.damage = Some(self.at);
+            return Ok(self.sort(self.last));
+        };
+        let (position, end) = (entry.header.position, entry.end());
+        let is_full = self.data.len() + size_of_val(&self.runs[..]) >= SETTLE_BYTES_MAX;
+        if position >= self.stretch.until || end >= self.stretch.limit || is_full {
+            return Ok(self.sort(position));
+        }
+        self.gather(&entry);
+        (self.last, self.at) = (position, (end, Some(entry.crc)));
+        self.window = window;
+        Ok(Progress::Bytes((end.0 - position.0) as usize))
+    }
+
+    fn gather(&mut self, entry: &Entry<'_>) {
+        for (run, data) in entry.runs().filter(|(run, _)| run.kind == RunKind::Records) {
+            let Some(settler) = self.by_key.get(&run.partition) else { continue };
+            let settler = &mut self.settlers[*settler];
+            if entry.header.position < settler.from {
+                continue;
+            }
+            let next = Offset(run.last_offset.0 + 1);
+            let undated = run.max_timestamp < 0;
+            let timestamp = if undated { entry.header.appended_at.0 } else { run.max_timestamp };
+            settler.next = settler.next.max(next);
+            settler.bytes_before += u64::from(run.bytes);
+            settler.max_timestamp = settler.max_timestamp.max(timestamp);
+            if next > settler.copy_from {
+                let start = self.data.len() as u32;
+                self.data.extend_from_slice(entry.data(data));
+                let (offsets, data) = (run.base_offset..next, start..self.data.len() as u32);
+                let Settler { class, key, .. } = *settler;
+                self.runs.push(Gathered { class, key, offsets, data, timestamp });
+            }
+        }
+    }
+
+    fn sort(&mut self, reached: Position) -> Progress {
+        self.reached = Some(reached);
+        self.runs.sort_unstable_by_key(|it| std::cmp::Reverse((it.class, it.key, it.data.start)));
+        Progress::Bytes(size_of_val(&self.runs[..]))
+    }
+}
+
+/// The part of the journal that was read last.
+#[derive(Debug, Default)]
+struct Window {
+    start: u64,
+    bytes: Vec<u8>,
+}
+
+impl Window {
+    /// The entry that follows one with this end and checksum. `None` if it is damaged.
+    fn entry_behind(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        stretch: &Stretch,
+        (end, previous_crc): (Position, Option<u32>),
+    ) -> Result<Option<Entry<'_>>, Stop> {
+        let size = stretch.segment_bytes;
+        // An entry that didn't fit into its segment lies at the start of the next one.
+        let here = Some(end.0).filter(|end| !end.is_multiple_of(size));
+        let next = previous_crc.map(|_| end.0.next_multiple_of(size) + SEGMENT_HEADER_BYTES);
+        for at in here.into_iter().chain(next).filter(|at| *at < stretch.limit.0) {
+            let head = self.read(storage, group, stretch, at, ENTRY_ALIGN_BYTES)?;
+            let head = EntryHead::read(head, Position(at))
+                .filter(|head| previous_crc.is_none_or(|crc| crc == head.header.previous_crc));
+            let Some(head) = head else { continue };
+            let bytes = self.read(storage, group, stretch, at, head.entry_bytes())?;
+            if Entry::read(bytes, Position(at)).is_some() {
+                let bytes = &self.bytes[(at - self.start) as usize..];
+                return Ok(Some(Entry::of_page(bytes, Position(at))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The journal from `at` on: at least this many bytes, unless the segment ends before.
+    fn read(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        stretch: &Stretch,
+        at: u64,
+        bytes: usize,
+    ) -> Result<&[u8], Stop> {
+        let (size, had) = (stretch.segment_bytes, self.start + self.bytes.len() as u64);
+        let readable = (at + 1).next_multiple_of(size).min(stretch.limit.0);
+        if (at + bytes as u64).min(readable) > had {
+            let kept = had.saturating_sub(at) as usize;
+            let length = self.bytes.len();
+            self.bytes.copy_within(length - kept.., 0);
+            // The head of the next entry comes along, so that a large one needs only one read.
+            let wanted = (bytes + ENTRY_ALIGN_BYTES).max(READ_CHUNK_BYTES);
+            self.bytes.resize(wanted.min((readable - at) as usize), 0);
+            self.start = at;
+            let (segment, from) = (SegmentId(at / size), at % size + kept as u64);
+            storage.read_journal(group, segment, from, &mut self.bytes[kept..])?;
+        }
+        Ok(&self.bytes[(at - self.start) as usize..])
+    }
+}

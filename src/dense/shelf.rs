@@ -1,0 +1,233 @@
+//! The dense files of one group, and which of their blocks count.
+//!
+//! Where two files cover an offset, the one with the higher number counts. So a job replaces blocks
+//! just by writing its file, and a start finds the same state again from the directories alone.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::dense::{Block, Class, Cleaned, Directory};
+use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::model::ids::{DenseId, PartitionKey};
+use crate::model::position::Offset;
+
+/// The blocks of all partitions of a group.
+#[derive(Clone, Debug, Default)]
+pub struct Shelf {
+    rows: BTreeMap<PartitionKey, Row>,
+    files: BTreeMap<DenseId, File>,
+    /// Files whose directory can't be read, with the reason.
+    pub unreadable: BTreeMap<DenseId, String>,
+    last_file: u32,
+}
+
+/// The blocks of one partition, by offset. They don't overlap.
+#[derive(Clone, Debug, Default)]
+struct Row {
+    blocks: Vec<Block>,
+    bytes: u64,
+    cleaned: Option<Cleaned>,
+}
+
+/// How much of a file still counts.
+#[derive(Clone, Debug)]
+pub struct File {
+    pub class: Class,
+    /// Its length.
+    pub bytes: u64,
+    /// The size of all batches that were written to it.
+    pub batch_bytes: u64,
+    pub live_bytes: u64,
+    pub live_blocks: u64,
+    /// Whether its directory or footer is damaged, so that it should be written anew.
+    pub is_frail: bool,
+    /// The blocks that another node must replace, by their first byte.
+    pub flaws: BTreeMap<u64, Flaw>,
+}
+
+/// What is wrong with a block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Flaw {
+    /// It couldn't be read, or its checksum was wrong.
+    Rotten,
+    /// It may have records whose tombstones no node has any more.
+    Stale,
+}
+
+impl Shelf {
+    /// Reads the directories of a group's dense files.
+    pub fn open(files: &GroupFiles, source: &mut dyn SegmentSource) -> Shelf {
+        let mut shelf = Shelf::default();
+        for &(file, bytes) in &files.dense {
+            shelf.last_file = shelf.last_file.max(file.0);
+            let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
+            match Directory::read(files.group, file, bytes, &mut read) {
+                Ok(directory) => shelf.add(directory),
+                Err(why) => drop(shelf.unreadable.insert(file, why)),
+            }
+        }
+        shelf
+    }
+
+    /// The number for a new file.
+    pub fn next_file(&mut self) -> DenseId {
+        self.last_file += 1;
+        DenseId(self.last_file)
+    }
+
+    /// Adds a file. Its blocks replace what others have of their offsets.
+    pub fn add(&mut self, directory: Directory) {
+        let Directory { file, class, file_bytes: bytes, blocks, cleaned, is_frail } = directory;
+        let batch_bytes = blocks.iter().map(|(_, block)| u64::from(block.bytes)).sum();
+        let (live_bytes, live_blocks, flaws) = (0, 0, BTreeMap::new());
+        let added = File { class, bytes, batch_bytes, live_bytes, live_blocks, is_frail, flaws };
+        self.files.insert(file, added);
+        for stretch in blocks.chunk_by(|a, b| a.0 == b.0 && a.1.next == b.1.first) {
+            let (key, Block { first, .. }) = stretch[0];
+            let next = stretch[stretch.len() - 1].1.next;
+            let row = self.rows.entry(key).or_default();
+            row.replace(first..next, stretch.iter().map(|(_, block)| *block), &mut self.files);
+            // These blocks aren't compacted, unless the file says so.
+            if let Some(cleaned) = row.cleaned.as_mut().filter(|it| first < it.until()) {
+                cleaned.rounds.clear();
+            }
+        }
+        for (key, cleaned) in cleaned {
+            self.rows.entry(key).or_default().cleaned = Some(cleaned);
+        }
+    }
+
+    /// Forgets the blocks before each partition's log start, and all of a partition without one.
+    pub fn trim(&mut self, log_start: impl Fn(PartitionKey) -> Option<Offset>) {
+        self.rows.retain(|key, row| {
+            let start = log_start(*key).unwrap_or(Offset(i64::MAX));
+            if row.blocks.first().is_some_and(|block| block.first < start) {
+                row.replace(Offset(i64::MIN)..start, std::iter::empty(), &mut self.files);
+            }
+            !row.blocks.is_empty()
+        });
+    }
+
+    /// Forgets the files of which nothing counts, and returns them.
+    pub fn take_dead(&mut self) -> Vec<DenseId> {
+        self.files.extract_if(.., |_, file| file.live_blocks == 0).map(|(id, _)| id).collect()
+    }
+
+    /// A partition's blocks, from the first one that ends behind `offset`.
+    pub fn blocks_from(&self, key: PartitionKey, offset: Offset) -> &[Block] {
+        let Some(row) = self.rows.get(&key) else { return &[] };
+        &row.blocks[row.blocks.partition_point(|block| block.next <= offset)..]
+    }
+
+    /// The block that covers an offset.
+    pub fn find(&self, key: PartitionKey, offset: Offset) -> Option<&Block> {
+        self.blocks_from(key, offset).first().filter(|block| block.first <= offset)
+    }
+
+    /// All partitions with their blocks.
+    pub fn partitions(&self) -> impl Iterator<Item = (PartitionKey, &[Block])> {
+        self.rows.iter().map(|(key, row)| (*key, &row.blocks[..]))
+    }
+
+    /// The size of a partition's blocks.
+    pub fn bytes(&self, key: PartitionKey) -> u64 {
+        self.rows.get(&key).map_or(0, |row| row.bytes)
+    }
+
+    /// The state of a partition's compaction, if it has one.
+    pub fn cleaned(&self, key: PartitionKey) -> Option<&Cleaned> {
+        self.rows.get(&key)?.cleaned.as_ref()
+    }
+
+    /// The parts of these offsets that no block without a flaw covers.
+    pub fn missing(&self, key: PartitionKey, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        let (mut missing, mut next) = (Vec::new(), offsets.start);
+        let blocks = self.blocks_from(key, next).iter().take_while(|it| it.first < offsets.end);
+        for block in blocks.filter(|block| self.flaw(block).is_none()) {
+            missing.extend((next < block.first).then_some(next..block.first));
+            next = block.next;
+        }
+        missing.extend((next < offsets.end).then_some(next..offsets.end));
+        missing
+    }
+
+    /// What is known to be wrong with a block.
+    pub fn flaw(&self, block: &Block) -> Option<Flaw> {
+        self.files.get(&block.file)?.flaws.get(&block.at).copied()
+    }
+
+    /// Notes a flaw. Returns whether that is news about a block that still counts.
+    pub fn set_flaw(&mut self, key: PartitionKey, block: &Block, flaw: Flaw) -> bool {
+        let mut near =
+            self.blocks_from(key, block.first).iter().take_while(|it| it.first < block.next);
+        let is_news = near.any(|it| it.place() == block.place()) && self.flaw(block) < Some(flaw);
+        if let Some(file) = self.files.get_mut(&block.file).filter(|_| is_news) {
+            file.flaws.insert(block.at, flaw);
+        }
+        is_news
+    }
+
+    /// The files, by their numbers.
+    pub fn files(&self) -> &BTreeMap<DenseId, File> {
+        &self.files
+    }
+
+    /// One file, to note what a check has found.
+    pub fn file_mut(&mut self, file: DenseId) -> Option<&mut File> {
+        self.files.get_mut(&file)
+    }
+
+    /// How many files there are.
+    pub fn file_count(&self) -> usize {
+        self.files.len()
+    }
+
+    /// The length of all files.
+    pub fn file_bytes(&self) -> u64 {
+        self.files.values().map(|file| file.bytes).sum()
+    }
+}
+
+impl Row {
+    /// Puts `blocks` in the place of what the row has of these offsets.
+    fn replace(
+        &mut self,
+        offsets: Range<Offset>,
+        blocks: impl Iterator<Item = Block>,
+        files: &mut BTreeMap<DenseId, File>,
+    ) {
+        let from = self.blocks.partition_point(|block| block.next <= offsets.start);
+        let until = self.blocks.partition_point(|block| block.first < offsets.end);
+        let old = &self.blocks[from..until];
+        let before = old.first().map(|block| Block { next: offsets.start, ..*block });
+        let after = old.last().map(|block| Block { first: offsets.end, ..*block });
+        let new = before.into_iter().chain(blocks).chain(after);
+        let new: Vec<Block> = new.filter(|block| block.first < block.next).collect();
+        for block in &new {
+            let file = files.get_mut(&block.file).expect("a file stays while it has blocks");
+            file.live_blocks += 1;
+            file.live_bytes += u64::from(block.bytes);
+            self.bytes += u64::from(block.bytes);
+        }
+        // A vector that doubles would waste up to half of the memory for settled records.
+        let length = self.blocks.len() + new.len() - old.len();
+        if length > self.blocks.capacity() {
+            self.blocks.reserve_exact(length - self.blocks.len() + length / 16);
+        }
+        let old: Vec<Block> = self.blocks.splice(from..until, new).collect();
+        self.blocks.shrink_to(length + length / 8);
+        for block in old {
+            let file = files.get_mut(&block.file).expect("a file stays while it has blocks");
+            file.live_blocks -= 1;
+            file.live_bytes -= u64::from(block.bytes);
+            self.bytes -= u64::from(block.bytes);
+            if file.flaws.contains_key(&block.at)
+                && self.blocks.iter().all(|it| it.place() != block.place())
+            {
+                file.flaws.remove(&block.at);
+                // Tools would report the damage for as long as the file exists.
+                file.is_frail = true;
+            }
+        }
+    }
+}

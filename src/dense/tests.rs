@@ -1,0 +1,191 @@
+//! Tests of jobs and the shelf, on files in memory.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::jobs::Task;
+use super::jobs::copy::{Parcel, Store};
+use super::jobs::key_map::KeyMap;
+use super::jobs::rewrite::{Rewrite, Round, Source};
+use super::reader::BlockReader;
+use super::*;
+use crate::kafka::compact;
+use crate::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use crate::model::failure::IoFailure;
+use crate::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use crate::model::position::Offset;
+use crate::model::time::Wallclock;
+
+const GROUP: GroupId = GroupId(3);
+const KEY: PartitionKey = PartitionKey(5);
+
+type Io = Result<(), IoFailure>;
+
+#[derive(Default)]
+struct Node {
+    files: BTreeMap<DenseId, Vec<u8>>,
+    shelf: Shelf,
+}
+
+impl Storage for Node {
+    fn read_journal(&mut self, _: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Io {
+        Err(IoFailure::Failed("there is no journal".into()))
+    }
+
+    fn read(&mut self, _: GroupId, file: DenseId, at: u64, into: &mut [u8]) -> Io {
+        let mut rest = self.files[&file][at as usize..].to_vec();
+        rest.resize(into.len(), 0);
+        into.copy_from_slice(&rest);
+        Ok(())
+    }
+
+    fn create(&mut self, _: GroupId, _: DenseId, _: u64, _: bool) -> Io {
+        Ok(())
+    }
+
+    fn append(&mut self, _: GroupId, file: DenseId, bytes: &[u8]) -> Io {
+        self.files.entry(file).or_default().extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finish(&mut self, _: GroupId, _: DenseId) -> Io {
+        Ok(())
+    }
+
+    fn discard(&mut self, _: GroupId, file: DenseId) {
+        self.files.remove(&file);
+    }
+}
+
+impl Node {
+    fn run(&mut self, task: Task) {
+        let mut job = Job::new(GROUP, task, false);
+        let report = std::iter::repeat_with(|| job.step(self, Wallclock(9))).flatten().next();
+        for file in report.unwrap().files {
+            assert_eq!(self.directory(file.file).as_ref(), Ok(&file));
+            self.shelf.add(file);
+        }
+        self.shelf.take_dead().iter().for_each(|file| self.discard(GROUP, *file));
+    }
+
+    fn directory(&mut self, file: DenseId) -> Result<Directory, String> {
+        Directory::read(GROUP, file, self.files[&file].len() as u64, &mut |at, into| {
+            self.read(GROUP, file, at, into).map_err(|failure| failure.to_string())
+        })
+    }
+
+    fn store(&mut self, offsets: Range<usize>, batches: Vec<u8>) {
+        let offsets = Offset(offsets.start as i64)..Offset(offsets.end as i64);
+        let (purged, dropped, batches) = (Offset(0), Offset(0), batches.into());
+        let parcel = Parcel { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
+        let output = (self.shelf.next_file(), Class::Lasting);
+        self.run(Task::Store(Store::new(output, vec![parcel], Vec::new())));
+    }
+
+    /// One round with room for seven keys. Returns how far it has come.
+    fn compact(&mut self, until: Offset) -> Offset {
+        let cleaned = self.shelf.cleaned(KEY).cloned();
+        let tombstones_before = cleaned.as_ref().map_or(Offset(0), Cleaned::until);
+        let last = Offset(until.0 - 1);
+        let round = Some(Round { until, tombstones_before, last, delete_retention_ms: 0 });
+        let blocks = self.shelf.blocks_from(KEY, Offset(0)).to_vec();
+        let source =
+            Source { key: KEY, blocks, period_ms: i64::MAX, joined_bytes_max: 300, cleaned, round };
+        let output = (self.shelf.next_file(), Class::Compacted);
+        self.run(Task::Rewrite(Rewrite::new(output, vec![source], KeyMap::new(1, 7), false)));
+        self.shelf.cleaned(KEY).unwrap().until()
+    }
+
+    /// The offset and the key of each record. `None` if a block is damaged.
+    fn records(&mut self) -> Option<Vec<(usize, u8)>> {
+        let (mut reader, mut records) = (BlockReader::default(), Vec::new());
+        let shelf = self.shelf.clone();
+        for block in shelf.blocks_from(KEY, Offset(0)) {
+            let batches = reader.read(self, GROUP, (KEY, *block)).ok()?;
+            for (range, _) in record_batch::batches(batches) {
+                compact::keys(&batches[range], &mut Vec::new(), |record| {
+                    records.push((record.offset as usize, record.key.unwrap()[0]));
+                });
+            }
+        }
+        Some(records)
+    }
+}
+
+/// A batch with these keys, each with a value or as a tombstone.
+fn batch(offset: usize, records: &[(u8, bool)]) -> Vec<u8> {
+    let records = records.iter().map(|(key, has_value)| NewRecord {
+        key: Some(std::slice::from_ref(key)),
+        value: has_value.then_some(b"value"),
+        timestamp_delta_ms: 0,
+    });
+    let mut batch = build_timed_batch(&records.collect::<Vec<_>>(), 1, Producer::NONE);
+    record_batch::set_base_offset_and_epoch(&mut batch, offset as i64, 1);
+    batch
+}
+
+#[test]
+fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
+    let (mut node, file) = (Node::default(), DenseId(1));
+    node.store(0..1, batch(0, &[(1, true)]));
+    let whole = node.directory(file).unwrap();
+    let block_end = whole.blocks[0].1.bytes as usize + block::SEAL_BYTES;
+    for at in (0..block_end).chain((4096..whole.file_bytes as usize).step_by(13)) {
+        node.files.get_mut(&file).unwrap()[at] ^= 4;
+        let is_frail = at >= block_end;
+        assert_eq!(node.records().is_some(), is_frail, "byte {at}");
+        assert_eq!(node.directory(file), Ok(Directory { is_frail, ..whole.clone() }));
+        node.files.get_mut(&file).unwrap()[at] ^= 4;
+    }
+    for length in [4 * 4096, 4 * 4096 - 1, 4096, 0] {
+        node.files.get_mut(&file).unwrap().truncate(length);
+        assert!(!node.directory(file).is_ok_and(|it| !it.is_frail), "{length} bytes");
+    }
+}
+
+proptest! {
+    #[test]
+    fn the_newest_file_counts_for_each_offset(
+        ranges in vec((0..30usize, 1..12usize), 1..12),
+    ) {
+        let (mut node, mut model) = (Node::default(), BTreeMap::new());
+        for (file, (first, count)) in (1..).zip(ranges) {
+            let offsets = first..first + count;
+            model.extend(offsets.clone().map(|offset| (offset, file)));
+            let batches = offsets.clone().flat_map(|at| batch(at, &[(file, true)]));
+            node.store(offsets, batches.collect());
+        }
+        let missing = node.shelf.missing(KEY, Offset(0)..Offset(50));
+        let missing = missing.iter().flat_map(|it| it.start.0 as usize..it.end.0 as usize);
+        prop_assert!(missing.eq((0..50).filter(|offset| !model.contains_key(offset))));
+        prop_assert!(node.files.keys().all(|file| model.values().any(|it| *it == file.0 as u8)));
+        prop_assert_eq!(node.records().unwrap(), Vec::from_iter(model));
+    }
+
+    #[test]
+    fn rounds_with_too_small_a_map_leave_the_last_value_of_each_key(
+        batches in vec(vec((0..20u8, any::<bool>()), 1..15), 1..8),
+    ) {
+        let (mut node, mut end) = (Node::default(), 0);
+        for records in &batches {
+            node.store(end..end + records.len(), batch(end, records));
+            end += records.len();
+        }
+        let (until, mut reached) = (Offset(end as i64), Offset(0));
+        while reached < until {
+            let before = std::mem::replace(&mut reached, node.compact(until));
+            prop_assert!(reached > before);
+        }
+        node.compact(until);
+        let all = batches.concat();
+        let stays = |at: &usize| {
+            (all[*at].1 || *at == end - 1) && all[at + 1..].iter().all(|it| it.0 != all[*at].0)
+        };
+        let expected: Vec<_> = (0..end).filter(stays).map(|at| (at, all[at].0)).collect();
+        prop_assert_eq!(node.records().unwrap(), expected);
+        prop_assert_eq!(node.files.len(), 1);
+    }
+}

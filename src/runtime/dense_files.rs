@@ -1,0 +1,219 @@
+//! The real files behind [`Storage`], for the thread that runs jobs.
+//!
+//! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). Only files that
+//! are being written stay open. Each read opens its file anew, which costs little beside the read.
+//! So a segment that was recycled meanwhile is never taken for the old one.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use nix::libc;
+use rustc_hash::FxHashMap;
+
+use crate::dense::Storage;
+use crate::model::failure::IoFailure;
+use crate::model::ids::{DenseId, GroupId, SegmentId};
+use crate::runtime::aligned::{AlignedMemory, open_direct, sync_dir};
+use crate::runtime::data_dir::{dense_path, group_dir, remove_if_there, segment_path};
+use crate::runtime::disk_room;
+use crate::runtime::segment_files::failure;
+use crate::runtime::segment_source::read_all;
+
+/// The most that one call reads or writes.
+const PIECE_BYTES: usize = 1 << 20;
+/// The same for a job that makes way for journal writes, which may have to wait for a piece.
+const PACED_PIECE_BYTES: usize = 256 << 10;
+
+/// The segments and dense files of a data directory.
+pub struct DenseFiles {
+    data_dir: PathBuf,
+    segment_bytes: u64,
+    /// The files that are being written, at most one for each lane.
+    begun: FxHashMap<(GroupId, DenseId), Begun>,
+    /// Direct reads and writes need aligned memory.
+    piece: AlignedMemory,
+    piece_bytes: usize,
+}
+
+struct Begun {
+    file: File,
+    bytes: u64,
+    frees_space: bool,
+    /// How much of the disk it must leave to others.
+    leaves: u64,
+}
+
+impl DenseFiles {
+    /// Uses the directories of the groups in `data_dir`, which must exist.
+    pub fn new(data_dir: &Path, segment_bytes: u64) -> DenseFiles {
+        let (begun, piece) = (FxHashMap::default(), AlignedMemory::zeroed(PIECE_BYTES));
+        let data_dir = data_dir.to_path_buf();
+        DenseFiles { data_dir, segment_bytes, begun, piece, piece_bytes: PIECE_BYTES }
+    }
+
+    /// Sets whether the following reads and writes make way for those of journals.
+    pub fn set_paced(&mut self, is_paced: bool) {
+        self.piece_bytes = if is_paced { PACED_PIECE_BYTES } else { PIECE_BYTES };
+    }
+
+    /// Removes the name of a finished file. A backup that has it open can read on.
+    pub fn remove(&self, group: GroupId, file: DenseId) {
+        remove_or_warn(&dense_path(&self.data_dir, group, file));
+    }
+
+    fn half_made(&self, group: GroupId, file: DenseId) -> PathBuf {
+        dense_path(&self.data_dir, group, file).with_extension("tmp")
+    }
+
+    fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), IoFailure> {
+        let fail = |error| failure("read", path, &error);
+        let file = open_direct(path, false, 0).map_err(fail)?;
+        for (at, into) in (at..).step_by(self.piece_bytes).zip(into.chunks_mut(self.piece_bytes)) {
+            let piece = &mut self.piece.bytes_mut()[..into.len()];
+            read_all(&file, at, piece).map_err(fail)?;
+            into.copy_from_slice(piece);
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {
+        let begun = self.begun.get_mut(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
+        // Journals may have taken the room since the file was begun.
+        let (dir, more) = (&self.data_dir, bytes.len() as u64);
+        if disk_room::free_bytes(dir) < begun.leaves + more {
+            disk_room::make_for_dense(dir, self.segment_bytes, more, begun.frees_space)?;
+        }
+        for bytes in bytes.chunks(self.piece_bytes) {
+            let piece = &mut self.piece.bytes_mut()[..bytes.len()];
+            piece.copy_from_slice(bytes);
+            begun.file.write_all_at(piece, begun.bytes)?;
+            begun.bytes += bytes.len() as u64;
+        }
+        Ok(())
+    }
+
+    fn name(&mut self, group: GroupId, file: DenseId) -> io::Result<()> {
+        self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?.file.sync_data()?;
+        fs::rename(self.half_made(group, file), dense_path(&self.data_dir, group, file))?;
+        // After a failure the shard doesn't know of the file, and would never remove it.
+        sync_dir(&group_dir(&self.data_dir, group)).inspect_err(|_| self.remove(group, file))
+    }
+}
+
+impl Storage for DenseFiles {
+    fn read_journal(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        self.read_file(&segment_path(&self.data_dir, group, segment), at, into)
+    }
+
+    fn read(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        self.read_file(&dense_path(&self.data_dir, group, file), at, into)
+    }
+
+    fn create(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        bytes: u64,
+        frees_space: bool,
+    ) -> Result<(), IoFailure> {
+        let path = self.half_made(group, file);
+        let fail = |error| failure("make", &path, &error);
+        let room =
+            disk_room::make_for_dense(&self.data_dir, self.segment_bytes, bytes, frees_space);
+        let leaves = room.map_err(fail)?;
+        let opened = open_direct(&path, true, libc::O_TRUNC).map_err(fail)?;
+        self.begun.insert((group, file), Begun { file: opened, bytes: 0, frees_space, leaves });
+        Ok(())
+    }
+
+    fn append(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+        let written = self.write(group, file, bytes);
+        written.map_err(|error| failure("write", &self.half_made(group, file), &error))
+    }
+
+    fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure> {
+        let named = self.name(group, file);
+        named.map_err(|error| failure("finish", &self.half_made(group, file), &error))
+    }
+
+    fn discard(&mut self, group: GroupId, file: DenseId) {
+        self.begun.remove(&(group, file));
+        remove_or_warn(&self.half_made(group, file));
+    }
+}
+
+fn remove_or_warn(path: &Path) {
+    if let Err(error) = remove_if_there(path) {
+        tracing::warn!("can't remove {}: {error}", path.display());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::source::SegmentSource;
+    use crate::runtime::data_dir::{group_files, names_in, prepare_group};
+    use crate::runtime::segment_source::DirSource;
+
+    const GROUP: GroupId = GroupId(2);
+    const FILE: DenseId = DenseId(7);
+
+    fn new_files(name: &str) -> (PathBuf, DenseFiles) {
+        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        prepare_group(&dir, GROUP).unwrap();
+        (dir.clone(), DenseFiles::new(&dir, 1 << 20))
+    }
+
+    #[test]
+    fn a_file_counts_from_when_it_is_finished_until_it_is_removed() {
+        let (dir, mut files) = new_files("dense-finished");
+        let listed = || group_files(&dir, GROUP).unwrap().dense;
+        let bytes: Vec<u8> = (0..2 * PIECE_BYTES + 8192).map(|at| (at % 251) as u8).collect();
+        files.create(GROUP, FILE, 100, false).unwrap();
+        files.append(GROUP, FILE, &bytes[..4096]).unwrap();
+        files.append(GROUP, FILE, &bytes[4096..]).unwrap();
+        assert_eq!(listed(), []);
+        files.finish(GROUP, FILE).unwrap();
+        assert_eq!(listed(), [(FILE, bytes.len() as u64)]);
+        let expected = [&bytes[4096..], &[0; 4096]].concat();
+        let (mut by_job, mut by_start) = (vec![1; bytes.len()], vec![1; bytes.len()]);
+        files.set_paced(true);
+        files.read(GROUP, FILE, 4096, &mut by_job).unwrap();
+        DirSource::new(&dir).read_dense(GROUP, FILE, 4096, &mut by_start).unwrap();
+        assert!(by_job == expected && by_start == expected);
+        files.remove(GROUP, FILE);
+        assert!(files.read(GROUP, FILE, 0, &mut by_job).is_err());
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn nothing_stays_of_a_file_that_is_refused_discarded_or_interrupted() {
+        let (dir, mut files) = new_files("dense-unfinished");
+        let names = || names_in(&group_dir(&dir, GROUP)).unwrap();
+        assert_eq!(files.create(GROUP, FILE, 1 << 60, true), Err(IoFailure::NoSpace));
+        assert_eq!(names(), ["vote"]);
+        files.create(GROUP, FILE, 100, true).unwrap();
+        files.discard(GROUP, FILE);
+        assert_eq!(names(), ["vote"]);
+        files.create(GROUP, FILE, 100, true).unwrap();
+        assert_eq!(names().len(), 2);
+        prepare_group(&dir, GROUP).unwrap();
+        assert_eq!(names(), ["vote"]);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+}

@@ -1,0 +1,198 @@
+//! The one thread of a node that runs the jobs on dense files, and removes those files.
+//!
+//! It runs one job of each lane at a time, and the lanes take turns by steps. While journals are
+//! written, jobs that aren't urgent get a quarter of the time: each of their steps is followed by
+//! a rest (`kernel-notes/011-*`).
+//!
+//! Nobody waits for the thread. It ends with the process, and only then is the data directory
+//! unlocked. A file that it leaves incomplete is deleted by the next start.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use flume::RecvTimeoutError;
+
+use crate::dense::{Job, Lane};
+use crate::model::ids::{DenseId, GroupId};
+use crate::runtime::clock::Clock;
+use crate::runtime::dense_files::DenseFiles;
+use crate::runtime::host;
+use crate::runtime::mesh::ShardMail;
+
+/// The rest after a step, as a multiple of the time that the step took.
+const REST_TIMES: u32 = 3;
+/// The longest rest. A step that takes very long has mostly waited for others.
+const REST_MAX: Duration = Duration::from_millis(100);
+/// When no journal was written for this long, there is nobody to rest for.
+const QUIET_AFTER: Duration = Duration::from_secs(1);
+/// How many steps settling does for each step of another lane. Journals grow while it waits.
+const SETTLE_WEIGHT: u64 = 4;
+
+enum Order {
+    Run(Box<Job>, flume::Sender<ShardMail>),
+    Remove(GroupId, DenseId),
+}
+
+/// Gives work to the thread. When the last copy of this is dropped, unfinished jobs are given up.
+#[derive(Clone)]
+pub struct DenseWorker {
+    orders: flume::Sender<Order>,
+    journal_written: Arc<AtomicBool>,
+}
+
+impl DenseWorker {
+    /// Starts the thread. It may use the same CPUs as the calling one.
+    ///
+    /// # Errors
+    /// If the system refuses a thread.
+    pub fn start(files: DenseFiles) -> io::Result<DenseWorker> {
+        let (orders, received) = flume::unbounded();
+        let journal_written = Arc::new(AtomicBool::new(false));
+        let written = journal_written.clone();
+        std::thread::Builder::new().name("dense-files".to_string()).spawn(move || {
+            host::lower_thread_priority();
+            work(files, &received, &written);
+        })?;
+        Ok(DenseWorker { orders, journal_written })
+    }
+
+    /// Runs a job after the earlier ones of its lane.
+    pub fn run(&self, job: Box<Job>, report_to: flume::Sender<ShardMail>) {
+        // This can't fail, since the thread only ends when all senders are gone.
+        let _ = self.orders.send(Order::Run(job, report_to));
+    }
+
+    /// Removes a file. That happens before any later job begins, which may use its number again.
+    pub fn remove(&self, group: GroupId, file: DenseId) {
+        let _ = self.orders.send(Order::Remove(group, file));
+    }
+
+    /// Notes that a journal is being written.
+    pub fn note_write(&self) {
+        // Shards that only read the flag don't take its cache line from each other.
+        if !self.journal_written.load(Ordering::Relaxed) {
+            self.journal_written.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
+fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written: &AtomicBool) {
+    let (clock, mut lanes) = (Clock::start(), Lanes::default());
+    let (mut rest_until, mut quiet_from) = (Instant::now(), Instant::now());
+    loop {
+        let order = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) {
+            orders.recv().map_err(RecvTimeoutError::from)
+        } else if lanes.0.iter().any(Queue::is_urgent) {
+            orders.recv_timeout(Duration::ZERO)
+        } else {
+            orders.recv_deadline(rest_until)
+        };
+        match order {
+            Ok(Order::Run(job, to)) => lanes.0[job.lane() as usize].jobs.push_back((job, to)),
+            Ok(Order::Remove(group, file)) => files.remove(group, file),
+            Err(RecvTimeoutError::Disconnected) => return,
+            Err(RecvTimeoutError::Timeout) => {
+                let began = Instant::now();
+                let Some(queue) = lanes.take_turn(began < rest_until) else { continue };
+                if journal_written.swap(false, Ordering::Relaxed) {
+                    quiet_from = began + QUIET_AFTER;
+                }
+                let is_paced = !queue.is_urgent() && began < quiet_from;
+                files.set_paced(is_paced);
+                queue.step(&mut files, clock);
+                if is_paced {
+                    let now = Instant::now();
+                    rest_until = now + (REST_TIMES * (now - began)).min(REST_MAX);
+                }
+            }
+        }
+    }
+}
+
+/// The jobs of one lane. The first one is under way.
+#[derive(Default)]
+struct Queue {
+    jobs: VecDeque<(Box<Job>, flume::Sender<ShardMail>)>,
+    /// How many steps were done since its last one began.
+    waited: u64,
+}
+
+impl Queue {
+    /// An urgent job also hurries those that it has to wait for.
+    fn is_urgent(&self) -> bool {
+        self.jobs.iter().any(|(job, _)| job.is_urgent)
+    }
+
+    fn step(&mut self, files: &mut DenseFiles, clock: Clock) {
+        let Some((job, report_to)) = self.jobs.front_mut() else { return };
+        if let Some(report) = job.step(files, clock.now().wallclock) {
+            // A shard that has stopped needs no report.
+            let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
+            self.jobs.pop_front();
+        }
+    }
+}
+
+/// A queue for each [`Lane`].
+#[derive(Default)]
+struct Lanes([Queue; 3]);
+
+impl Lanes {
+    /// The lane that does the next step: the one that has waited longest, by its weight.
+    fn take_turn(&mut self, only_urgent: bool) -> Option<&mut Queue> {
+        self.0.iter_mut().for_each(|queue| queue.waited += 1);
+        let weight = |lane| if lane == Lane::Settle as usize { SETTLE_WEIGHT } else { 1 };
+        let lanes = self.0.iter_mut().enumerate();
+        let (_, queue) = lanes
+            .filter(|(_, queue)| !queue.jobs.is_empty() && (!only_urgent || queue.is_urgent()))
+            .min_by_key(|(lane, queue)| Reverse(queue.waited * weight(*lane)))?;
+        queue.waited = 0;
+        Some(queue)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dense::jobs::Task;
+    use crate::dense::jobs::settle::{Settle, Stretch};
+    use crate::model::position::Position;
+
+    /// Gives each lane jobs that are urgent or not. Returns how many of 100 turns each one gets, if
+    /// `rests` says in which turns only urgent jobs may run.
+    fn turns(jobs: [&[bool]; 3], rests: fn(usize) -> bool) -> [usize; 3] {
+        let (mut lanes, at) = (Lanes::default(), Position(4096));
+        for ((lane, queue), jobs) in (0..).zip(&mut lanes.0).zip(jobs) {
+            for is_urgent in jobs {
+                let stretch = Stretch { from: at, until: at, limit: at, segment_bytes: 1 << 20 };
+                let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
+                let job = Job::new(GroupId(lane), task, *is_urgent);
+                queue.jobs.push_back((Box::new(job), flume::unbounded().0));
+            }
+        }
+        let mut turns = [0; 3];
+        for turn in 0..100 {
+            if let Some(queue) = lanes.take_turn(rests(turn)) {
+                turns[queue.jobs[0].0.group.0 as usize] += 1;
+            }
+        }
+        turns
+    }
+
+    #[test]
+    fn settling_comes_first_and_no_lane_starves() {
+        assert_eq!(turns([&[false], &[false], &[]], |_| false), [80, 20, 0]);
+        let [settle, rewrite, answer] = turns([&[false], &[false], &[true]], |turn| turn % 4 > 0);
+        assert!(answer > settle && settle > rewrite && rewrite > 0, "{settle} {rewrite} {answer}");
+    }
+
+    #[test]
+    fn only_lanes_with_an_urgent_job_go_on_during_a_rest() {
+        assert_eq!(turns([&[false], &[false], &[false]], |_| true), [0, 0, 0]);
+        assert_eq!(turns([&[false], &[false, true], &[]], |_| true), [0, 100, 0]);
+    }
+}

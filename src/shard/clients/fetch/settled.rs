@@ -1,0 +1,139 @@
+//! The parts of a job whose next records are in dense files. Their blocks are read side by side,
+//! before the job turns to the journal.
+
+use crate::dense::shelf::Flaw;
+use crate::dense::{Block, Shelf};
+use crate::journal::page::Page;
+use crate::kafka::error_code::ErrorCode;
+use crate::limits::{DENSE_BLOCK_BYTES, FETCH_RESPONSE_BYTES_MAX, READ_AHEAD_CHUNKS};
+use crate::model::ids::GroupId;
+use crate::model::time::Time;
+use crate::partition::Partition;
+use crate::shard::clients::fetch::blocks::BlockOf;
+use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
+use crate::shard::clients::fetch::reader::PartitionReader;
+use crate::shard::clients::fetch::{Fetches, Parts};
+
+/// The blocks of one job.
+#[derive(Debug, Default)]
+pub struct Reads {
+    /// How many parts wait for a block.
+    pub awaited: usize,
+    /// The size of all blocks that it has used or waits for.
+    bytes: usize,
+}
+
+impl<P: Page> Fetches<P> {
+    /// Lets a part take its settled records. Returns whether it goes on in the journal now.
+    pub(super) fn take_settled(
+        &mut self,
+        (id, at): (usize, usize),
+        (group, shelf): (GroupId, &Shelf),
+        partition: &Partition,
+        parts: &mut Parts<'_, P>,
+    ) -> bool {
+        let Job { purpose, parts: job_parts, taken, reads, .. } = &mut self.jobs[id];
+        let (part, key) = (&mut job_parts[at], partition.key);
+        let mut is_counted = std::mem::take(&mut part.awaits_block);
+        loop {
+            let reader = part.reader.as_mut().expect("it has begun");
+            let next = reader.next_offset();
+            if reader.is_satisfied() || next >= partition.high_watermark() {
+                return true;
+            }
+            let block = match shelf.find(key, next) {
+                Some(block) if shelf.flaw(block) != Some(Flaw::Stale) => *block,
+                None if next >= partition.journal_from() => return true,
+                _ => {
+                    part.lacks_block();
+                    return false;
+                }
+            };
+            if reader.skips(&block) {
+                continue;
+            }
+            if !std::mem::take(&mut is_counted) {
+                if has_enough(purpose, *taken, reads, reader, &block) {
+                    return false;
+                }
+                reads.bytes += block.extent().1;
+            }
+            let of = BlockOf { group, key, block };
+            let Some(page) = self.blocks.get(&of) else {
+                part.awaits_block = true;
+                reads.awaited += 1;
+                self.blocks.read(of, Some((id, at)), parts.outputs);
+                return false;
+            };
+            let before = reader.bytes;
+            let is_whole = reader.take_block(page, &block, partition.high_watermark());
+            *taken += reader.bytes - before;
+            if !is_whole {
+                return false;
+            }
+            // A fetch of many blocks keeps the disk busy by itself.
+            if reads.awaited == 0 && reads.bytes <= 4 * DENSE_BLOCK_BYTES {
+                let ahead = shelf.blocks_from(key, block.next).iter();
+                for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
+                    self.blocks.read(BlockOf { group, key, block }, None, parts.outputs);
+                }
+            }
+        }
+    }
+
+    /// Notes that the read of a block is over. Returns the block if it is damaged.
+    pub fn on_block_read(
+        &mut self,
+        now: Time,
+        read: u64,
+        page: Option<P>,
+        parts: &mut Parts<'_, P>,
+    ) -> Option<BlockOf> {
+        let (of, waiters) = self.blocks.on_read(read, page, parts.outputs)?;
+        let has_failed = self.blocks.get(&of).is_none();
+        let shelf = parts.groups.get(of.group).map(|group| &group.settled.shelf);
+        for (id, at) in waiters {
+            let job = &mut self.jobs[id];
+            job.reads.awaited -= 1;
+            let next = job.parts[at].reader.as_ref().map(|reader| reader.next_offset());
+            let counts = shelf.zip(next).and_then(|(shelf, next)| shelf.find(of.key, next));
+            // If a merge has replaced the block meanwhile, the part reads the new one.
+            match has_failed && counts.is_some_and(|block| block.place() == of.block.place()) {
+                true => job.parts[at].lacks_block(),
+                false => self.step_part(id, at, false, parts),
+            }
+            self.run(id, now, parts);
+        }
+        if shelf.is_none() {
+            self.blocks.forget();
+        }
+        has_failed.then_some(of)
+    }
+}
+
+/// Whether a fetch is answered without this block. The next fetch then begins with the whole block,
+/// so that it is read only once.
+fn has_enough<P: Page>(
+    purpose: &Purpose,
+    taken: usize,
+    reads: &Reads,
+    reader: &PartitionReader<P>,
+    block: &Block,
+) -> bool {
+    let Purpose::Fetch(fetch) = purpose else { return false };
+    let is_served = taken >= fetch.bytes_min.max(1);
+    let is_spent = reads.bytes >= fetch.bytes_max.max(1) && (is_served || reads.awaited > 0);
+    is_spent
+        || (taken > 0 && reads.bytes >= 2 * FETCH_RESPONSE_BYTES_MAX)
+        || (is_served && reader.bytes > 0 && block.bytes as usize > reader.room())
+}
+
+impl<P> JobPart<P> {
+    /// The next records are missing or damaged. Those before them are delivered first.
+    fn lacks_block(&mut self) {
+        self.awaits_block = false;
+        if self.reader.as_ref().is_none_or(|reader| reader.bytes == 0) {
+            self.error = ErrorCode::KAFKA_STORAGE_ERROR;
+        }
+    }
+}

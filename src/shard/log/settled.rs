@@ -1,0 +1,214 @@
+//! The records of a group that have left its journal for dense files. `shard/settle` moves them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::dense::{Cleaned, Shelf};
+use crate::journal::page::Page;
+use crate::model::ids::PartitionKey;
+use crate::model::position::{Offset, Position};
+use crate::model::time::Time;
+use crate::partition::Partition;
+use crate::partition::index::Retention;
+use crate::shard::log::Log;
+use crate::shard::log::partitions::Partitions;
+
+/// A group's dense files, and what its journal must keep for their sake.
+#[derive(Debug, Default)]
+pub struct Settled {
+    pub shelf: Shelf,
+    /// When the work on the files is planned next, besides with each check of retention.
+    pub due: Option<Time>,
+    /// Whether records may be missing or flawed. It saves a search through all blocks.
+    pub may_lack: bool,
+    /// A job reads the journal from here on.
+    pub reading: Option<Position>,
+    /// The checkpoint on disk still looks for settled records from here on. The second position is
+    /// for those of which the checkpoint that is being written knows better.
+    unsaved: Option<Position>,
+    saving: Option<Position>,
+    /// Why compacted partitions aren't compacted further.
+    pub waits: BTreeMap<PartitionKey, Waits>,
+    pub metrics: SettledMetrics,
+}
+
+/// What a group's jobs have done since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SettledMetrics {
+    /// The length of the files that were made from the journal.
+    pub settled_bytes: u64,
+    /// The length of the files that merges have made.
+    pub merged_bytes: u64,
+    /// The size of the blocks that compaction has gone through.
+    pub compacted_bytes: u64,
+    /// The length of the files that were made from records of other nodes.
+    pub pulled_bytes: u64,
+    /// How many blocks and files were found damaged.
+    pub damaged: u64,
+    /// How many ranges of offsets are missing now.
+    pub missing: u64,
+}
+
+/// What the compaction of a partition waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Waits {
+    /// Its new records are still in the journal.
+    Settling,
+    /// They are younger than `min.compaction.lag.ms`.
+    Lag,
+    /// They are fewer than `min.cleanable.dirty.ratio` asks for.
+    Ratio,
+    /// Its tombstones stay until all members have compacted that far.
+    Members,
+    /// It is due, or under way.
+    Turn,
+    /// The disk has no room for the new file.
+    Space,
+    /// Some of its records are missing or damaged.
+    Repair,
+}
+
+impl Waits {
+    /// The word in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Waits::Settling => "settling",
+            Waits::Lag => "lag",
+            Waits::Ratio => "ratio",
+            Waits::Members => "members",
+            Waits::Turn => "turn",
+            Waits::Space => "space",
+            Waits::Repair => "repair",
+        }
+    }
+}
+
+/// The size of a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Kept {
+    /// Its batches in the journal and in dense files.
+    pub bytes: u64,
+    pub settled_bytes: u64,
+    /// The settled bytes that no compaction has reached.
+    pub dirty_bytes: u64,
+    pub waits: Option<Waits>,
+}
+
+impl Settled {
+    /// Begins with the files that a start has found.
+    pub fn new(shelf: Shelf) -> Settled {
+        let damaged = shelf.unreadable.len() as u64;
+        let metrics = SettledMetrics { damaged, ..SettledMetrics::default() };
+        Settled { shelf, metrics, ..Settled::default() }
+    }
+
+    /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
+    pub fn adopt(&mut self, partitions: &Partitions) {
+        self.trim(partitions);
+        (self.unsaved, self.saving) = (None, None);
+        self.may_lack = partitions.iter().any(|partition| !self.missing(partition).is_empty());
+        if self.may_lack || !self.shelf.unreadable.is_empty() {
+            self.plan_now();
+        }
+    }
+
+    /// Forgets the blocks that none of these partitions needs.
+    pub fn trim(&mut self, partitions: &Partitions) {
+        // An outdated catalog may have made a deleted partition anew.
+        let live = |key| partitions.by_key(key).filter(|partition| !partition.is_new());
+        self.shelf.trim(|key| live(key).map(Partition::log_start));
+    }
+
+    /// The offsets of a partition that neither the journal nor an intact block has.
+    pub fn missing(&self, partition: &Partition) -> Vec<Range<Offset>> {
+        let (key, start) = (partition.key, partition.log_start());
+        // Readers prefer blocks to the journal, so all of them must be intact.
+        let covered = self.shelf.blocks_from(key, start).last().map_or(start, |it| it.next);
+        self.shelf.missing(key, start..covered.max(partition.journal_from()))
+    }
+
+    /// Has the work planned in the next turn.
+    pub fn plan_now(&mut self) {
+        self.plan_by(Time(0));
+    }
+
+    /// Has the work planned at this time, or earlier.
+    pub fn plan_by(&mut self, time: Time) {
+        self.due = Some(self.due.map_or(time, |due| due.min(time)));
+    }
+
+    /// A partition no longer needs the journal at this position.
+    pub fn released(&mut self, position: Position) {
+        self.unsaved = self.unsaved.into_iter().chain([position]).min();
+    }
+
+    /// The oldest position that only the checkpoint on disk needs.
+    pub fn unsaved(&self) -> Option<Position> {
+        self.unsaved.into_iter().chain(self.saving).min()
+    }
+
+    /// A checkpoint was taken.
+    pub fn on_checkpoint_taken(&mut self) {
+        (self.saving, self.unsaved) = (self.unsaved(), None);
+    }
+
+    /// It is on disk.
+    pub fn on_checkpoint_written(&mut self) {
+        self.saving = None;
+        if self.unsaved.is_some() {
+            self.plan_now();
+        }
+    }
+
+    /// The journal must not be trimmed from this position on.
+    pub fn pin(&self) -> Option<Position> {
+        self.unsaved().into_iter().chain(self.reading).min()
+    }
+
+    /// The end of the blocks that `retention` lets go.
+    pub fn retained_from(&self, partition: &Partition, retention: &Retention) -> Option<Offset> {
+        let mut behind = self.shelf.bytes(partition.key);
+        let blocks = self.shelf.blocks_from(partition.key, Offset(0));
+        let mut next = partition.log_start();
+        behind += partition.journal_bytes_from(blocks.last()?.next);
+        for block in blocks.iter().take_while(|block| block.next <= partition.high_watermark()) {
+            behind -= u64::from(block.bytes);
+            // An empty block says nothing about the age of missing records before it.
+            let is_unknown = block.bytes == 0 && block.first > next;
+            if block.next <= next || is_unknown {
+                continue;
+            }
+            if retention.drops(behind, block.max_timestamp) != Some(true) {
+                break;
+            }
+            next = block.next;
+        }
+        Some(next)
+    }
+
+    /// Whether these new log starts end at least half of what a file still has.
+    pub fn frees_file(&self, log_starts: &BTreeMap<PartitionKey, Offset>) -> bool {
+        let mut ended = BTreeMap::new();
+        for (key, start) in log_starts {
+            let blocks = self.shelf.blocks_from(*key, Offset(0)).iter();
+            for block in blocks.take_while(|block| block.next <= *start) {
+                *ended.entry(block.file).or_insert(0) += u64::from(block.bytes);
+            }
+        }
+        ended.iter().any(|(file, bytes)| 2 * bytes >= self.shelf.files()[file].live_bytes)
+    }
+}
+
+impl<P: Page> Log<P> {
+    /// The size of one of the group's partitions.
+    pub fn kept(&self, partition: &Partition) -> Kept {
+        let (key, shelf) = (partition.key, &self.settled.shelf);
+        let settled_bytes = shelf.bytes(key);
+        let covered = shelf.blocks_from(key, Offset(0)).last().map_or(Offset(0), |it| it.next);
+        let dirty_bytes = shelf.cleaned(key).map(Cleaned::until).map_or(settled_bytes, |until| {
+            shelf.blocks_from(key, until).iter().map(|block| u64::from(block.bytes)).sum()
+        });
+        let bytes = settled_bytes + partition.journal_bytes_from(covered);
+        Kept { bytes, settled_bytes, dirty_bytes, waits: self.settled.waits.get(&key).copied() }
+    }
+}

@@ -1,0 +1,175 @@
+//! Chooses the next rewrite of a group's files: a merge, a round of compaction, or the scrub.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::dense::jobs::Task;
+use crate::dense::jobs::key_map::KeyMap;
+use crate::dense::jobs::rewrite::{Rewrite, Source};
+use crate::dense::shelf::File;
+use crate::dense::{Block, Class};
+use crate::journal::page::Page;
+use crate::limits::{DENSE_BLOCK_BYTES, DENSE_MERGE_FILES};
+use crate::model::failure::IoFailure;
+use crate::model::ids::{DenseId, PartitionKey};
+use crate::model::time::Time;
+use crate::shard::settle::{PAUSE, Settle, settings};
+
+/// Files with less than this are merged, because there would be too many.
+const SMALL_FILE_BYTES: u64 = 16 << 20;
+/// So are files whose blocks are smaller than this on average, because each costs a read.
+const SMALL_BLOCK_BYTES: u64 = DENSE_BLOCK_BYTES as u64 / 4;
+/// A file of this size isn't merged again. A round of compaction takes no more partitions then.
+const LARGE_FILE_BYTES: u64 = 2 << 30;
+/// A file of which less than half counts is rewritten after this time. Often the rest expires
+/// before.
+const SPARSE_WAIT: Duration = Duration::from_secs(30);
+/// After a rewrite has found no room, only smaller ones are begun for this long.
+const NO_ROOM_WAIT: Duration = Duration::from_secs(30);
+/// Joined blocks span at most this part of the time and the size that their topic keeps.
+const PERIODS: i64 = 8;
+
+/// The state of a group's rewrites.
+#[derive(Debug, Default)]
+pub struct Merges {
+    not_before: Time,
+    sparse_since: BTreeMap<DenseId, Time>,
+    /// The size of the last rewrite.
+    bytes: u64,
+    /// A size for which the disk had no room, and until when that is believed.
+    no_room: Option<(u64, Time)>,
+    /// Counts the kinds of jobs, which take turns.
+    turn: usize,
+}
+
+impl Merges {
+    pub fn failed(&mut self, failure: &IoFailure, now: Time) {
+        self.not_before = now + PAUSE;
+        if *failure == IoFailure::NoSpace {
+            self.no_room = Some((self.bytes, now + NO_ROOM_WAIT));
+        }
+    }
+
+    /// Whether the disk may have room for a file of this size.
+    pub fn has_room(&self, bytes: u64, now: Time) -> bool {
+        self.no_room.is_none_or(|(failed, until)| bytes < failed / 2 || now >= until)
+    }
+}
+
+/// The size of these blocks.
+pub fn bytes_of(blocks: &[Block]) -> u64 {
+    blocks.iter().map(|block| u64::from(block.bytes)).sum()
+}
+
+fn is_sparse(file: &File) -> bool {
+    2 * file.live_bytes < file.batch_bytes
+}
+
+impl<P: Page> Settle<'_, P> {
+    /// Begins the next job of the lane. `rounds` are the partitions whose compaction is due.
+    pub(super) fn rewrite(&mut self, mut rounds: Vec<Source>) {
+        if !self.has_come(self.plan.merges.not_before) {
+            return;
+        }
+        for _ in 0..3 {
+            self.plan.merges.turn += 1;
+            let has_begun = match self.plan.merges.turn % 3 {
+                0 => self.scrub(),
+                1 => self.compact(std::mem::take(&mut rounds)),
+                _ => self.merge(),
+            };
+            if has_begun {
+                return;
+            }
+        }
+    }
+
+    fn compact(&mut self, mut rounds: Vec<Source>) -> bool {
+        let mut bytes = 0;
+        rounds.retain(|source| {
+            let more = bytes + bytes_of(&source.blocks);
+            let fits = bytes < LARGE_FILE_BYTES && self.plan.merges.has_room(more, self.now.time);
+            bytes = if fits { more } else { bytes };
+            fits
+        });
+        rounds.sort_unstable_by_key(|source| source.key);
+        self.begin_rewrite(Class::Compacted, rounds, self.is_disk_full())
+    }
+
+    fn merge(&mut self) -> bool {
+        let Some(chosen) = self.wasteful_file().or_else(|| self.thin_files()) else { return false };
+        let shelf = &self.group.settled.shelf;
+        let sources = shelf.partitions().filter_map(|(key, blocks)| {
+            let blocks = blocks.iter().filter(|block| chosen.contains(&block.file));
+            let blocks: Vec<Block> = blocks.copied().collect();
+            (!blocks.is_empty()).then(|| self.source(key, blocks))
+        });
+        let first = &shelf.files()[&chosen[0]];
+        self.begin_rewrite(first.class, sources.collect(), chosen.len() == 1 && is_sparse(first))
+    }
+
+    /// A file that is rewritten alone.
+    fn wasteful_file(&mut self) -> Option<Vec<DenseId>> {
+        let (now, is_full) = (self.now.time, self.is_disk_full());
+        let (files, merges) = (self.group.settled.shelf.files(), &mut self.plan.merges);
+        merges.sparse_since.retain(|id, _| files.contains_key(id));
+        let due = files.iter().filter(|(id, file)| {
+            let is_due = is_sparse(file)
+                && (now.since(*merges.sparse_since.entry(**id).or_insert(now)) >= SPARSE_WAIT
+                    || is_full);
+            (is_due || file.is_frail) && file.flaws.is_empty()
+        });
+        let (id, file) = due.min_by_key(|(_, file)| file.live_bytes)?;
+        merges.has_room(file.live_bytes, now).then(|| vec![*id])
+    }
+
+    /// The oldest files of one class and a similar size, if there are enough for a merge. So a
+    /// byte is only copied again when its file grows several times over.
+    fn thin_files(&self) -> Option<Vec<DenseId>> {
+        let mut tiers: BTreeMap<_, Vec<DenseId>> = BTreeMap::new();
+        for (id, file) in self.group.settled.shelf.files() {
+            let (bytes, times) = (file.live_bytes, DENSE_MERGE_FILES as u64);
+            let thin_below = SMALL_FILE_BYTES.max(file.live_blocks * SMALL_BLOCK_BYTES);
+            if bytes < thin_below.min(LARGE_FILE_BYTES)
+                && file.flaws.is_empty()
+                && self.plan.merges.has_room(bytes * times, self.now.time)
+            {
+                let tier = (bytes / (64 << 10)).max(1).ilog(times);
+                tiers.entry((tier, file.class)).or_default().push(*id);
+            }
+        }
+        let enough = tiers.values().find_map(|files| files.get(..DENSE_MERGE_FILES));
+        enough.filter(|_| !self.is_disk_full()).map(<[DenseId]>::to_vec)
+    }
+
+    /// These blocks of a partition as the source of a merge.
+    pub(super) fn source(&self, key: PartitionKey, blocks: Vec<Block>) -> Source {
+        let times = settings(self.catalog, key).into_iter().flat_map(|it| {
+            // A dirty block is compacted once its newest record is old enough.
+            let is_dirty = self.group.settled.shelf.cleaned(key).is_none_or(|cleaned| {
+                blocks.first().is_some_and(|block| block.first >= cleaned.until())
+            });
+            let lag = it.compaction.map(|rules| rules.min_lag_ms).filter(|ms| *ms > 0 && is_dirty);
+            [it.retention_ms, lag]
+        });
+        let period_ms = times.flatten().min().map_or(i64::MAX, |ms| ms / PERIODS);
+        let cleaned = self.group.settled.shelf.cleaned(key).cloned();
+        let kept = settings(self.catalog, key).and_then(|it| it.retention_bytes);
+        let joined_bytes_max = kept.map_or(u64::MAX, |bytes| bytes / PERIODS as u64);
+        Source { key, blocks, period_ms, joined_bytes_max, cleaned, round: None }
+    }
+
+    fn begin_rewrite(&mut self, class: Class, sources: Vec<Source>, frees_space: bool) -> bool {
+        if sources.is_empty() {
+            return false;
+        }
+        let blocks = sources.iter().flat_map(|source| &source.blocks);
+        self.plan.in_use = blocks.map(|block| block.file).collect();
+        self.plan.merges.bytes = sources.iter().map(|source| bytes_of(&source.blocks)).sum();
+        let output = (self.group.log.settled.shelf.next_file(), class);
+        let keys = KeyMap::new(self.config.seed ^ self.now.time.0, self.config.compaction_keys);
+        let task = Task::Rewrite(Rewrite::new(output, sources, keys, frees_space));
+        self.run(task, self.is_disk_full());
+        true
+    }
+}

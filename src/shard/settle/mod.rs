@@ -1,0 +1,240 @@
+//! Plans the jobs on a group's dense files, and takes in their results.
+//!
+//! Each node decides alone what it settles, merges and compacts. Members only ask each other for
+//! missing records (`pull`, `give`), and whether tombstones may go (`tombstones`).
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::dense::jobs::{Done, Stop, Task};
+use crate::dense::{Class, Job, Lane, Report};
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::metadata::topic_config::TopicConfig;
+use crate::model::failure::IoFailure;
+use crate::model::ids::{DenseId, NodeId, PartitionKey};
+use crate::model::time::{Now, Time};
+use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::Peers;
+use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
+use crate::shard::repair::Repairs;
+use crate::shard::replication::Group;
+
+mod compaction;
+mod damage;
+mod give;
+mod merges;
+mod passes;
+mod pull;
+mod tombstones;
+
+/// How long a lane rests after a job that has failed or achieved nothing.
+const PAUSE: Duration = Duration::from_secs(3);
+/// The shortest time between two log lines about failed jobs.
+const COMPLAINT_PAUSE: Duration = Duration::from_secs(600);
+/// Records that are kept longer than this are lasting. It is a day more than the default.
+const PASSING_MS_MAX: i64 = 8 * 24 * 3600 * 1000;
+
+/// The work on one group's dense files. None of it has to survive a restart.
+#[derive(Debug, Default)]
+pub struct Plan {
+    running: BTreeSet<Lane>,
+    /// The files that the running rewrite reads.
+    in_use: BTreeSet<DenseId>,
+    /// Files that are removed once no job reads them.
+    dead: Vec<DenseId>,
+    next_complaint: Time,
+    passes: passes::Passes,
+    merges: merges::Merges,
+    scrub: damage::Scrub,
+    pull: pull::Pull,
+    questions: give::Questions,
+    tombstones: tombstones::Tombstones,
+}
+
+impl Plan {
+    /// Whether no job is under way.
+    pub fn is_quiet(&self) -> bool {
+        self.running.is_empty()
+    }
+}
+
+/// What the shard allows now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Allowed {
+    /// Only what a snapshot needs. The shard doesn't serve, or the cluster's level is too low.
+    Filling,
+    Settling,
+    /// The topics' settings and the clock can be trusted, too.
+    Compaction,
+}
+
+/// One group, and the parts of the shard that the work on its files needs.
+pub struct Settle<'a, P> {
+    pub now: Now,
+    pub allowed: Allowed,
+    pub config: &'a ShardConfig,
+    /// How many groups share the shard's journal bytes and memory.
+    pub group_count: usize,
+    pub catalog: &'a Catalog,
+    pub group: &'a mut Group<P>,
+    pub plan: &'a mut Plan,
+    pub peers: &'a mut Peers<P>,
+    pub repairs: &'a mut Repairs,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+}
+
+impl<P: Page> Settle<'_, P> {
+    /// Removes what is no longer needed, and begins the jobs that are due.
+    pub fn plan(&mut self) {
+        self.group.log.settled.due = None;
+        if self.group.following.is_closed() {
+            return;
+        }
+        self.remove_dead();
+        self.pull();
+        if self.group.is_filling() || self.allowed < Allowed::Settling {
+            return;
+        }
+        self.settle();
+        self.ask_about_tombstones();
+        let rounds = self.due_rounds();
+        // A merge would hide the flaws that a pull finds in its sources.
+        if !self.is_running(Lane::Rewrite) && !self.plan.pull.is_asking() {
+            self.rewrite(rounds);
+        }
+    }
+
+    fn remove_dead(&mut self) {
+        if !self.group.is_filling() {
+            let log = &mut self.group.log;
+            log.settled.trim(&log.partitions);
+        }
+        let (group, Plan { dead, in_use, .. }) = (self.group.id, &mut *self.plan);
+        dead.extend(self.group.log.settled.shelf.take_dead());
+        let unused = dead.extract_if(.., |file| !in_use.contains(file));
+        self.outputs.extend(unused.map(|file| Output::RemoveDense { group, file }));
+    }
+
+    /// A job is over.
+    pub fn on_report(&mut self, Report { lane, files, outcome, .. }: Report) {
+        self.plan.running.remove(&lane);
+        let settled = &mut self.group.log.settled;
+        let written: u64 = files.iter().map(|file| file.file_bytes).sum();
+        files.into_iter().for_each(|file| settled.shelf.add(file));
+        match lane {
+            Lane::Settle => settled.reading = None,
+            Lane::Rewrite => self.plan.in_use.clear(),
+            Lane::Answer => {}
+        }
+        if lane != Lane::Answer {
+            settled.plan_now();
+        }
+        match outcome {
+            Ok(Done::Settled(pass)) => {
+                settled.metrics.settled_bytes += written;
+                self.on_pass(&pass);
+            }
+            Ok(Done::Merged) => settled.metrics.merged_bytes += written,
+            Ok(Done::Compacted { read_bytes }) => settled.metrics.compacted_bytes += read_bytes,
+            Ok(Done::Stored) => settled.metrics.pulled_bytes += written,
+            Ok(Done::Checked(checked)) => self.on_checked(&checked),
+            Ok(Done::Given(given)) => self.on_given(given),
+            Err(Stop::Rotten(key, block)) => self.on_rotten(key, &block),
+            Err(Stop::Io(failure)) => self.on_failure(lane, &failure),
+        }
+    }
+
+    fn on_failure(&mut self, lane: Lane, failure: &IoFailure) {
+        let now = self.now.time;
+        if lane == Lane::Settle {
+            self.plan.passes.not_before = now + PAUSE;
+        } else {
+            self.plan.merges.failed(failure, now);
+            self.plan.pull.not_before = now + PAUSE;
+        }
+        if now >= self.plan.next_complaint {
+            self.plan.next_complaint = now + COMPLAINT_PAUSE;
+            let line = format!(
+                "a dense file can't be made: {failure}. The records stay where they are, and it is \
+                 tried again"
+            );
+            self.log(LogLevel::Warn, &line);
+        }
+    }
+
+    /// Another member asks something.
+    pub fn on_question(&mut self, question: SettledQuestion, reply: ReplyTo) {
+        match question {
+            SettledQuestion::Records(wanted) => self.on_records_wanted(wanted, reply),
+            SettledQuestion::Cleaned(asked) => self.tell_cleaned(&asked, reply),
+        }
+    }
+
+    /// Another member has answered the question with this number.
+    pub fn on_answer(&mut self, from: NodeId, number: u64, answer: SettledAnswer) {
+        match answer {
+            SettledAnswer::Cleaned(told) => self.on_cleaned(from, told),
+            answer => self.on_records(from, number, answer),
+        }
+    }
+
+    fn run(&mut self, task: Task, is_urgent: bool) {
+        let job = Box::new(Job::new(self.group.id, task, is_urgent));
+        assert!(self.plan.running.insert(job.lane()), "a group has one job of each lane");
+        self.outputs.push_back(Output::RunJob(job));
+    }
+
+    fn is_running(&self, lane: Lane) -> bool {
+        self.plan.running.contains(&lane)
+    }
+
+    /// Whether this time has come. If not, the work is planned again then.
+    fn has_come(&mut self, time: Time) -> bool {
+        if time > self.now.time {
+            self.group.log.settled.plan_by(time);
+        }
+        time <= self.now.time
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.group.space_deadline().is_some()
+    }
+
+    fn other_members(&self) -> Vec<NodeId> {
+        let members = match self.group.snapshot() {
+            Some(checkpoint) => &checkpoint.members,
+            None => self.group.replica.group_members(),
+        };
+        let all = members.voters.iter().chain(&members.learners).copied();
+        all.filter(|node| *node != self.config.node).collect()
+    }
+
+    fn log(&mut self, level: LogLevel, line: &str) {
+        let line = format!("group {}: {line}", self.group.id);
+        self.outputs.push_back(Output::Log { level, line });
+    }
+}
+
+/// The settings of a partition's topic, if the catalog knows it.
+fn settings(catalog: &Catalog, key: PartitionKey) -> Option<&TopicConfig> {
+    catalog.partition(key).map(|(topic, _)| &topic.config)
+}
+
+fn class_of(catalog: &Catalog, key: PartitionKey) -> Class {
+    match settings(catalog, key) {
+        Some(it) if it.compaction.is_some() => Class::Compacted,
+        Some(it) if it.retention_ms.is_some_and(|ms| ms <= PASSING_MS_MAX) => Class::Passing,
+        _ => Class::Lasting,
+    }
+}
+
+/// A partition in words, for the log.
+fn named(catalog: &Catalog, key: PartitionKey) -> String {
+    match catalog.partition(key) {
+        Some((topic, number)) => format!("partition {number} of topic {}", topic.name),
+        None => format!("partition key {key}"),
+    }
+}

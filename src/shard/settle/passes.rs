@@ -1,0 +1,192 @@
+//! Decides when records leave the journal, and lets the partitions go of it afterwards.
+//!
+//! Records are settled as late as possible, because what expires in the journal is never copied.
+//! Single partitions go earlier if compaction or another member needs them.
+
+use std::collections::BTreeMap;
+
+use crate::dense::Lane;
+use crate::dense::jobs::Task;
+use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
+use crate::journal::page::Page;
+use crate::model::ids::PartitionKey;
+use crate::model::position::{Offset, Position};
+use crate::model::time::Time;
+use crate::partition::Partition;
+use crate::partition::index::Landmark;
+use crate::shard::repair::FoundBy;
+use crate::shard::settle::{PAUSE, Settle, class_of, settings};
+
+/// Settling runs at full speed once a journal has this many times its size. A shorter burst has the
+/// disk almost to itself.
+const URGENT_TIMES: u64 = 4;
+
+/// The state of a group's settling.
+#[derive(Debug, Default)]
+pub struct Passes {
+    pub not_before: Time,
+    /// Other members need these partitions settled up to these offsets.
+    urged: BTreeMap<PartitionKey, Offset>,
+    /// For compacted partitions, an offset that was committed at this time and isn't settled yet.
+    waiting: BTreeMap<PartitionKey, (Offset, Time)>,
+    /// The position and the end of the journal's last entry, if a pass has ended there.
+    last_entry: Option<(Position, Position)>,
+    /// The stretch of the last pass.
+    stretch: Option<Stretch>,
+}
+
+impl<P: Page> Settle<'_, P> {
+    /// How many bytes the group's journal keeps.
+    pub fn journal_size(&self) -> u64 {
+        let share = self.config.journal_bytes / self.group_count as u64;
+        share.max(self.config.segment_bytes)
+    }
+
+    /// Has a partition settled up to this offset soon.
+    pub(super) fn urge_settling(&mut self, key: PartitionKey, until: Offset) {
+        if self.group.partitions.by_key(key).is_some_and(|it| it.journal_from() < until)
+            && self.plan.passes.urged.insert(key, until).is_none()
+        {
+            self.group.log.settled.plan_now();
+        }
+    }
+
+    /// Begins a pass if one is due.
+    pub(super) fn settle(&mut self) {
+        let (applied, segment_bytes) = (self.group.applied().end, self.config.segment_bytes);
+        let oldest = self.group.partitions.iter().filter_map(|it| self.position(it)).min();
+        let oldest = oldest.unwrap_or(applied).min(applied);
+        self.save_releases(oldest);
+        if self.is_running(Lane::Settle) || !self.has_come(self.plan.passes.not_before) {
+            return;
+        }
+        let is_on_disk = applied <= self.group.journal.flush_position();
+        let limit = if is_on_disk { applied } else { self.group.checkpoint.position };
+        let segment_end = (oldest.0 + 1).next_multiple_of(segment_bytes);
+        let behind = limit.0.saturating_sub(segment_end);
+        let size = if self.is_disk_full() { 0 } else { self.journal_size() };
+        let (keys, until) = match behind > size {
+            true => (self.group.partitions.iter().map(|it| it.key).collect(), segment_end),
+            false => (self.due_early(), limit.0),
+        };
+        let last = self.plan.passes.last_entry.filter(|(_, end)| *end == limit);
+        let until = Position(last.map_or(until, |(position, _)| position.0.min(until)));
+        let settlers = keys.into_iter().filter_map(|key| self.settler(key));
+        let settlers: Vec<Settler> = settlers.filter(|settler| settler.from < until).collect();
+        let Some(from) = settlers.iter().map(|settler| settler.from).min() else { return };
+        let stretch = Stretch { from, until, limit, segment_bytes };
+        let settled = &mut self.group.log.settled;
+        (settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
+        let files = [(); 3].map(|()| settled.shelf.next_file());
+        let task = Task::Settle(settle::Settle::new(stretch, settlers, files));
+        self.run(task, behind / URGENT_TIMES > size);
+    }
+
+    /// Takes a checkpoint if only the last one keeps a segment from being used again.
+    fn save_releases(&mut self, needed: Position) {
+        let log = &mut self.group.log;
+        let segment = |position| log.journal.locate(position).0;
+        let frees = log.settled.unsaved().is_some_and(|old| segment(old) < segment(needed));
+        if frees && !log.checkpoint.is_writing() {
+            log.checkpoint.hurry(log.applied().end);
+        }
+    }
+
+    /// The first entry in which a partition may have records that aren't settled.
+    pub(super) fn position(&self, partition: &Partition) -> Option<Position> {
+        Some(partition.oldest_position()?.max(self.group.journal.start()))
+    }
+
+    fn settler(&self, key: PartitionKey) -> Option<Settler> {
+        let partition = self.group.partitions.by_key(key)?;
+        let (from, next) = (self.position(partition)?, partition.journal_from());
+        // After a crash, blocks may have records that the checkpoint looks for in the journal.
+        let missing = self.group.settled.shelf.missing(key, next..Offset(i64::MAX));
+        Some(Settler {
+            key,
+            class: class_of(self.catalog, key),
+            from,
+            next,
+            bytes_before: partition.index.bytes_before(next),
+            max_timestamp: i64::MIN,
+            copy_from: missing.first()?.start,
+        })
+    }
+
+    /// The partitions that must not wait until the journal is full. In Kafka, a compacted one would
+    /// begin a new segment now.
+    fn due_early(&mut self) -> Vec<PartitionKey> {
+        let (partitions, passes) = (&self.group.partitions, &mut self.plan.passes);
+        let lacks = |key, until| partitions.by_key(key).is_some_and(|it| it.journal_from() < until);
+        passes.urged.retain(|key, until| lacks(*key, *until));
+        passes.waiting.retain(|key, (until, _)| lacks(*key, *until));
+        let mut is_due = |partition: &Partition| {
+            let (key, end) = (partition.key, partition.high_watermark());
+            let rules = settings(self.catalog, key).and_then(|it| it.compaction);
+            let rolls = rules.filter(|_| partition.journal_from() < end).is_some_and(|rules| {
+                let (_, since) = *passes.waiting.entry(key).or_insert((end, self.now.time));
+                let waited = self.now.time.since(since);
+                // The pause keeps tiny settings from making a file of each entry.
+                waited >= PAUSE
+                    && (waited.as_millis() as i64 >= rules.segment_ms.min(rules.max_lag_ms)
+                        || partition.journal_bytes_from(Offset(0)) >= rules.segment_bytes)
+            });
+            rolls || passes.urged.contains_key(&key)
+        };
+        let due = partitions.iter().filter(|it| is_due(it)).map(|it| it.key).collect();
+        if passes.waiting.values().any(|(_, since)| *since == self.now.time) {
+            self.group.log.settled.plan_by(self.now.time + PAUSE);
+        }
+        due
+    }
+
+    /// The files of a pass are on the shelf.
+    pub(super) fn on_pass(&mut self, pass: &Pass) {
+        // A snapshot may have replaced the journal meanwhile.
+        if self.group.is_filling() || pass.reached >= self.group.applied().end {
+            return;
+        }
+        let mut has_moved = false;
+        for settler in &pass.settlers {
+            let next = Landmark {
+                offset: settler.next,
+                entry: pass.reached,
+                bytes_before: settler.bytes_before,
+                max_timestamp_before: settler.max_timestamp,
+            };
+            has_moved |= self.release(settler.key, next);
+        }
+        let passes = &mut self.plan.passes;
+        if !has_moved {
+            passes.not_before = self.now.time + PAUSE;
+        }
+        match pass.damage {
+            Some((at, crc)) if at >= self.group.journal.start() => {
+                if !self.repairs.damaged(self.group, at, crc, FoundBy::Settling, self.outputs) {
+                    self.on_journal_repair(self.group.journal.entry_start(at), false);
+                }
+            }
+            Some(_) => {}
+            None => {
+                let stood = passes.stretch.filter(|stretch| stretch.from == pass.reached);
+                passes.last_entry = stood.map(|stretch| (stretch.from, stretch.limit));
+            }
+        }
+    }
+
+    /// Lets a partition go of the journal before `next`, if blocks cover all its records there.
+    /// Returns whether it has needed that part.
+    pub(super) fn release(&mut self, key: PartitionKey, next: Landmark) -> bool {
+        let log = &mut self.group.log;
+        let Some(partition) = log.partitions.by_key_mut(key) else { return false };
+        let Some(old) = partition.oldest_position().filter(|old| *old < next.entry) else {
+            return false;
+        };
+        if !log.settled.shelf.missing(key, partition.journal_from()..next.offset).is_empty() {
+            return false;
+        }
+        partition.release(next);
+        log.settled.released(old);
+        true
+    }
+}

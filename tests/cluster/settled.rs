@@ -1,0 +1,203 @@
+//! Tests records that have left the journal, and tombstones that all members must have passed.
+
+use hutong::kafka::compact;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
+
+use crate::rig::Cluster;
+use crate::rig::clients::{Outcome, produce_request, topic_name};
+
+const COMPACTED: &[(&str, &str)] = &[
+    ("cleanup.policy", "compact"),
+    ("min.cleanable.dirty.ratio", "0"),
+    ("delete.retention.ms", "5000"),
+    ("segment.ms", "1"),
+];
+
+/// Nodes with the topic "t". Their journals keep one segment of fifteen small entries.
+fn cluster(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
+    let mut cluster = Cluster::start_with(nodes, |_, config| {
+        (config.segment_bytes, config.journal_cache_bytes) = (64 << 10, 16 << 10);
+        config.journal_bytes = 0;
+    });
+    let settings = settings.iter().map(|&(name, value)| {
+        CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
+    });
+    let topic = CreatableTopic::default()
+        .with_name(topic_name("t"))
+        .with_num_partitions(1)
+        .with_replication_factor(-1)
+        .with_configs(settings.collect());
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
+    let connection = cluster.send(0, 7, &request);
+    let answer = cluster.answer::<CreateTopicsRequest>(0, connection, 7, 100).unwrap();
+    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    cluster
+}
+
+/// Produces a value for a key, or a tombstone.
+fn put(cluster: &mut Cluster, key: &str, has_value: bool) {
+    let (key, value) = (Some(key.as_bytes()), has_value.then_some(&[b'x'; 1000][..]));
+    let now = 1_718_000_000_000 + cluster.now_ms() as i64;
+    let record = NewRecord { key, value, timestamp_delta_ms: 0 };
+    let mut request = produce_request(Producer::NONE, b"", "t", -1);
+    request.topic_data[0].partition_data[0].records =
+        Some(build_timed_batch(&[record], now, Producer::NONE).into());
+    let leader = cluster.leader();
+    let connection = cluster.send(leader, 11, &request);
+    let answer = cluster.answer::<ProduceRequest>(leader, connection, 11, 1000).unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+}
+
+fn fill(cluster: &mut Cluster, records: usize) {
+    (0..records).for_each(|_| put(cluster, "filler", true));
+}
+
+/// The offsets of all records that the leader has.
+fn offsets(cluster: &mut Cluster) -> Vec<i64> {
+    let (leader, mut offsets, mut next) = (cluster.leader(), Vec::new(), 0);
+    loop {
+        let connection = cluster.send_fetch(leader, "t", next, 0);
+        let answer = cluster.answer::<FetchRequest>(leader, connection, 12, 1000).unwrap();
+        let part = &answer.responses[0].partitions[0];
+        if next < part.log_start_offset {
+            next = part.log_start_offset;
+            continue;
+        }
+        assert_eq!(part.error_code, 0, "at {next}: {:#?}", cluster.log_of(leader));
+        if next == part.high_watermark {
+            return offsets;
+        }
+        let records = part.records.clone().unwrap_or_default();
+        assert!(!records.is_empty(), "a fetch at {next} brings a record");
+        for (range, batch) in record_batch::batches(&records) {
+            compact::keys(&records[range], &mut Vec::new(), |record| offsets.push(record.offset));
+            next = batch.last_offset() + 1;
+        }
+    }
+}
+
+/// Starts node 0, and waits until it has its lead back.
+fn bring_back(cluster: &mut Cluster) {
+    cluster.restart(0);
+    cluster.run_ms(40_000);
+    assert_eq!(cluster.leader(), 0, "{:#?}", cluster.log_of(0));
+}
+
+#[test]
+fn a_journal_stays_short_and_small_files_are_merged() {
+    let mut cluster = cluster(1, &[]);
+    fill(&mut cluster, 600);
+    cluster.kill(0);
+    bring_back(&mut cluster);
+    assert!(cluster.first_segment(0) >= 600 / 15 - 2);
+    assert!(cluster.dense_files(0).len() <= 8);
+    assert_eq!(offsets(&mut cluster), Vec::from_iter(0..600));
+    cluster.delete_records(0, "t", 599);
+    cluster.run_ms(2000);
+    assert_eq!(cluster.dense_files(0).len(), 0);
+}
+
+#[test]
+fn retention_by_size_counts_settled_records() {
+    let mut cluster = cluster(1, &[("retention.bytes", "107000")]);
+    fill(&mut cluster, 1000);
+    cluster.run_ms(11_000);
+    let kept = offsets(&mut cluster).len();
+    assert!((100..=130).contains(&kept), "{kept}");
+}
+
+#[test]
+fn merges_do_not_keep_old_records_alive() {
+    let mut cluster = cluster(1, &[("retention.ms", "400000")]);
+    for _ in 0..900 {
+        fill(&mut cluster, 1);
+        cluster.skip_ms(1000);
+    }
+    let kept = offsets(&mut cluster).len();
+    assert!((390..=480).contains(&kept), "{kept}");
+}
+
+#[test]
+fn a_lone_node_reports_a_rotten_block_and_serves_the_others() {
+    let mut cluster = cluster(1, &[]);
+    fill(&mut cluster, 100);
+    // The base offset of a batch isn't covered by the batch's own checksum.
+    cluster.dense_files(0).values_mut().next().unwrap()[7] ^= 1;
+    assert_eq!(cluster.fetch(0, "t", 0), Outcome::Error(ErrorCode::KAFKA_STORAGE_ERROR));
+    assert_eq!(cluster.fetch(0, "t", 20), Outcome::At(100));
+    assert_eq!(cluster.said(0, "damaged block in dense file"), 1);
+}
+
+#[test]
+fn a_rotten_entry_that_the_others_have_settled_is_replaced_by_their_records() {
+    let mut cluster = cluster(3, &[]);
+    cluster.kill(0);
+    cluster.reconfigure(0, |config| config.journal_bytes = u64::MAX);
+    bring_back(&mut cluster);
+    fill(&mut cluster, 100);
+    assert!(cluster.first_segment(0) == 0 && cluster.first_segment(1) > 1);
+    cluster.rot_in(0, 1, 3);
+    (0..30).for_each(|offset| _ = cluster.fetch(0, "t", offset));
+    cluster.run_ms(15_000);
+    assert_eq!(offsets(&mut cluster), Vec::from_iter(0..100));
+}
+
+#[test]
+fn a_tombstone_stays_while_a_member_is_away() {
+    let mut cluster = cluster(3, COMPACTED);
+    put(&mut cluster, "deleted", true);
+    fill(&mut cluster, 49);
+    cluster.kill(0);
+    cluster.run_ms(3000);
+    put(&mut cluster, "deleted", false);
+    fill(&mut cluster, 99);
+    cluster.run_ms(60_000);
+    assert_eq!(offsets(&mut cluster), [50, 148, 149]);
+    bring_back(&mut cluster);
+    cluster.run_ms(30_000);
+    assert_eq!(offsets(&mut cluster), [149]);
+}
+
+#[test]
+fn an_old_file_does_not_bring_back_a_value_whose_tombstone_is_gone() {
+    let mut cluster = cluster(3, COMPACTED);
+    put(&mut cluster, "deleted", true);
+    put(&mut cluster, "kept", true);
+    fill(&mut cluster, 48);
+    let old = cluster.dense_files(0).clone();
+    assert!(!old.is_empty());
+    put(&mut cluster, "deleted", false);
+    fill(&mut cluster, 99);
+    cluster.run_ms(60_000);
+    assert_eq!(offsets(&mut cluster), [1, 148, 149]);
+    cluster.kill(0);
+    *cluster.dense_files(0) = old;
+    bring_back(&mut cluster);
+    assert_eq!(offsets(&mut cluster), [1, 149]);
+}
+
+#[test]
+fn young_records_are_not_compacted() {
+    let mut cluster = cluster(1, &[COMPACTED, &[("min.compaction.lag.ms", "60000")]].concat());
+    fill(&mut cluster, 50);
+    cluster.run_ms(55_000);
+    assert_eq!(offsets(&mut cluster).len(), 50);
+    cluster.run_ms(20_000);
+    assert_eq!(offsets(&mut cluster), [48, 49]);
+}
+
+#[test]
+fn few_dirty_records_wait_for_the_longest_lag() {
+    let settings = [COMPACTED[0], COMPACTED[3], ("max.compaction.lag.ms", "60000")];
+    let mut cluster = cluster(1, &settings);
+    (0..20).for_each(|key| put(&mut cluster, &key.to_string(), true));
+    cluster.run_ms(90_000);
+    fill(&mut cluster, 5);
+    cluster.run_ms(50_000);
+    assert_eq!(offsets(&mut cluster).len(), 25);
+    cluster.run_ms(30_000);
+    assert_eq!(offsets(&mut cluster)[19..], [19, 23, 24]);
+}

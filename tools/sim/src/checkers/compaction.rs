@@ -1,0 +1,207 @@
+//! Checks which records a dense file or a Fetch response may lack:
+//!
+//! - Every record is the one that was committed at its offset, and offsets rise.
+//! - Only a compacted topic has gaps, and only among records older than `min.compaction.lag.ms`.
+//! - The last value of each key stays, and so does the last record of a partition.
+//! - A key's last tombstone stays until no member has had a value of the key for
+//!   `delete.retention.ms`, and no such value comes back. So a consumer that is quicker than that
+//!   ends with the right values, whichever nodes it reads from.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use hutong::model::ids::{GroupId, NodeId, PartitionKey};
+
+use crate::checkers::FetchedPart;
+use crate::checkers::ledger::History;
+use crate::connection::PartitionId;
+use crate::dense::files::Name;
+use crate::plan::MS;
+use crate::topics::{Keyed, Topic};
+use crate::wire::{self, Record, RecordId};
+use crate::world::World;
+
+/// What compaction has removed so far.
+#[derive(Debug, Default)]
+pub struct Compaction {
+    /// When each node has first written a file without the record at an offset.
+    gone: BTreeMap<(usize, PartitionKey), BTreeMap<i64, u64>>,
+    /// The offsets of values whose tombstones some node has dropped, and when it did.
+    pub orphans: BTreeMap<PartitionKey, BTreeMap<i64, u64>>,
+    /// The tombstones that were dropped.
+    dropped: BTreeSet<(PartitionKey, i64)>,
+    /// Replicas that were damaged, or had a snapshot. That can undo their compaction for a while.
+    pub repaired: BTreeSet<(usize, GroupId)>,
+    /// The batches that were sent without keys.
+    pub keyless: BTreeSet<(PartitionId, RecordId)>,
+    /// How far wall clocks were set, all together. Ages may be wrong by that much.
+    pub clock_steps_ms: i64,
+}
+
+impl World {
+    /// The topic and the history of a partition, unless it is empty or may be deleted.
+    pub(crate) fn history(&self, key: PartitionKey) -> Option<(&Topic, &History)> {
+        let consensus = &self.checks.consensus;
+        let topic = self.topics.by_id(&consensus.placement.ids.get(&key)?.0)?;
+        Some((topic, consensus.ledger.history(key).filter(|_| !topic.doomed)?))
+    }
+
+    /// `records` claim to be all that is left of these offsets. Returns those that they lack.
+    ///
+    /// # Errors
+    /// If one is wrong, or must not be lacking.
+    pub(crate) fn lacking(
+        &self,
+        key: PartitionKey,
+        offsets: Range<i64>,
+        records: &[Record],
+    ) -> Result<Vec<Record>, String> {
+        let Some((topic, history)) = self.history(key) else { return Ok(Vec::new()) };
+        let wrong = |what: String| Err(format!("partition key {key} of {}: {what}", topic.name));
+        if offsets.end > history.records.len() as i64 {
+            return wrong(format!("offsets {offsets:?} aren't all committed"));
+        }
+        if !records.is_sorted_by(|a, b| a.offset < b.offset) {
+            return wrong(format!("the offsets in {offsets:?} don't rise"));
+        }
+        let committed = |record: &Record| history.records.get(record.offset as usize);
+        if let Some(record) = records.iter().find(|record| committed(record) != Some(record)) {
+            return wrong(format!("{record:?} was committed as {:?}", committed(record)));
+        }
+        let first = offsets.start.max(history.log_start).min(offsets.end);
+        let mut there = records.iter().skip_while(|record| record.offset < first).peekable();
+        let mut lacking = Vec::new();
+        for record in &history.records[first as usize..offsets.end as usize] {
+            if there.next_if(|it| it.offset == record.offset).is_some() {
+                continue;
+            }
+            if let Some(why) = self.must_stay(topic.keyed, history, record) {
+                return wrong(format!("{record:?} is left out, though {why}"));
+            }
+            lacking.push(*record);
+        }
+        Ok(lacking)
+    }
+
+    fn must_stay(&self, rules: Option<Keyed>, history: &History, record: &Record) -> Option<&str> {
+        let Some(rules) = rules.filter(|rules| rules.may_compact) else {
+            return Some("its topic isn't compacted");
+        };
+        let age = self.clocks(0).wallclock.0 - record.timestamp + self.clock_slack_ms();
+        let is_last = history.is_last_of_key(record);
+        let reasons = [
+            (record.offset + 1 == history.records.len() as i64, "it is the last record"),
+            (is_last && record.value.is_some(), "it is the last value of its key"),
+            (is_last && age < rules.delete_retention_ms, "delete.retention.ms isn't over"),
+            (age < rules.min_lag_ms, "min.compaction.lag.ms isn't over"),
+        ];
+        reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
+    }
+
+    /// Clocks count whole milliseconds, and writers date records up to 2 ms ahead.
+    pub(crate) fn clock_slack_ms(&self) -> i64 {
+        2 * self.checks.compaction.clock_steps_ms + 3
+    }
+
+    /// A job has finished a file.
+    ///
+    /// # Errors
+    /// The broken rule.
+    pub(crate) fn check_file(&mut self, node: usize, name: Name) -> Result<(), String> {
+        let (group, file) = name;
+        let wrong = |why| format!("dense: node {node} writes file {file} of group {group}: {why}");
+        let directory = self.hosts[node].disk.dense.directory(name);
+        for (key, block) in directory.ok_or_else(|| wrong("it is unreadable".into()))?.blocks {
+            let lacking = self.check_block(node, group, key, &block).map_err(wrong)?;
+            let gone = self.checks.compaction.gone.entry((node, key)).or_default();
+            let mut tombstones = Vec::new();
+            for record in lacking {
+                if *gone.entry(record.offset).or_insert(self.now) == self.now {
+                    tombstones.extend(record.value.is_none().then_some(record));
+                }
+            }
+            for tombstone in tombstones {
+                self.check_dropped(group, key, &tombstone).map_err(wrong)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_dropped(
+        &mut self,
+        group: GroupId,
+        key: PartitionKey,
+        tombstone: &Record,
+    ) -> Result<(), String> {
+        let found = self.history(key).filter(|(_, history)| history.is_last_of_key(tombstone));
+        let Some((topic, history)) = found else { return Ok(()) };
+        let values: Vec<i64> = history.values_of_key(tombstone).collect();
+        let retention_ms = topic.keyed.map_or(0, |rules| rules.delete_retention_ms);
+        let retention = (retention_ms - self.clock_slack_ms()).max(0) as u64 * MS;
+        for member in (0..self.hosts.len()).filter(|node| self.has_always_held(*node, group)) {
+            let gone = self.checks.compaction.gone.get(&(member, key));
+            for value in &values {
+                let since = gone.and_then(|gone| gone.get(value));
+                if since.is_none_or(|since| since + retention > self.now) {
+                    return Err(format!(
+                        "the tombstone {tombstone:?} of partition key {key} goes too early: node \
+                         {member} has dropped the value at offset {value} at {since:?}"
+                    ));
+                }
+            }
+        }
+        let compaction = &mut self.checks.compaction;
+        self.report.dense.tombstones +=
+            u64::from(compaction.dropped.insert((key, tombstone.offset)));
+        for value in values {
+            compaction.orphans.entry(key).or_default().entry(value).or_insert(self.now);
+        }
+        Ok(())
+    }
+
+    /// Members learn of changes at different times. They all agree about such a node.
+    fn has_always_held(&self, node: usize, group: GroupId) -> bool {
+        let layouts = self.checks.consensus.layouts().iter();
+        let mut layouts = layouts.filter(|layout| layout.groups.len() > group.0 as usize);
+        layouts.all(|layout| layout.holders(group).contains(&NodeId(node as u32)))
+    }
+
+    /// Whether the values that a node has compacted away must stay away.
+    pub(crate) fn stays_clean(&self, node: usize, group: GroupId) -> bool {
+        !self.checks.compaction.repaired.contains(&(node, group))
+            && self.has_always_held(node, group)
+    }
+
+    /// A consumer gets these batches for a request from the time `sent_at`. Returns the offset at
+    /// which it goes on.
+    ///
+    /// # Errors
+    /// The broken rule.
+    pub(crate) fn check_served(
+        &mut self,
+        (node, sent_at): (usize, u64),
+        part: &FetchedPart,
+        batches: &[u8],
+    ) -> Result<i64, String> {
+        let FetchedPart { partition, from, high_watermark, .. } = *part;
+        let wrong = |why| format!("dense: node {node} answers a fetch from offset {from}: {why}");
+        let records = wire::stored(batches).map_err(wrong)?;
+        let Some(next) = records.last().map(|last| last.offset + 1) else { return Ok(from) };
+        if next <= from || next > high_watermark {
+            return Err(wrong(format!("it ends at {next}, and the log at {high_watermark}")));
+        }
+        let consensus = &self.checks.consensus;
+        let place = consensus.placement.keys.get(&partition).zip(consensus.group_of(&partition));
+        let Some((&key, group)) = place else { return Ok(next) };
+        self.report.dense.skipped +=
+            self.lacking(key, from..next, &records).map_err(wrong)?.len() as u64;
+        let orphans = self.checks.compaction.orphans.get(&key);
+        let orphaned_at = |record: &Record| orphans?.get(&record.offset).copied();
+        match records.iter().find(|it| orphaned_at(it).is_some_and(|at| at < sent_at)) {
+            Some(record) if self.stays_clean(node, GroupId(group)) => {
+                Err(wrong(format!("{record:?} is back after its tombstone was dropped")))
+            }
+            _ => Ok(next),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Knows every committed record, from the journal entries that any node has applied. Journals are
+//! trimmed and records are compacted away, so this is what dense files are compared with.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use hutong::journal::format::{Entry, EntryHead, RunKind};
+use hutong::model::ids::{GroupId, PartitionKey};
+use hutong::model::position::Position;
+
+use crate::wire::{self, Record};
+
+/// The committed records of all partitions.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    journals: BTreeMap<GroupId, Journal>,
+    partitions: BTreeMap<PartitionKey, History>,
+    /// Offsets that log starts have passed, and that `retention` hasn't checked yet.
+    pub deleted: Vec<(PartitionKey, Range<i64>)>,
+}
+
+/// All that was ever committed in a partition.
+#[derive(Debug, Default)]
+pub struct History {
+    /// The records, by their offsets.
+    pub records: Vec<Record>,
+    /// The position of each record's entry.
+    pub entries: Vec<Position>,
+    /// The offsets of each key's records, ascending.
+    keys: BTreeMap<u32, Vec<i64>>,
+    pub log_start: i64,
+}
+
+impl History {
+    fn offsets_of_key(&self, record: &Record) -> &[i64] {
+        record.key.and_then(|key| self.keys.get(&key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The offset of the last record with the same key.
+    pub fn last_of_key(&self, record: &Record) -> Option<i64> {
+        self.offsets_of_key(record).last().copied()
+    }
+
+    /// Whether a record has a key that no later one has.
+    pub fn is_last_of_key(&self, record: &Record) -> bool {
+        self.last_of_key(record) == Some(record.offset)
+    }
+
+    /// The offsets of all values with the same key, from the log start on.
+    pub fn values_of_key(&self, record: &Record) -> impl Iterator<Item = i64> {
+        let offsets = self.offsets_of_key(record).iter().copied();
+        offsets.filter(|at| *at >= self.log_start && self.records[*at as usize].value.is_some())
+    }
+}
+
+#[derive(Debug, Default)]
+struct Journal {
+    /// Entries that were written and aren't known to be committed, by index and checksum.
+    written: BTreeMap<(u64, u32), Written>,
+    applied: u64,
+}
+
+#[derive(Debug)]
+struct Written {
+    position: Position,
+    previous_crc: u32,
+    records: Vec<(PartitionKey, Vec<Record>)>,
+    log_starts: Vec<(PartitionKey, i64)>,
+}
+
+impl Written {
+    fn of(entry: &Entry<'_>) -> Written {
+        let (mut records, mut log_starts) = (Vec::new(), Vec::new());
+        for (run, data) in entry.runs() {
+            match run.kind {
+                RunKind::Records => {
+                    // Only a disk that lies leaves unreadable batches, and other checks find it.
+                    let found = wire::stored(entry.data(data)).unwrap_or_default();
+                    records.push((run.partition, found));
+                }
+                RunKind::LogStart => log_starts.push((run.partition, run.base_offset.0)),
+                _ => {}
+            }
+        }
+        let (position, previous_crc) = (entry.header.position, entry.header.previous_crc);
+        Written { position, previous_crc, records, log_starts }
+    }
+}
+
+impl Ledger {
+    /// A node writes an entry.
+    pub fn wrote(&mut self, group: GroupId, head: &EntryHead, bytes: &[u8]) {
+        let journal = self.journals.entry(group).or_default();
+        let index = head.header.index.0;
+        if index > journal.applied {
+            let read = || Written::of(&Entry::of_page(bytes, head.header.position));
+            journal.written.entry((index, head.crc)).or_insert_with(read);
+        }
+    }
+
+    /// This entry and all before it are committed.
+    pub fn committed(&mut self, group: GroupId, index: u64, mut crc: u32) {
+        let Some(journal) = self.journals.get_mut(&group).filter(|it| it.applied < index) else {
+            return;
+        };
+        let later = journal.written.split_off(&(index + 1, 0));
+        let mut written = std::mem::replace(&mut journal.written, later);
+        let mut chain = Vec::new();
+        for index in (journal.applied + 1..=index).rev() {
+            let Some(entry) = written.remove(&(index, crc)) else { break };
+            crc = entry.previous_crc;
+            chain.push(entry);
+        }
+        journal.applied = index;
+        for entry in chain.into_iter().rev() {
+            for (partition, records) in entry.records {
+                let history = self.partitions.entry(partition).or_default();
+                for record in records {
+                    if let Some(key) = record.key {
+                        history.keys.entry(key).or_default().push(record.offset);
+                    }
+                    history.records.push(record);
+                    history.entries.push(entry.position);
+                }
+            }
+            for (partition, offset) in entry.log_starts {
+                let history = self.partitions.entry(partition).or_default();
+                self.deleted.push((partition, history.log_start..offset));
+                history.log_start = history.log_start.max(offset);
+            }
+        }
+    }
+
+    /// The history of a partition, if it has one.
+    pub fn history(&self, partition: PartitionKey) -> Option<&History> {
+        self.partitions.get(&partition)
+    }
+}

@@ -1,0 +1,227 @@
+//! Checks what each member keeps, whether it leads or not. After every start, job and removal:
+//!
+//! - Each committed record is in a block or in the journal, unless a fault has taken it. Without
+//!   this check, a node could lose records and quietly get them back from the others.
+//! - No member has a value without the tombstone that has deleted it.
+//!
+//! When the faults have stopped, all damage is mended, journals are back at their size, no dead
+//! file is left, and compaction comes to an end.
+
+use std::collections::BTreeSet;
+
+use hutong::dense::Block;
+use hutong::journal::page::MemoryPage;
+use hutong::model::ids::{GroupId, PartitionKey};
+use hutong::model::position::Offset;
+use hutong::model::release::Level;
+use hutong::partition::Partition;
+use hutong::shard::log::settled::Waits;
+use hutong::shard::replication::Group;
+
+use crate::host::Place;
+use crate::membership::held;
+use crate::wire::{self, Record};
+use crate::world::World;
+
+type Replica = Group<MemoryPage>;
+
+impl World {
+    /// Checks those groups of a shard whose files have changed.
+    ///
+    /// # Errors
+    /// The broken rule.
+    pub(crate) fn check_shelves(&mut self, Place { node, shard }: Place) -> Result<(), String> {
+        let host = &mut self.hosts[node];
+        let Some(process) = host.node.as_ref().filter(|_| !host.unchecked.is_empty()) else {
+            return Ok(());
+        };
+        let changed = host.unchecked.extract_if(.., |group| process.shard_of(*group) == shard);
+        changed.collect::<Vec<_>>().into_iter().try_for_each(|group| self.check_shelf(node, group))
+    }
+
+    fn check_shelf(&mut self, node: usize, id: GroupId) -> Result<(), String> {
+        let host = &self.hosts[node];
+        let Some(group) = held(host, id) else { return Ok(()) };
+        if group.is_filling() {
+            self.hosts[node].unchecked.insert(id);
+            return Ok(());
+        }
+        let wrong = |why| format!("dense: node {node}, group {id}: {why}");
+        let was_damaged = host.disk.dense.damaged.contains(&id);
+        let mut is_whole = !was_damaged || self.has_directories(node, group);
+        for partition in group.partitions.iter() {
+            match self.find_loss(node, group, partition, was_damaged) {
+                Some(_) if was_damaged => is_whole = false,
+                Some(loss) => {
+                    return Err(wrong(format!("partition key {}: {loss}", partition.key)));
+                }
+                None => self.check_deleted(node, group, partition).map_err(wrong)?,
+            }
+        }
+        // A job under way may still report a read that has failed.
+        if was_damaged && is_whole && !host.work.values().any(|work| work.may_report_damage(id)) {
+            self.hosts[node].disk.dense.damaged.remove(&id);
+            self.hosts[node].dense_mended_at = self.now;
+        }
+        Ok(())
+    }
+
+    fn has_directories(&self, node: usize, group: &Replica) -> bool {
+        let (dense, shelf) = (&self.hosts[node].disk.dense, &group.settled.shelf);
+        shelf.files().keys().all(|file| dense.directory((group.id, *file)).is_some())
+            && group.partitions.iter().all(|it| group.settled.missing(it).is_empty())
+    }
+
+    /// The first records of a partition that a node should have and hasn't.
+    fn find_loss(
+        &self,
+        node: usize,
+        group: &Replica,
+        partition: &Partition,
+        reads_blocks: bool,
+    ) -> Option<String> {
+        let (key, dense) = (partition.key, &self.hosts[node].disk.dense);
+        let (_, history) = self.history(key)?;
+        // After a crash, a node may have forgotten a log start for which it has removed files. But
+        // damage is only over once the node itself knows that nobody can ask for the block.
+        let known = partition.log_start();
+        let blocks = group.settled.shelf.blocks_from(key, known).iter();
+        let is_gone = |block: &&Block| match reads_blocks {
+            true => dense.batches(group.id, key, block).is_none(),
+            false => !dense.files.contains_key(&(group.id, block.file)),
+        };
+        if let Some(block) = blocks.clone().find(is_gone) {
+            return Some(format!("{block:?} isn't on the disk"));
+        }
+        let mut next = Offset(history.log_start);
+        for block in blocks {
+            if block.first <= next && group.settled.shelf.flaw(block).is_none() {
+                next = next.max(block.next);
+            }
+        }
+        let entry = *history.entries.get(next.0 as usize).filter(|_| next < partition.log_end())?;
+        let is_lost = next < partition.journal_from() || entry < group.journal.start();
+        is_lost.then(|| format!("offset {next} is neither in a block nor in the journal"))
+    }
+
+    /// Compares a block with the committed records. Returns those that compaction has taken.
+    ///
+    /// # Errors
+    /// The broken rule.
+    pub(crate) fn check_block(
+        &self,
+        node: usize,
+        group: GroupId,
+        key: PartitionKey,
+        block: &Block,
+    ) -> Result<Vec<Record>, String> {
+        let batches = self.hosts[node].disk.dense.batches(group, key, block);
+        let records = wire::stored(batches.ok_or_else(|| format!("{block:?} is damaged"))?)?;
+        if let Some(record) = records.iter().find(|it| it.timestamp > block.max_timestamp) {
+            return Err(format!("{block:?} would expire before {record:?}"));
+        }
+        self.lacking(key, block.first.0..block.next.0, &records)
+    }
+
+    fn check_deleted(&self, node: usize, group: &Replica, it: &Partition) -> Result<(), String> {
+        let found = self.checks.compaction.orphans.get(&it.key).zip(self.history(it.key));
+        let found = found.filter(|_| group.settled.missing(it).is_empty());
+        let Some((orphans, (_, history))) = found else { return Ok(()) };
+        let mut gone = BTreeSet::new();
+        for block in group.settled.shelf.blocks_from(it.key, Offset(history.log_start)) {
+            let lacking = self.check_block(node, group.id, it.key, block)?;
+            gone.extend(lacking.iter().map(|record| record.offset));
+        }
+        let kept = orphans.range(history.log_start..).filter(|(offset, _)| !gone.contains(*offset));
+        for (offset, _) in kept {
+            let value = &history.records[*offset as usize];
+            let is_for_good = history.last_of_key(value).is_some_and(|last| gone.contains(&last));
+            if is_for_good || self.stays_clean(node, group.id) {
+                let how = if is_for_good { "here" } else { "on another node" };
+                let key = it.key;
+                return Err(format!(
+                    "{value:?} of partition key {key} is back, and its tombstone is gone {how}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The replicas of all running nodes.
+    fn replicas(&self) -> impl Iterator<Item = (usize, &Replica)> {
+        self.hosts.iter().enumerate().flat_map(|(node, host)| {
+            let shards = host.node.iter().flat_map(|process| &process.shards);
+            shards.flat_map(|running| running.shard.groups().iter()).map(move |it| (node, it))
+        })
+    }
+
+    /// Has all shelves checked after their next turns, even those that haven't changed.
+    pub(crate) fn check_all_shelves(&mut self) {
+        for host in &mut self.hosts {
+            host.unchecked.extend(host.disk.groups_here());
+        }
+    }
+
+    /// Compares every block that counts with the committed records.
+    ///
+    /// # Errors
+    /// The broken rule.
+    pub(crate) fn audit_shelves(&self) -> Result<(), String> {
+        for (node, group) in self.replicas() {
+            if self.hosts[node].disk.dense.damaged.contains(&group.id) {
+                continue;
+            }
+            for (key, _) in group.settled.shelf.partitions() {
+                let Some((_, history)) = self.history(key) else { continue };
+                for block in group.settled.shelf.blocks_from(key, Offset(history.log_start)) {
+                    let checked = self.check_block(node, group.id, key, block);
+                    checked.map_err(|why| format!("dense: the disk of node {node}: {why}"))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The faults have stopped. Returns what the work on dense files hasn't achieved yet.
+    pub(crate) fn shelves_unfinished(&self) -> Option<String> {
+        let is_on = self.plan.settling.is_on() && self.checks.consensus.level() > Level::FIRST;
+        // Nobody can mend what a single node has lost.
+        if !is_on || !self.is_cluster() && self.hosts[0].is_damaged() {
+            return None;
+        }
+        self.replicas().find_map(|(node, group)| {
+            let why = self.unfinished(node, group)?;
+            Some(format!("node {node}, group {}: {why}", group.id))
+        })
+    }
+
+    fn unfinished(&self, node: usize, group: &Replica) -> Option<String> {
+        let (host, settled) = (&self.hosts[node], &group.settled);
+        let dense = &host.disk.dense;
+        if dense.damaged.contains(&group.id) {
+            return Some("damage isn't mended".into());
+        }
+        let is_dead = |file| !settled.shelf.files().contains_key(file);
+        if dense.list(group.id).iter().any(|(file, _)| is_dead(file)) || dense.has_unfinished() {
+            return Some("a dead file is left".into());
+        }
+        // The oldest segment stays until the journal has its size without it. One that no partition
+        // needs stays until the next checkpoint.
+        let segment = self.plan.segment_bytes;
+        let size = self.plan.settling.journal_bytes(node).max(segment) + segment;
+        let length = group.applied().end.0.saturating_sub(group.journal.start().0);
+        let waits = group.checkpoint.position.0 < group.journal.start().0 + segment
+            && group
+                .partitions
+                .iter()
+                .filter_map(Partition::oldest_position)
+                .all(|oldest| oldest.0 + size >= group.applied().end.0);
+        if length > size && !waits {
+            return Some(format!("the journal keeps {length} bytes"));
+        }
+        let rests = |waits: &Waits| matches!(waits, Waits::Settling | Waits::Ratio);
+        let busy = settled.waits.iter().find(|(_, waits)| !rests(waits));
+        let (key, waits) = busy.filter(|_| self.plan.settling.awaits_compaction)?;
+        Some(format!("the compaction of partition key {key} waits for: {}", waits.name()))
+    }
+}

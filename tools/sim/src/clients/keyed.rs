@@ -1,0 +1,300 @@
+//! The clients of compacted topics. A writer creates a topic, writes values and tombstones, and
+//! changes the topic's policy. A reader reads partitions from their starts, from whichever node
+//! leads them at the moment. The other clients leave these topics alone, as they allow no gaps.
+
+use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong::model::release::Level;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::clients::consumer::fetch;
+use crate::clients::producer::produce_records;
+use crate::connection::{PartitionId, Reply, SentBatch, What};
+use crate::plan::{MS, SECOND};
+use crate::random::Random;
+use crate::topics::Keyed;
+use crate::wire::RecordId;
+use crate::world::{Phase, World};
+
+/// The resource type for the settings of a topic.
+const TOPIC: i8 = 2;
+/// How long a writer waits for its topic before it creates another one.
+const CREATION: u64 = 5 * SECOND;
+/// The first writer's number as a producer.
+const PRODUCER: u32 = 2_000_000;
+/// How many bytes a writer sends in large values. It is enough for several blocks.
+const LARGE_BYTES_MAX: u64 = 3 << 19;
+
+/// The writer of one topic.
+#[derive(Debug)]
+pub struct Writer {
+    /// Its topic, and when it has asked for it.
+    topic: Option<(String, u64)>,
+    partition: i32,
+    /// How many keys are in use at a time. Old keys go out of use, so that their last values and
+    /// tombstones get old.
+    keys: u64,
+    /// How many bytes it may still send in large values.
+    large_bytes: u64,
+    think: u64,
+    changes_policy: bool,
+    /// Whether the policy that it has last asked for compacts.
+    compacts: bool,
+    sequence: u64,
+    waiting: bool,
+}
+
+impl Writer {
+    /// A writer with random settings.
+    pub fn new(random: &mut Random) -> Writer {
+        Writer {
+            topic: None,
+            partition: 0,
+            keys: random.pick(&[3, 20, 100]),
+            large_bytes: random.pick(&[0, 0, 0, LARGE_BYTES_MAX]),
+            think: random.pick(&[40, 100, 400]) * MS,
+            changes_policy: random.chance(30),
+            compacts: false,
+            sequence: 0,
+            waiting: false,
+        }
+    }
+
+    /// A response has arrived, or its connection was closed.
+    pub fn told(&mut self) {
+        self.waiting = false;
+    }
+
+    /// Takes the next step, and returns when to call this again.
+    pub fn step(
+        &mut self,
+        world: &mut World,
+        connection: &mut Option<u64>,
+        number: usize,
+    ) -> Option<u64> {
+        if !world.is_loaded() {
+            return None;
+        }
+        let again = Some(world.random.around(self.think));
+        if self.waiting {
+            return again;
+        }
+        let topic = self.topic.as_ref().map(|(name, _)| &world.topics.by_name[name]);
+        let known = topic.and_then(|it| Some((it.name.clone(), it.id?, it.partitions)));
+        let Some((name, topic, partitions)) = known else {
+            if self.topic.as_ref().is_none_or(|(_, since)| since + CREATION < world.now) {
+                let place = world.random_place();
+                *connection = connection.or_else(|| world.connect(number, place));
+                if let Some(id) = *connection {
+                    self.create(world, id);
+                }
+            }
+            return again;
+        };
+        if world.random.chance(20) {
+            self.partition = world.random.below(partitions as u64) as i32;
+        }
+        let partition = (topic, self.partition);
+        let Some(id) = follow_leader(world, connection, number, partition) else { return again };
+        self.waiting = true;
+        let percent = if self.compacts { u64::from(self.changes_policy) } else { 5 };
+        if world.checks.consensus.level() > Level::FIRST && world.random.chance(percent) {
+            self.change_policy(world, id, name);
+        } else {
+            self.write(world, id, &name, partition);
+        }
+        again
+    }
+
+    fn create(&mut self, world: &mut World, id: u64) {
+        let name = format!("keyed-{}", world.topics.by_name.len());
+        let random = &mut world.random;
+        self.compacts = !world.releases.may_rise() && !self.changes_policy;
+        let (partitions, retained) = (random.between(1, 3) as i32, random.chance(20));
+        let keyed = Keyed {
+            may_compact: self.compacts,
+            delete_retention_ms: random.pick(&[0, 500, 3000, 15_000]),
+            min_lag_ms: random.pick(&[0, 0, 0, 2000, 12_000]),
+        };
+        let max_lag_ms = random.pick(&[keyed.min_lag_ms + 3000, i64::MAX]);
+        let retention_ms = if retained { random.between(10_000, 60_000) as i64 } else { -1 };
+        let configs = [
+            ("cleanup.policy", policy(self.compacts, retained).to_string()),
+            ("retention.ms", retention_ms.to_string()),
+            ("delete.retention.ms", keyed.delete_retention_ms.to_string()),
+            ("min.compaction.lag.ms", keyed.min_lag_ms.to_string()),
+            ("max.compaction.lag.ms", max_lag_ms.to_string()),
+            ("min.cleanable.dirty.ratio", random.pick(&["0", "0.1", "0.5"]).to_string()),
+            ("segment.ms", random.pick(&[100, 1000, 5000, 600_000]).to_string()),
+            ("segment.bytes", random.pick(&[2000, 1 << 20, 1 << 30]).to_string()),
+            ("message.timestamp.type", random.pick(&["CreateTime", "LogAppendTime"]).to_string()),
+        ];
+        let configs = configs.map(|(name, value)| {
+            CreatableTopicConfig::default()
+                .with_name(StrBytes::from_static_str(name))
+                .with_value(Some(StrBytes::from_string(value)))
+        });
+        let topic = CreatableTopic::default()
+            .with_name(TopicName(StrBytes::from_string(name.clone())))
+            .with_num_partitions(partitions)
+            .with_replication_factor(-1)
+            .with_configs(configs.into());
+        let timeout_ms = (CREATION / MS) as i32;
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
+        world.topics.create(name.clone(), partitions, retained, Some(keyed));
+        (self.topic, self.waiting) = (Some((name.clone(), world.now)), true);
+        world.ask(id, (19, 7), What::CreateTopic { name }, Some(CREATION), &request);
+    }
+
+    fn change_policy(&mut self, world: &mut World, id: u64, name: String) {
+        self.compacts = !self.compacts;
+        let topic = world.topics.by_name.get_mut(&name).expect("topics are never forgotten");
+        topic.keyed = topic.keyed.map(|keyed| Keyed { may_compact: true, ..keyed });
+        let config = AlterableConfig::default()
+            .with_name(StrBytes::from_static_str("cleanup.policy"))
+            .with_value(Some(StrBytes::from_static_str(policy(self.compacts, topic.retained))));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(StrBytes::from_string(name))
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        world.ask(id, (44, 1), What::ChangePolicy, None, &request);
+    }
+
+    fn write(&mut self, world: &mut World, id: u64, topic: &str, partition: PartitionId) {
+        let timestamp = world.clocks(0).wallclock.0;
+        let random = &mut world.random;
+        let first = RecordId { producer: PRODUCER, sequence: self.sequence };
+        let count = random.between(1, 8) as u32;
+        // A topic that is compacted later may have records without keys.
+        let has_keys = !random.chance(if self.compacts { 1 } else { 10 });
+        let mut pairs = Vec::new();
+        for _ in 0..count {
+            self.sequence += 1;
+            let newest = self.sequence / 10 + self.keys;
+            let back = if random.chance(5) { newest } else { self.keys };
+            let key = (newest - random.below(back)) as u32;
+            let large = if random.chance(20) { random.below(30_000) } else { 0 };
+            let large = large.min(self.large_bytes);
+            self.large_bytes -= large;
+            let mut value = self.sequence.to_be_bytes().to_vec();
+            value.resize((8 + large + random.below(50)) as usize, self.sequence as u8);
+            pairs.push((key.to_be_bytes(), random.chance(75).then_some(value)));
+        }
+        let records = pairs.iter().map(|(key, value)| NewRecord {
+            key: has_keys.then_some(key.as_slice()),
+            value: value.as_deref(),
+            timestamp_delta_ms: random.below(3) as i64,
+        });
+        let records = build_timed_batch(&records.collect::<Vec<_>>(), timestamp, Producer::NONE);
+        if !has_keys {
+            world.checks.compaction.keyless.insert((partition, first));
+        }
+        produce_records(world, id, topic, SentBatch { partition, first, count }, records.into());
+    }
+}
+
+fn policy(compacts: bool, retained: bool) -> &'static str {
+    match (compacts, retained) {
+        (false, _) => "delete",
+        (true, false) => "compact",
+        (true, true) => "compact,delete",
+    }
+}
+
+/// A reader. `checkers/compaction` judges what it gets.
+#[derive(Debug, Default)]
+pub struct Reader {
+    /// The partitions that it still has to read. It is at `offset` in the last one.
+    todo: Vec<(String, PartitionId)>,
+    offset: i64,
+    /// Whether it reads everything once, for an audit. Otherwise it begins again until the audits.
+    audits: bool,
+    waiting: bool,
+}
+
+impl Reader {
+    /// A reader for an audit.
+    pub fn auditing(world: &World) -> Reader {
+        Reader { todo: world.topics.keyed_partitions(), audits: true, ..Reader::default() }
+    }
+
+    /// Whether no audit has to wait for it.
+    pub fn is_done(&self) -> bool {
+        !self.audits || self.todo.is_empty()
+    }
+
+    /// Its connection was closed.
+    pub fn disconnected(&mut self) {
+        self.waiting = false;
+    }
+
+    /// Takes the next step, and returns when to call this again.
+    pub fn step(
+        &mut self,
+        world: &mut World,
+        connection: &mut Option<u64>,
+        number: usize,
+    ) -> Option<u64> {
+        let think = match world.phase {
+            Phase::Faults => 150 * MS,
+            Phase::Settling | Phase::Tidying => SECOND,
+            _ if self.is_done() => return None,
+            _ => 10 * MS,
+        };
+        let again = Some(world.random.around(think));
+        if self.waiting {
+            return again;
+        }
+        if self.todo.is_empty() {
+            self.todo = world.topics.keyed_partitions();
+        }
+        let Some((topic, partition)) = self.todo.last().cloned() else { return again };
+        let Some(id) = follow_leader(world, connection, number, partition) else { return again };
+        if !self.audits && world.random.chance(10) {
+            // Any offset is valid, also one in a gap or within a batch.
+            let end = world.checks.visibility.end(&partition);
+            self.offset = world.random.below(end as u64) as i64;
+        }
+        let bytes_max = if self.audits { 1 << 20 } else { world.random.pick(&[1, 3000, 100_000]) };
+        self.waiting = true;
+        fetch(world, id, 12, 100, bytes_max, &[(topic, partition, self.offset)]);
+        again
+    }
+
+    /// A response has arrived.
+    pub fn told(&mut self, world: &World, reply: Reply) {
+        self.waiting = false;
+        let Reply::Fetch(next, parts) = reply else { return };
+        let Some((_, code, offset)) = next.first() else { return };
+        let is_stuck = *code != 0 && *offset == self.offset;
+        self.offset = *offset;
+        // Nobody can mend what a single node has lost.
+        let is_lost = is_stuck && !world.is_cluster() && world.hosts[0].is_damaged();
+        if is_lost || parts.first().is_some_and(|part| *offset >= part.high_watermark) {
+            self.todo.pop();
+            self.offset = 0;
+        }
+    }
+}
+
+/// Returns a connection to a partition's leader, if that is known and accepts one.
+fn follow_leader(
+    world: &mut World,
+    connection: &mut Option<u64>,
+    number: usize,
+    partition: PartitionId,
+) -> Option<u64> {
+    let leader = world.topics.by_id(&partition.0)?.leaders[partition.1 as usize]?;
+    let is_elsewhere = |id: &mut u64| world.connections.get(id).is_none_or(|it| it.place != leader);
+    if let Some(id) = connection.take_if(is_elsewhere) {
+        world.disconnect(id);
+    }
+    *connection = connection.or_else(|| world.connect(number, leader));
+    *connection
+}

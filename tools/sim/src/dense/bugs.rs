@@ -1,0 +1,85 @@
+//! Plants bugs in settling, compaction and pulls, by falsifying jobs, files and reports.
+
+use hutong::dense::jobs::{Done, Task};
+use hutong::dense::{Job, Report};
+use hutong::kafka::record_batch;
+use hutong::model::position::Offset;
+use hutong::model::time::Wallclock;
+
+use crate::dense::files::Name;
+use crate::lie::Lie;
+use crate::membership::held;
+use crate::world::World;
+
+/// How many records `Lie::LeavesRunOut` skips.
+const LEFT_OUT: i64 = 10;
+/// The last byte of a batch's leader epoch.
+const EPOCH_AT: usize = 15;
+
+impl World {
+    /// Falsifies a job before its first step.
+    pub(super) fn bend_job(&self, node: usize, job: &mut Job) {
+        match (self.lie, &mut job.task) {
+            (Lie::LeavesRunOut, Task::Settle(task)) => {
+                task.settlers.iter_mut().for_each(|settler| settler.copy_from.0 += LEFT_OUT);
+            }
+            (Lie::NeverSettles, Task::Settle(task)) => task.settlers.clear(),
+            (Lie::PullsTooLittle, Task::Store(task)) => {
+                for parcel in &mut task.parcels {
+                    let last = record_batch::batches(&parcel.batches).last();
+                    parcel.batches.truncate(last.map_or(0, |(range, _)| range.start));
+                }
+            }
+            (Lie::DropsLastRecord, Task::Rewrite(task)) => {
+                for round in task.sources.iter_mut().filter_map(|source| source.round.as_mut()) {
+                    round.last = Offset(i64::MAX);
+                }
+            }
+            (Lie::DropsTombstonesAlone | Lie::ForgetsMembersThatAreDown, Task::Rewrite(task)) => {
+                let counts =
+                    |other: &usize| *other == node || self.lie != Lie::DropsTombstonesAlone;
+                for source in &mut task.sources {
+                    let Some(round) = &mut source.round else { continue };
+                    let ripe = (0..self.hosts.len()).filter(counts).filter_map(|other| {
+                        let shelf = &held(&self.hosts[other], job.group)?.settled.shelf;
+                        let then = self.clocks(other).wallclock.0 - round.delete_retention_ms;
+                        let cleaned = shelf.cleaned(source.key);
+                        Some(cleaned.map_or(Offset(0), |it| it.until_at(Wallclock(then))))
+                    });
+                    round.tombstones_before = ripe.min().unwrap_or_default();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Falsifies a file after it was checked.
+    pub(super) fn bend_file(&mut self, node: usize, name: Name) {
+        if self.lie != Lie::SealsWithoutHead {
+            return;
+        }
+        let dense = &mut self.hosts[node].disk.dense;
+        let blocks = dense.directory(name).map_or(Vec::new(), |directory| directory.blocks);
+        let Some(file) = dense.files.get_mut(&name) else { return };
+        for (key, block) in blocks.into_iter().filter(|(_, block)| block.bytes > 0) {
+            let (batches, rest) = file[block.at as usize..].split_at_mut(block.bytes as usize);
+            batches[EPOCH_AT] ^= 1;
+            let seal = block.seal(key, batches);
+            rest[..seal.len()].copy_from_slice(&seal);
+        }
+    }
+
+    /// Falsifies a report.
+    pub(super) fn bend_report(&self, report: &mut Report) {
+        if matches!(report.outcome, Ok(Done::Settled(_))) {
+            for (_, block) in report.files.iter_mut().flat_map(|file| &mut file.blocks) {
+                match self.lie {
+                    // Otherwise the shard would notice the gap, and keep its journal.
+                    Lie::LeavesRunOut => block.first.0 -= LEFT_OUT,
+                    Lie::BackdatesBlocks => block.max_timestamp = 0,
+                    _ => {}
+                }
+            }
+        }
+    }
+}

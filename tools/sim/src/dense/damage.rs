@@ -1,0 +1,93 @@
+//! Bits that flip in dense files, and files that are lost.
+//!
+//! A committed record may be on just two nodes, in a journal or in a dense file. So a group's dense
+//! files are only damaged while all its other members are intact. A single node has no other copy.
+//! It must report the damage, and never serve it.
+
+use hutong::dense::block::SEAL_BYTES;
+use hutong::dense::format::FOOTER_BYTES;
+use hutong::model::ids::GroupId;
+
+use crate::dense::files::Name;
+use crate::events::Event;
+use crate::host::Host;
+use crate::lie::Lie;
+use crate::membership::held;
+use crate::world::World;
+
+impl World {
+    /// Damages a dense file, if there is one that may be damaged.
+    pub(crate) fn damage_dense(&mut self) {
+        if !self.is_loaded() {
+            return;
+        }
+        let next = self.now + self.random.around(self.plan.settling.damage_every);
+        self.events.push(next, Event::Damage);
+        let node = self.random_node();
+        let names = self.hosts[node].disk.dense.files.keys().copied();
+        let names: Vec<Name> = names.filter(|name| self.may_damage(node, name.0)).collect();
+        if names.is_empty() {
+            return;
+        }
+        let name = self.random.pick(&names);
+        let bytes = self.choose_bytes(node, name);
+        self.trace.event(self.now, &[74, node as u64, u64::from(name.1.0)], || {
+            format!("node {node} group {}: dense file {} is damaged at {bytes:?}", name.0, name.1)
+        });
+        self.hurt(node, name.0);
+        if self.random.chance(15) {
+            // A start sees other things than the running process: older files count again.
+            self.events.push(self.now, Event::CrashOf { node, life: self.hosts[node].life });
+        }
+        let files = &mut self.hosts[node].disk.dense.files;
+        let mut file = files.remove(&name).expect("it was listed");
+        let Some(bytes) = bytes else { return self.report.dense.lost += 1 };
+        for byte in bytes {
+            file[byte as usize] ^= 1 << self.random.below(8);
+        }
+        files.insert(name, file);
+        self.report.dense.rotten += 1;
+    }
+
+    /// The bytes in which a bit flips. `None` if the whole file is lost.
+    fn choose_bytes(&mut self, node: usize, name: Name) -> Option<Vec<u64>> {
+        let directory = self.hosts[node].disk.dense.directory(name)?;
+        let (random, footer) = (&mut self.random, FOOTER_BYTES as u64);
+        let lines = directory.encode(name.0).len() as u64 / 2 - footer;
+        let (_, block) = random.pick(&directory.blocks);
+        let sealed = u64::from(block.bytes) + SEAL_BYTES as u64;
+        let (end, size) = match random.below(10) {
+            // The checksum of a batch doesn't cover its first 16 bytes.
+            0..2 if block.bytes > 0 => return Some(vec![block.at + random.below(16)]),
+            2..5 if block.bytes > 0 => return Some(vec![block.at + random.below(sealed)]),
+            0..7 => (directory.file_bytes - 2 * footer, lines),
+            7 => (directory.file_bytes, footer),
+            _ => return None,
+        };
+        let copies: &[u64] = random.pick(&[&[1][..], &[2], &[1, 2]]);
+        Some(copies.iter().map(|copy| end - copy * size + random.below(40)).collect())
+    }
+
+    fn may_damage(&self, node: usize, group: GroupId) -> bool {
+        // The effects of most planted bugs must not be confused with those of old disks.
+        if !matches!(self.lie, Lie::Honest | Lie::PullsTooLittle) {
+            return false;
+        }
+        let is_intact = |host: &Host| {
+            // A node with a damaged journal may be unable to start, and then it gives nothing.
+            host.rotten.is_empty()
+                && !host.disk.dense.damaged.contains(&group)
+                && !(host.disk.is_given_up(group) && host.disk.groups_here().any(|it| it == group))
+                && held(host, group).is_none_or(|group| !group.is_filling())
+        };
+        let mut others = self.hosts.iter().enumerate().filter(|(other, _)| *other != node);
+        !self.is_cluster() || self.copies_at_rest(group) > 2 && others.all(|(_, it)| is_intact(it))
+    }
+
+    /// A group's dense files are damaged on this node, or look so because a read has failed.
+    pub(crate) fn hurt(&mut self, node: usize, group: GroupId) {
+        let host = &mut self.hosts[node];
+        host.disk.dense.damaged.insert(group);
+        self.checks.compaction.repaired.insert((node, group));
+    }
+}

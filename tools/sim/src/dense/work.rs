@@ -1,0 +1,219 @@
+//! The driver's part for dense files: runs jobs step by step, and reads and removes files.
+
+use hutong::dense::jobs::Done;
+use hutong::dense::{Job, Report};
+use hutong::journal::page::{MemoryPage, Page};
+use hutong::model::ids::GroupId;
+use hutong::model::release::Level;
+use hutong::shard::input::{Input, IoFailure};
+
+use crate::dense::files::{JobDisk, Name};
+use crate::events::Event;
+use crate::host::Place;
+use crate::lie::Lie;
+use crate::plan::MS;
+use crate::world::World;
+
+/// Something that a shard waits for.
+#[derive(Debug)]
+pub enum Work {
+    Job(Box<Job>),
+    /// The job is over, and its shard doesn't know yet.
+    Report(Box<Report>),
+    Read {
+        name: Name,
+        read: u64,
+        at: u64,
+        bytes: usize,
+    },
+}
+
+impl Work {
+    /// Whether this is a job of that group.
+    pub fn is_job_of(&self, group: GroupId) -> bool {
+        matches!(self, Work::Job(job) if job.group == group)
+    }
+
+    /// Whether this may tell the shard that a block of that group is damaged.
+    pub fn may_report_damage(&self, group: GroupId) -> bool {
+        match self {
+            Work::Job(job) => job.group == group,
+            Work::Report(report) => report.group == group,
+            Work::Read { .. } => false,
+        }
+    }
+}
+
+impl World {
+    /// A shard has a job.
+    ///
+    /// # Errors
+    /// If it must not have that job now.
+    pub(crate) fn run_job(&mut self, place: Place, mut job: Box<Job>) -> Result<(), String> {
+        let (host, group, lane) = (&self.hosts[place.node], job.group, job.lane());
+        self.trace.event(self.now, &[70, u64::from(group.0), lane as u64], || {
+            format!("  node {} group {group} job {:.900}", place.node, format!("{:?}", job.task))
+        });
+        let is_alike = |work: &Work| matches!(work, Work::Job(it) if it.lane() == lane);
+        if host.work.values().any(|work| work.is_job_of(group) && is_alike(work)) {
+            return Err(format!("group {group} has two jobs in the lane {lane:?}"));
+        }
+        if self.checks.consensus.level() == Level::FIRST {
+            return Err(format!("group {group} has a job before the level has risen"));
+        }
+        self.bend_job(place.node, &mut job);
+        self.begin_work(place, Work::Job(job));
+        Ok(())
+    }
+
+    /// Lets the disk do something after a while.
+    pub(crate) fn begin_work(&mut self, place: Place, work: Work) {
+        let mean = match &work {
+            Work::Job(job) if self.is_loaded() && !job.is_urgent => self.plan.settling.step,
+            Work::Job(_) | Work::Report(_) => self.plan.write,
+            Work::Read { .. } => self.plan.read,
+        };
+        let Place { node, shard } = place;
+        let host = &mut self.hosts[node];
+        let slow = if host.slow_until > self.now { 20 } else { 1 };
+        let number = host.work.last_key_value().map_or(0, |(last, _)| last + 1);
+        host.work.insert(number, work);
+        let at = self.now + self.random.around(mean) * slow;
+        self.events.push(at, Event::Work { node, life: host.life, shard, number });
+    }
+
+    /// A shard removes a file. That happens at once, so that reads under way miss it.
+    pub(crate) fn remove_dense(&mut self, node: usize, name: Name) {
+        self.trace.event(self.now, &[71, u64::from(name.1.0)], || {
+            format!("  node {node} group {} removes dense file {}", name.0, name.1)
+        });
+        self.report.dense.removed += 1;
+        self.hosts[node].unchecked.insert(name.0);
+        if self.lie != Lie::KeepsDeadFiles {
+            self.hosts[node].disk.dense.remove(name);
+        }
+    }
+
+    /// The disk has time for this work.
+    ///
+    /// # Errors
+    /// If a job writes a wrong file.
+    pub(crate) fn work(&mut self, place: Place, number: u64) -> Result<(), String> {
+        let Place { node, shard } = place;
+        let host = &mut self.hosts[node];
+        if self.now < host.stalled_until {
+            let at = host.stalled_until + self.random.between(1, MS);
+            self.events.push(at, Event::Work { node, life: host.life, shard, number });
+            return Ok(());
+        }
+        let always = if self.is_loaded() { self.plan.settling.fail_percent } else { 0 };
+        let host = &mut self.hosts[node];
+        let fails = self.random.chance(if host.failing_until > self.now { 50 } else { always });
+        match host.work.remove(&number).expect("each work has one event") {
+            Work::Job(mut job) => {
+                let calls = if fails { self.random.below(6) } else { u64::MAX };
+                let report = self.step_job(node, &mut job, calls)?;
+                self.begin_work(place, report.map_or(Work::Job(job), |it| Work::Report(it.into())));
+            }
+            Work::Report(report) => self.report_job(place, report),
+            Work::Read { name, read, at, bytes } => {
+                let mut result = Ok(());
+                let page =
+                    MemoryPage::build(bytes, |to| result = host.disk.dense.read(name, at, to));
+                if fails {
+                    result = Err("input/output error".into());
+                    self.hurt(node, name.0);
+                }
+                self.trace.event(self.now, &[72, read, at], || {
+                    format!("node {node} has read {bytes} at {at} of {name:?}: {result:?}")
+                });
+                self.report.dense.reads += 1;
+                let now = self.now;
+                if let Some(running) = self.running(place) {
+                    (running.reads, running.last_read_at) = (running.reads - 1, now);
+                }
+                let result = result.map(|()| page).map_err(IoFailure::Failed);
+                self.input(place, Input::DenseRead { read, result });
+            }
+        }
+        Ok(())
+    }
+
+    /// Does a step, in which this many calls to the disk succeed.
+    fn step_job(
+        &mut self,
+        node: usize,
+        job: &mut Job,
+        calls: u64,
+    ) -> Result<Option<Report>, String> {
+        let wallclock = self.clocks(node).wallclock;
+        let host = &mut self.hosts[node];
+        let (disk, is_full) = (&mut host.disk, host.full_until > self.now);
+        let mut disk =
+            JobDisk { disk, is_full, calls, has_failed: false, finished: vec![], discarded: None };
+        let report = job.step(&mut disk, wallclock);
+        let JobDisk { has_failed, finished, discarded, .. } = disk;
+        let (life, runs) = (host.life, host.node.is_some());
+        if has_failed && runs {
+            self.hurt(node, job.group);
+        }
+        for name in finished {
+            self.report.dense.when_full += u64::from(is_full);
+            self.check_file(node, name)?;
+            self.bend_file(node, name);
+            if self.random.chance(self.plan.settling.crash_percent) {
+                // Jobs are short, so other crashes would seldom hit one, or what follows it.
+                let at = self.now + self.random.around(2 * self.plan.write);
+                self.events.push(at, Event::CrashOf { node, life });
+            }
+        }
+        if let Some(name) = discarded {
+            self.hosts[node].disk.dense.remove(name);
+        }
+        Ok(report)
+    }
+
+    fn report_job(&mut self, place: Place, mut report: Box<Report>) {
+        let (node, group, files) = (place.node, report.group, report.files.len() as u64);
+        self.trace.event(self.now, &[73, u64::from(group.0), files], || {
+            let outcome = format!("{:?}", report.outcome);
+            format!("node {node} group {group} job done: {:?} {outcome:.600}", report.files)
+        });
+        let counts = &mut self.report.dense;
+        match report.outcome {
+            Ok(Done::Settled(_)) => counts.settled += files,
+            Ok(Done::Merged) => counts.merged += files,
+            Ok(Done::Compacted { .. }) => counts.compacted += files,
+            Ok(Done::Stored) => counts.pulled += files,
+            Ok(_) => {}
+            Err(_) => counts.failed += 1,
+        }
+        let host = &mut self.hosts[node];
+        if files > 0 || host.disk.dense.damaged.contains(&group) {
+            host.unchecked.insert(group);
+        }
+        self.bend_report(&mut report);
+        self.input(place, Input::JobDone(report));
+    }
+
+    /// A process has ended, perhaps in the middle of a job's step.
+    ///
+    /// # Errors
+    /// If a job writes a wrong file.
+    pub(crate) fn end_work(&mut self, node: usize) -> Result<(), String> {
+        for work in std::mem::take(&mut self.hosts[node].work).into_values() {
+            self.report.dense.interrupted += u64::from(!matches!(work, Work::Read { .. }));
+            if let Work::Job(mut job) = work {
+                let calls = self.random.below(10);
+                self.step_job(node, &mut job, calls)?;
+            }
+        }
+        let host = &mut self.hosts[node];
+        if self.lie == Lie::ForgetsDenseFile {
+            host.disk.dense.files.pop_last();
+        }
+        self.report.dense.returned += host.disk.dense.crash(&mut self.random);
+        host.unchecked.extend(host.disk.groups_here());
+        Ok(())
+    }
+}
