@@ -17,7 +17,7 @@ needs() {
     kcat) command -v kcat >/dev/null || echo apt-get ;;
     confluent-kafka | kafka-python | aiokafka | failover-confluent-kafka) echo python3 ;;
     java) echo java javac mvn ;;
-    failover-java) echo python3 java javac mvn ;;
+    failover-java | connect | streams | mirror-maker) echo python3 java javac mvn ;;
     kafka-acls | kafka-configs | kafka-console) echo java mvn ;;
     franz-go) echo go ;;
     platformatic | kafkajs) echo node npm ;;
@@ -80,6 +80,50 @@ prepare_kafka_tools() {
     installed kafka-tools "$here/tools/pom.xml" && return
     fetch_jars "$here/tools/pom.xml"
     touch "$installed/complete"
+}
+
+prepare_connect() {
+    installed connect "$here/programs/connect/pom.xml" && return
+    fetch_jars "$here/programs/connect/pom.xml"
+    touch "$installed/complete"
+}
+
+prepare_mirror_maker() {
+    prepare_connect
+}
+
+prepare_streams() {
+    installed streams "$here/programs/streams/"* && return
+    fetch_jars "$here/programs/streams/pom.xml"
+    javac -cp "$installed/libs/*" -d "$installed/classes" "$here/programs/streams/"*.java
+    touch "$installed/complete"
+}
+
+# prepare_pipe NAME: installs a client, and sets the array $pipe to the command of its pipe.
+# shellcheck disable=SC2034
+prepare_pipe() {
+    case $1 in
+    kcat)
+        "$here/kcat/install"
+        pipe=(python3 "$here/logins/pipe_kcat.py")
+        ;;
+    confluent-kafka | kafka-python | aiokafka)
+        prepare_python
+        pipe=("$installed/venv/bin/python" "$here/logins/pipe_${1//-/_}.py")
+        ;;
+    java)
+        prepare_java
+        pipe=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$installed/libs/*:$installed/classes" Pipe)
+        ;;
+    franz-go)
+        prepare_go
+        pipe=("$installed/franz-go")
+        ;;
+    platformatic | kafkajs)
+        prepare_node
+        pipe=("$installed/node_modules/.bin/node" "$installed/pipe-$1.js")
+        ;;
+    esac
 }
 
 run_client() {

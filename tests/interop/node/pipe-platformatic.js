@@ -17,7 +17,8 @@ async function produce(login, topic) {
 
 async function consume(login, topic, groupId, count) {
   const consumer = new Consumer({ ...options(login), groupId, maxWaitTime: 500 })
-  const stream = await consumer.consume({ topics: [topic], mode: MessagesStreamModes.EARLIEST, autocommit: false })
+  const start = { mode: MessagesStreamModes.COMMITTED, fallbackMode: MessagesStreamModes.EARLIEST }
+  const stream = await consumer.consume({ topics: [topic], ...start, autocommit: false })
   const newest = new Map()
   for await (const message of stream) {
     show(message)

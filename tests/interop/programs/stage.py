@@ -1,0 +1,153 @@
+"""Starts brokers and Java programs for one scenario, watches them, and ends them all."""
+
+import argparse
+import contextlib
+import json
+import signal
+import subprocess
+import sys
+import time
+import traceback
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+from plan import Failed, check
+from topics import SECONDS, Topics
+
+T = TypeVar("T")
+# These programs live for seconds, so the optimising compiler would only take CPU time from them.
+JAVA = [
+    "java",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    "-XX:-UsePerfData",
+    "-Xms128m",
+    "-Xmx512m",
+]
+
+
+class Stage:
+    """The processes of a scenario by name. Each has a log in the scenario's folder."""
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.hutong: str = options.hutong
+        self.nodes: int = options.nodes
+        self.home: Path = options.home
+        self.folder: Path = options.dir
+        self.next_port: int = options.port
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        self.steps: list[str] = []
+        self.folder.mkdir()
+
+    def address(self, ports: int = 1) -> str:
+        self.next_port += ports
+        return f"127.0.0.1:{self.next_port - ports}"
+
+    def log(self, name: str) -> Path:
+        return self.folder / f"{name}.log"
+
+    def properties(self, name: str, settings: dict[str, object]) -> str:
+        file = self.folder / f"{name}.properties"
+        file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        return str(file)
+
+    def start(self, name: str, *command: str) -> None:
+        with self.log(name).open("wb") as log:
+            self.running[name] = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def java(self, name: str, *arguments: str) -> None:
+        # A killed JVM leaves behind the native libraries that it has unpacked.
+        temporary = f"-Djava.io.tmpdir={self.folder}"
+        quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
+        classes = f"{self.home}/libs/*:{self.home}/classes"
+        self.start(name, *JAVA, temporary, quiet, "-cp", classes, *arguments)
+
+    def kill(self, name: str) -> None:
+        process = self.running.pop(name)
+        process.kill()
+        process.wait()
+
+    def cluster(self, name: str) -> Topics:
+        """Starts one node with two shards, or three nodes with one each."""
+        shards = 2 if self.nodes == 1 else 1
+        addresses = {node: self.address(shards) for node in range(1, self.nodes + 1)}
+        peers = ",".join(f"{node}@{address}" for node, address in addresses.items())
+        for node, address in addresses.items():
+            member = ["--node-id", str(node), "--cluster-id", name, "--peers", peers]
+            self.start(
+                f"{name}-{node}",
+                *(self.hutong, "serve", "--data-dir", f"{self.folder}/{name}-{node}"),
+                *("--shards", str(shards), "--no-pin", "--segment-bytes", "32MiB"),
+                *(member if self.nodes > 1 else ["--listen", address]),
+            )
+        bootstrap = ",".join(addresses.values())
+        status = [self.hutong, "cluster", "status", "--bootstrap", bootstrap]
+        self.until(
+            f"{name} is ready", lambda: not subprocess.run(status, capture_output=True).returncode
+        )
+        return Topics(bootstrap, self.nodes)
+
+    def until(self, what: str, find: Callable[[], T | None]) -> T:
+        """Returns the first true result of `find`. Fails at once if a process has ended."""
+        deadline = time.monotonic() + SECONDS
+        while not (found := find()):
+            self.check_alive()
+            check(time.monotonic() < deadline, f"not so after {SECONDS} s: {what}")
+            time.sleep(0.25)
+        return found
+
+    def check_alive(self) -> None:
+        for name, process in self.running.items():
+            check(process.poll() is None, f"{name} has ended with status {process.returncode}")
+
+    def done(self, step: str) -> None:
+        self.check_alive()
+        self.steps.append(step)
+
+
+def http(method: str, url: str, body: object = None) -> tuple[int, dict]:
+    """The status and the JSON of the answer. The status is 0 if nobody answers."""
+    data = None if body is None else json.dumps(body).encode()
+    request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        answer = direct.open(request, timeout=SECONDS)
+    except urllib.error.HTTPError as error:
+        answer = error
+    except OSError:
+        return 0, {}
+    with answer, contextlib.suppress(ValueError):
+        return answer.status, json.load(answer)
+    return answer.status, {}
+
+
+def main(scenario: Callable[[Stage], None]) -> None:
+    """Runs a scenario for ../ecosystem, and prints a PASS line, or the logs and a FAIL line."""
+    parser = argparse.ArgumentParser()
+    for option, kind in {
+        "hutong": str,
+        "nodes": int,
+        "port": int,
+        "home": Path,
+        "dir": Path,
+    }.items():
+        parser.add_argument(f"--{option}", type=kind, required=True)
+    stage = Stage(parser.parse_args())
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        scenario(stage)
+    except BaseException as error:
+        for log in sorted(stage.folder.glob("*.log")):
+            lines = log.read_text(errors="replace").splitlines()
+            words = [line[:400] for line in lines if not line.startswith("\t")]
+            print(f"--- the last words of {log.stem}:", *words[-20:], sep="\n", flush=True)
+        if not isinstance(error, Failed):
+            traceback.print_exc()
+        sys.exit(f"FAIL {stage.folder.name} after [{' '.join(stage.steps)}]: {error}")
+    finally:
+        for name in reversed(list(stage.running)):
+            stage.kill(name)
+    print("PASS", stage.folder.name, *stage.steps)

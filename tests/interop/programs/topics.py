@@ -1,0 +1,112 @@
+"""Writes and reads topics with confluent-kafka, to feed a program and to check what it did."""
+
+import time
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
+from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
+from plan import check, wait_until
+
+# How long any one thing may take. Only a test that fails waits that long.
+SECONDS = 240
+# With Kafka's defaults, a small topic is first compacted after a week.
+COMPACT_SOON = {"segment.ms": "1000", "min.cleanable.dirty.ratio": "0"}
+
+
+class Record(NamedTuple):
+    partition: int
+    offset: int
+    key: bytes | None
+    value: bytes | None
+
+
+class Topics:
+    """The topics of one cluster."""
+
+    def __init__(
+        self, bootstrap: str, replicas: int, login: dict[str, object] | None = None
+    ) -> None:
+        self.bootstrap = bootstrap
+        self.replicas = replicas
+        self.settings = {"bootstrap.servers": bootstrap, "log_level": 2} | (login or {})
+        self.admin = AdminClient(self.settings)
+        self.consumers: dict[str, Consumer] = {}
+
+    def consumer(self, group: str = "check") -> Consumer:
+        if group not in self.consumers:
+            settings = {
+                "enable.auto.commit": False,
+                "enable.partition.eof": True,
+                "check.crcs": True,
+            }
+            settings |= {
+                "group.id": group,
+                "fetch.wait.max.ms": 20,
+                "auto.offset.reset": "earliest",
+            }
+            self.consumers[group] = Consumer(self.settings | settings)
+        return self.consumers[group]
+
+    def create(self, topic: str, partitions: int, config: dict[str, str] | None = None) -> None:
+        new = NewTopic(topic, partitions, self.replicas, config=config or {})
+        self.admin.create_topics([new])[topic].result()
+        wait_until(f"{topic} is listed", lambda: self.partitions(topic), SECONDS)
+
+    def partitions(self, topic: str) -> list[TopicPartition]:
+        # Asking for a topic by its name would create it.
+        found = self.admin.list_topics(timeout=SECONDS).topics.get(topic)
+        numbers = sorted(found.partitions) if found else []
+        return [TopicPartition(topic, number, OFFSET_BEGINNING) for number in numbers]
+
+    def setting(self, topic: str, name: str) -> str:
+        resource = ConfigResource("topic", topic)
+        return self.admin.describe_configs([resource])[resource].result()[name].value
+
+    def write(self, topic: str, pairs: Iterable[tuple[bytes | None, bytes | None]]) -> None:
+        producer = Producer(self.settings | {"enable.idempotence": True})
+        errors = []
+        for key, value in pairs:
+            producer.produce(topic, value, key, on_delivery=lambda error, _: errors.append(error))
+        check(producer.flush(SECONDS) == 0, f"records for {topic} are not acknowledged")
+        check(not any(errors), f"{topic} refuses records: {set(map(str, errors))}")
+
+    def read(self, topic: str) -> list[Record]:
+        """All records, by partition and offset. A topic that isn't there yet has none."""
+        consumer, partitions = self.consumer(), self.partitions(topic)
+        consumer.assign(partitions)
+        records, unread = [], {it.partition for it in partitions}
+        deadline = time.monotonic() + SECONDS
+        while unread:
+            check(time.monotonic() < deadline, f"partitions {unread} of {topic} have no end")
+            if (it := consumer.poll(1)) is None:
+                continue
+            if not it.error():
+                records.append(Record(it.partition(), it.offset(), it.key(), it.value()))
+            elif it.error().code() == KafkaError._PARTITION_EOF:
+                unread.discard(it.partition())
+            # One node may hear of a new topic later than another.
+            elif it.error().code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
+                raise KafkaException(it.error())
+        consumer.unassign()
+        return sorted(records, key=lambda record: record.partition)
+
+    def committed(self, group: str, topic: str) -> dict[int, int]:
+        found = self.consumer(group).committed(self.partitions(topic), SECONDS)
+        return {it.partition: it.offset for it in found if it.offset > 0}
+
+
+def ends(records: list[Record]) -> dict[int, int]:
+    """For each partition, the offset after its last record."""
+    return {record.partition: record.offset + 1 for record in records}
+
+
+def has_gaps(records: list[Record]) -> bool:
+    return len(records) < sum(ends(records).values())
