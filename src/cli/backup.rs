@@ -119,8 +119,14 @@ fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Resu
 /// The text for the result.
 fn said(args: &BackupArgs, copied: &Copied) -> String {
     let to = args.to.display();
+    let settled = match copied.dense_files {
+        0 => String::new(),
+        files => {
+            format!(", {} in {}", human_bytes(copied.dense_bytes), plural(files, "dense file"))
+        }
+    };
     let mut text = format!(
-        "node {} is copied to {to}: {}, {} in {}\n",
+        "node {} is copied to {to}: {}, {} in {}{settled}\n",
         copied.node,
         plural(copied.topics, "topic"),
         human_bytes(copied.bytes),

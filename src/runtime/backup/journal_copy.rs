@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use crate::journal::recovery::{Chain, JournalFiles, RecoverError, recover};
@@ -21,6 +21,8 @@ use crate::shard::log::checkpoint;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long to wait for the next entry in all.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// How often a copy begins again, because the node has deleted the segment with its next entry.
+const BEGINNINGS_MAX: u32 = 20;
 
 /// A journal that was copied in part.
 pub struct JournalCopy {
@@ -35,7 +37,7 @@ pub struct JournalCopy {
     /// The last copied entry. If none was copied yet, the entry before the first one, or `None` if
     /// that was deleted.
     chain: Option<Chain>,
-    has_begun: bool,
+    beginnings: u32,
     /// The size of all copied entries.
     bytes: u64,
     /// How long to wait for the next entry.
@@ -75,7 +77,7 @@ impl JournalCopy {
             room,
             end: Position(0),
             chain: None,
-            has_begun: false,
+            beginnings: 0,
             bytes: 0,
             patience: PATIENCE,
         })
@@ -101,7 +103,8 @@ impl JournalCopy {
     /// with the next entry. The caller must then copy the group's checkpoint again.
     ///
     /// # Errors
-    /// A sentence: an entry is damaged or doesn't come, or the target can't be written to.
+    /// A sentence: an entry is damaged or doesn't come, the node is faster than the copy, or the
+    /// target can't be written to.
     pub fn go_on(&mut self, until: Option<LogIndex>, pace: &mut Pace<'_>) -> Result<bool> {
         let (mut has_begun_anew, mut after_gap) = (false, false);
         let mut since = Instant::now();
@@ -121,6 +124,10 @@ impl JournalCopy {
             }
             let before = self.end;
             let walked = self.walk(&segments, until, &vote, pace)?;
+            if !self.has_next(&self.segments()?) {
+                // The file may have been used again while it was read, so its end means nothing.
+                continue;
+            }
             let has_moved = self.end > before;
             match (&walked, until) {
                 // If the entry before the first one isn't known, there is a first one, so look
@@ -148,7 +155,7 @@ impl JournalCopy {
 
     fn has(&self, until: Option<LogIndex>) -> bool {
         let index = self.chain.map_or(LogIndex(0), |chain| chain.index);
-        until.is_some_and(|until| self.has_begun && index >= until)
+        until.is_some_and(|until| self.beginnings > 0 && index >= until)
     }
 
     fn vote_file(&self) -> VoteFile {
@@ -164,11 +171,24 @@ impl JournalCopy {
         Ok(segments)
     }
 
+    /// Whether the segment with the next entry still exists.
+    fn has_next(&self, segments: &[SegmentId]) -> bool {
+        segments.first().is_none_or(|first| self.end.0 / self.segment_bytes >= first.0)
+    }
+
     /// Starts again at the oldest segment, unless the segment with the next entry still exists.
     fn begin_anew(&mut self, segments: &[SegmentId]) -> Result<bool> {
         let first = segments.first().copied().unwrap_or(SegmentId(0));
-        if self.has_begun && self.end.0 / self.segment_bytes >= first.0 {
+        if self.beginnings > 0 && self.has_next(segments) {
             return Ok(false);
+        }
+        if self.beginnings == BEGINNINGS_MAX {
+            bail!(
+                "group {} of {} lets go of its journal faster than it can be copied: allow more \
+                 with --per-second, choose a faster disk, or try again when less is produced",
+                self.group,
+                self.from.display()
+            );
         }
         self.writer.begin_anew().map_err(|error| self.room.failed(&error))?;
         self.end = Position(first.0 * self.segment_bytes + SEGMENT_HEADER_BYTES);
@@ -176,7 +196,7 @@ impl JournalCopy {
             SegmentId(0) => Some(Chain::default()),
             first => self.last_before(first),
         };
-        (self.has_begun, self.bytes) = (true, 0);
+        (self.beginnings, self.bytes) = (self.beginnings + 1, 0);
         Ok(true)
     }
 

@@ -17,7 +17,7 @@ use crate::runtime::aligned::AlignedMemory;
 use crate::runtime::data_dir::segment_path;
 
 /// The size of one read.
-const PIECE_BYTES: usize = 1 << 20;
+pub const PIECE_BYTES: usize = 1 << 20;
 
 /// How far a copy is, as its source must know.
 #[derive(Debug, Default)]
@@ -95,25 +95,42 @@ impl<'a, 'b> LiveSource<'a, 'b> {
             self.open = Some((segment, open(path)?));
         }
         let (_, file) = self.open.as_ref().expect("it was just opened");
-        let mut at = at;
-        for part in into.chunks_mut(PIECE_BYTES) {
-            self.pace.wait(part.len());
-            let piece = &mut self.piece.bytes_mut()[..part.len()];
-            let read = loop {
-                match file.read_at(piece, at) {
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                    read => break read?,
-                }
-            };
-            part[..read].copy_from_slice(&piece[..read]);
-            part[read..].fill(0);
-            at += part.len() as u64;
-        }
-        Ok(())
+        read_paced(file, at, into, &mut self.piece, self.pace)
     }
 }
 
-fn open(path: &Path) -> io::Result<File> {
+/// Reads whole blocks through the aligned memory `piece`. Bytes past the end of the file are zeros.
+///
+/// # Errors
+/// The system's.
+pub fn read_paced(
+    file: &File,
+    mut at: u64,
+    into: &mut [u8],
+    piece: &mut AlignedMemory,
+    pace: &mut Pace<'_>,
+) -> io::Result<()> {
+    for part in into.chunks_mut(PIECE_BYTES) {
+        pace.wait(part.len());
+        let piece = &mut piece.bytes_mut()[..part.len()];
+        let read = loop {
+            match file.read_at(piece, at) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => break read?,
+            }
+        };
+        part[..read].copy_from_slice(&piece[..read]);
+        part[read..].fill(0);
+        at += part.len() as u64;
+    }
+    Ok(())
+}
+
+/// Opens a file of the node for direct reads.
+///
+/// # Errors
+/// The system's.
+pub fn open(path: &Path) -> io::Result<File> {
     match OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path) {
         // The file system has no direct I/O.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => File::open(path),

@@ -4,9 +4,18 @@
 //! by entry, as far as the entries are whole. All journals end within a short time, that of group 0
 //! last, so its catalog knows every topic that has records in another journal.
 //!
+//! Three things of a group are fixed in this order: its checkpoint, its set of dense files, and the
+//! end of its journal. So the files have all that the checkpoint doesn't find in the journal. And
+//! the journal has each entry for which the files were changed: new log starts, and the records
+//! for which compaction has dropped older ones.
+//!
 //! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
 //! `hutong.json` is written last, because no node starts without it.
 
+mod dense_copy;
+mod dense_file;
+#[cfg(test)]
+mod dense_tests;
 pub mod first_start;
 mod journal_copy;
 mod live_source;
@@ -14,6 +23,7 @@ mod segment_writer;
 mod target;
 #[cfg(test)]
 mod tests;
+mod whole;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,6 +31,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 
+use crate::dense::Shelf;
 use crate::journal::source::GroupFiles;
 use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId};
 use crate::model::position::{LogIndex, Term};
@@ -30,16 +41,16 @@ use crate::runtime::data_dir::{
 use crate::runtime::known_nodes;
 use crate::runtime::segment_source::DirSource;
 use crate::shard::NodeAddress;
-use crate::shard::log::checkpoint;
+use crate::shard::log::checkpoint::{self, Checkpoint};
 use crate::shard::start::last_node::{Alone, LastNode};
+use dense_copy::DenseCopy;
 use first_start::NEW_COPY;
 use journal_copy::JournalCopy;
 use live_source::Pace;
 use target::Target;
 
-/// How many times the end of a journal is copied, if the node keeps deleting segments that were not
-/// copied yet.
-const TRIES_MAX: u32 = 10;
+/// How many times the dense files that are new are copied, before the journals are.
+const DENSE_ROUNDS_MAX: u32 = 4;
 
 /// The last committed entry of each group, as its leader says; groups without a leader are missing.
 /// Empty for a node that is alone: all entries on its disk are committed.
@@ -56,6 +67,12 @@ pub struct Backup {
     target: Target,
 }
 
+/// What was copied of one group.
+struct GroupCopy {
+    journal: JournalCopy,
+    dense: DenseCopy,
+}
+
 /// The result of a backup.
 #[derive(Debug)]
 pub struct Copied {
@@ -63,6 +80,9 @@ pub struct Copied {
     /// The size of all journal entries.
     pub bytes: u64,
     pub groups: usize,
+    /// The size and the number of all dense files.
+    pub dense_bytes: u64,
+    pub dense_files: usize,
     pub topics: usize,
     /// Topics with partitions that the node has no replica of. Those are empty in the copy.
     pub missing: Vec<String>,
@@ -108,43 +128,78 @@ impl Backup {
         committed: &mut dyn FnMut() -> Result<Committed>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Copied> {
-        let mut groups = self.groups()?;
         let mut pace = Pace::new(per_second, progress);
-        let until = committed()?;
         let mut copies = Vec::new();
-        for group in &groups {
-            let mut copy = JournalCopy::new(&self.from, &self.facts, *group, &self.target)?;
-            match copy.go_on(self.last(*group, &until)?, &mut pace) {
-                Ok(_) => copies.push(copy),
-                Err(_) if self.has_left(*group) => self.target.remove(*group)?,
-                Err(error) => return Err(error),
-            }
+        for group in self.groups()? {
+            let journal = JournalCopy::new(&self.from, &self.facts, group, &self.target)?;
+            let dense = DenseCopy::new(&self.from, group, self.target.room());
+            copies.push(GroupCopy { journal, dense });
         }
-        // Only the entries since then are missing. They are copied quickly, so all journals end at
-        // about the same time. The group with the catalog must be the last.
+        // The group with the catalog must end last.
         copies.rotate_left(1);
+        self.copy_most(&mut copies, committed, &mut pace)?;
+        // Only the entries since then are missing. They are copied quickly, so all journals end at
+        // about the same time.
         let mut until = committed()?;
-        for copy in &mut copies {
-            if copy.group() == CATALOG_GROUP {
-                until = committed()?;
-            }
-            match self.end(copy, &mut until, committed, &mut pace) {
-                Err(_) if self.has_left(copy.group()) => self.target.remove(copy.group())?,
-                ended => ended?,
-            }
-        }
-        groups.retain(|group| group_dir(self.target.path(), *group).exists());
-        copies.retain(|copy| groups.contains(&copy.group()));
-        let bytes = copies.iter().map(JournalCopy::bytes).sum();
-        let alone = self.begin(&groups)?;
+        self.each(&mut copies, |copy| self.end(copy, &mut until, committed, &mut pace))?;
+        self.each(&mut copies, |copy| copy.dense.finish(&mut pace))?;
+        copies.rotate_right(1);
+        let files = copies.iter().map(|copy| self.files(copy.journal.group()));
+        let files = files.collect::<Result<Vec<GroupFiles>>>()?;
+        let alone = self.begin(&copies, &files)?;
         self.target.finish(&self.from)?;
+        let dense = files.iter().flat_map(|files| &files.dense);
         Ok(Copied {
             node: NodeId(self.facts.node_id),
-            bytes,
-            groups: groups.len(),
+            bytes: copies.iter().map(|copy| copy.journal.bytes()).sum(),
+            groups: copies.len(),
+            dense_bytes: dense.clone().map(|(_, bytes)| bytes).sum(),
+            dense_files: dense.count(),
             topics: alone.topics,
             missing: alone.emptied,
         })
+    }
+
+    /// Copies what the node has now. Journals come last, because they are soon out of date.
+    fn copy_most(
+        &self,
+        copies: &mut Vec<GroupCopy>,
+        committed: &mut dyn FnMut() -> Result<Committed>,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        // If the cluster can't be asked, say so before hours of copying.
+        let mut until = committed()?;
+        let mut bytes = 0;
+        for _ in 0..DENSE_ROUNDS_MAX {
+            let before = bytes;
+            self.each(copies, |copy| copy.dense.catch_up(pace).map(|new| bytes += new))?;
+            if bytes - before < self.facts.segment_bytes {
+                break;
+            }
+        }
+        if bytes > 0 {
+            until = committed()?;
+        }
+        self.each(copies, |GroupCopy { journal, .. }| {
+            journal.go_on(self.last(journal.group(), &until)?, pace).map(drop)
+        })
+    }
+
+    /// Takes a step for each group. One that fails because it has left the node is given up.
+    fn each(
+        &self,
+        copies: &mut Vec<GroupCopy>,
+        mut step: impl FnMut(&mut GroupCopy) -> Result<()>,
+    ) -> Result<()> {
+        for mut copy in std::mem::take(copies) {
+            let group = copy.journal.group();
+            match step(&mut copy) {
+                Ok(()) => copies.push(copy),
+                Err(_) if self.has_left(group) => self.target.remove(group)?,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// The groups that the node has a replica of. The one with the catalog comes first.
@@ -180,30 +235,32 @@ impl Backup {
         }
     }
 
-    /// Copies a group's checkpoint, and the rest of its journal.
+    /// Copies a group's checkpoint, holds its dense files, and copies the rest of its journal.
     fn end(
         &self,
-        copy: &mut JournalCopy,
+        copy: &mut GroupCopy,
         until: &mut Committed,
         committed: &mut dyn FnMut() -> Result<Committed>,
         pace: &mut Pace<'_>,
     ) -> Result<()> {
-        let group = copy.group();
-        for _ in 0..TRIES_MAX {
-            // The checkpoint comes first. So the journal's end lies after all that it covers.
-            let covered = self.copy_checkpoint(group)?;
+        let group = copy.journal.group();
+        let mut must_ask = group == CATALOG_GROUP;
+        // This ends, because a journal begins anew only so often.
+        loop {
+            let checkpoint = self.copy_checkpoint(group)?;
+            let covered = checkpoint.as_ref().map(|checkpoint| checkpoint.applied.index);
+            let mut partitions = checkpoint.iter().flat_map(|it| it.partitions.iter());
+            let needs_dense = partitions.any(|it| it.log_start() < it.journal_from());
+            if copy.dense.hold()? || needs_dense || must_ask {
+                *until = committed()?;
+            }
             let last = self.last(group, until)?.map(|last| covered.map_or(last, |it| it.max(last)));
-            if !copy.go_on(last, pace)? {
-                return self.check_term(copy, until);
+            if !copy.journal.go_on(last, pace)? {
+                return self.check_term(&copy.journal, until);
             }
             // The journal now has the new log starts for which the segments were deleted.
-            *until = committed()?;
+            must_ask = true;
         }
-        bail!(
-            "group {group} of {} lets go of its records faster than they can be copied: try again \
-             when less is deleted",
-            self.from.display()
-        )
     }
 
     /// Checks that the copied entries are the committed ones. A former leader that is down may
@@ -220,8 +277,8 @@ impl Backup {
         }
     }
 
-    /// Copies a group's checkpoint, if it has one. Returns the last entry that it covers.
-    fn copy_checkpoint(&self, group: GroupId) -> Result<Option<LogIndex>> {
+    /// Copies a group's checkpoint, if it has one, and returns it.
+    fn copy_checkpoint(&self, group: GroupId) -> Result<Option<Checkpoint>> {
         let path = group_dir(&self.from, group).join("checkpoint");
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -232,18 +289,44 @@ impl Backup {
         let checkpoint = checkpoint
             .map_err(|why| anyhow!("can't copy {}: {why}: copy another node", path.display()))?;
         self.target.write(&group_dir(self.target.path(), group), "checkpoint", &bytes)?;
-        Ok(Some(checkpoint.applied.index))
+        Ok(Some(checkpoint))
+    }
+
+    /// The files of a group in the copy.
+    fn files(&self, group: GroupId) -> Result<GroupFiles> {
+        // The votes of the original node mean nothing in a cluster of its own.
+        self.target.write(&group_dir(self.target.path(), group), "vote", &[])?;
+        group_files(self.target.path(), group)
+    }
+
+    /// Checks that each group has all of its settled records.
+    fn check_whole(
+        &self,
+        copies: &[GroupCopy],
+        files: &[GroupFiles],
+        alone: &Alone,
+    ) -> Result<(), String> {
+        let begins = |group| {
+            let found = alone.groups.iter().find(|it| it.group == group);
+            found.map(|it| checkpoint::decode(&it.checkpoint)).transpose()
+        };
+        let catalog = begins(CATALOG_GROUP)?.and_then(|checkpoint| checkpoint.catalog);
+        let catalog = catalog.ok_or("it has no catalog")?;
+        for (copy, files) in copies.iter().zip(files) {
+            let Some(checkpoint) = begins(files.group)? else { continue };
+            let mut shelf = Shelf::open(files, &mut DirSource::new(self.target.path()));
+            copy.dense.mark_rotten(&mut shelf);
+            for partition in checkpoint.partitions.iter() {
+                whole::check(&shelf, partition, &catalog)
+                    .map_err(|why| format!("group {}: {why}", files.group))?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes the checkpoints, votes and facts with which the copy starts.
-    fn begin(&self, groups: &[GroupId]) -> Result<Alone> {
+    fn begin(&self, copies: &[GroupCopy], files: &[GroupFiles]) -> Result<Alone> {
         let path = self.target.path();
-        for group in groups {
-            // The votes of the original node mean nothing in a cluster of its own.
-            self.target.write(&group_dir(path, *group), "vote", &[])?;
-        }
-        let files: Result<Vec<GroupFiles>> =
-            groups.iter().map(|group| group_files(path, *group)).collect();
         let directory = u128::from_ne_bytes(random()?);
         let node = LastNode {
             node: NodeId(self.facts.node_id),
@@ -252,8 +335,10 @@ impl Backup {
             formed_level: self.facts.formed_level(),
             segment_bytes: self.facts.segment_bytes,
         };
-        let alone = node.copied(&files?, &mut DirSource::new(path), directory);
+        let alone = node.copied(files, &mut DirSource::new(path), directory);
         let alone = alone.map_err(|why| anyhow!("the copy can't be used: {why}"))?;
+        self.check_whole(copies, files, &alone)
+            .map_err(|why| anyhow!("{} can't be copied: {why}", self.from.display()))?;
         for group in &alone.groups {
             let dir = self.target.group(group.group)?;
             self.target.write(&dir, "vote", &group.vote)?;

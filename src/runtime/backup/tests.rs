@@ -206,6 +206,20 @@ fn what_was_let_go_of_before_it_was_copied_is_left_out() {
 }
 
 #[test]
+fn a_copy_that_the_node_keeps_overtaking_ends_and_says_so() {
+    let mut node = Running::start("overtaken");
+    node.append(10);
+    let (_target, mut copy) = node.copy();
+    let mut with_each_read = |_| {
+        node.append(14);
+        node.journal.trim(Position(node.last.end.0 - 4096));
+        node.carry();
+    };
+    let why = copy.go_on(None, &mut Pace::new(None, &mut with_each_read)).unwrap_err().to_string();
+    assert!(why.contains("lets go of its journal faster than it can be copied"), "{why}");
+}
+
+#[test]
 fn a_journal_of_which_no_entry_is_left_is_copied() {
     let mut node = Running::start("empty");
     // They fill the first segment.
