@@ -60,6 +60,8 @@ pub struct Against<'a> {
     /// The next place to ask for. `None` before the first request.
     place: Option<JournalPlace>,
     theirs: VecDeque<EntrySum>,
+    /// Where the other node's journal began at its last answer.
+    their_start: Position,
     /// Whether the other node has no more entries to tell of.
     at_end: bool,
     /// The position where the other node has no valid entry.
@@ -113,6 +115,7 @@ impl<'a> Against<'a> {
             committed,
             place: None,
             theirs: VecDeque::new(),
+            their_start: Position(0),
             at_end: false,
             damaged_there: None,
             compared,
@@ -133,7 +136,8 @@ impl<'a> Against<'a> {
             self.end(if self.at_end { Verdict::Equal } else { Verdict::DamagedThere });
             return Ok(());
         };
-        if here.position < there.position && self.compared.from.is_none() {
+        let may_be_gone = self.compared.from.is_none() || here.position < self.their_start;
+        if here.position < there.position && may_be_gone {
             // The other node has already deleted this entry.
             return Ok(());
         }
@@ -148,6 +152,12 @@ impl<'a> Against<'a> {
             self.end(Verdict::Differs { here, there });
         }
         Ok(())
+    }
+
+    /// Notes that this side has deleted its next entries meanwhile, so that later ones follow.
+    pub fn skip(&mut self) {
+        (self.place, self.at_end, self.damaged_there) = (None, false, None);
+        self.theirs.clear();
     }
 
     fn end(&mut self, verdict: Verdict) {
@@ -166,7 +176,9 @@ impl<'a> Against<'a> {
                 return Ok(false);
             };
             self.damaged_there = sums.is_damaged.then_some(sums.next);
-            self.at_end = sums.entries.is_empty() && !sums.is_damaged;
+            // An answer is also empty if its entries were deleted while they were read.
+            self.at_end = sums.entries.is_empty() && !sums.is_damaged && sums.next >= sums.start;
+            self.their_start = sums.start;
             let last = sums.entries.last().map(|entry| entry.crc);
             let previous_crc = last.or(place.previous_crc);
             self.place = Some(JournalPlace { at: sums.next, previous_crc, ..place });

@@ -24,7 +24,8 @@ pub struct SegmentContents {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Share {
     pub bytes: u64,
-    /// The size of the batches from which a consumer may still request a record.
+    /// The size of the batches from which a consumer may still request a record, and that aren't
+    /// settled.
     pub needed: u64,
 }
 
@@ -51,7 +52,7 @@ impl Contents {
             let share = segment.shares.entry(run.partition).or_default();
             share.bytes += u64::from(run.bytes);
             let partition = state.partitions.by_key(run.partition);
-            if partition.is_some_and(|partition| run.last_offset >= partition.log_start()) {
+            if partition.is_some_and(|partition| run.last_offset >= partition.journal_from()) {
                 share.needed += u64::from(run.bytes);
             }
         }

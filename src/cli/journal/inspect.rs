@@ -8,27 +8,34 @@ use serde_json::{Value, json};
 
 use super::super::output::{print, print_json, printable};
 use super::super::{FoundBad, UsageError};
+use super::blocks::Blocks;
 use super::contents::{Contents, Share, kept_from};
 use super::entries::Entries;
 use super::inspect_report;
+use super::settled::Settled;
 use super::stopped::{CheckpointFacts, GroupState, Stopped};
 use super::walk::{BadPlace, walk};
 use crate::metadata::Catalog;
-use crate::model::ids::{GroupId, PartitionKey};
+use crate::model::ids::{DenseId, GroupId, PartitionKey};
 use crate::model::position::Position;
 
 #[derive(Debug, Args)]
 #[command(
     about = "Show what lies in the journals of a stopped node",
     long_about = "Show what lies in the journals of a stopped node: of each group its segments, \
-                  positions, checkpoint, vote and partitions, and why its segments are still \
-                  there. Changes nothing. Exits with 1 if a journal can't be read to its end.\n\n\
+                  dense files, positions, checkpoint, vote and partitions, and why its segments \
+                  are still there. Changes nothing. Exits with 1 if a journal can't be read to \
+                  its end, a dense file's directory is damaged, or settled offsets are \
+                  missing.\n\n\
                   A segment is freed when nobody needs anything in it or before it. NEEDED tells \
                   how much of a segment may still be consumed, and of which topics; PINS tells how \
-                  many bytes that nobody needs stay on disk because of one partition.\n\n\
+                  many bytes that nobody needs stay on disk because of one partition, until it is \
+                  settled. BYTES of a partition are in the journal, from the offset JOURNAL FROM \
+                  on; SETTLED ones are in dense files.\n\n\
                   Examples:\n\n  \
                   hutong journal inspect /var/lib/hutong\n  \
                   hutong journal inspect /var/lib/hutong --entries --group 0 --limit 20\n  \
+                  hutong journal inspect /var/lib/hutong --group 0 --blocks 17\n  \
                   hutong journal inspect /var/lib/hutong --json | jq '.groups[].kept_from'"
 )]
 pub struct InspectArgs {
@@ -47,6 +54,9 @@ pub struct InspectArgs {
     /// How many entries to show of each group
     #[arg(long, value_name = "N", default_value_t = 100, requires = "entries")]
     limit: usize,
+    /// Read the dense file with this number, and show its blocks
+    #[arg(long, value_name = "FILE", requires = "group")]
+    blocks: Option<u32>,
     /// Print JSON: one object, with an array of groups
     #[arg(long)]
     json: bool,
@@ -70,8 +80,13 @@ pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
         );
         return Err(UsageError(message).into());
     }
-    let (states, catalog) = stopped.state()?;
+    let (states, catalog) = stopped.state(&[])?;
     let asked = |state: &&GroupState| args.group.is_none_or(|group| state.files.group.0 == group);
+    let mut dense = states.iter().filter(asked).flat_map(|state| &state.files.dense);
+    if let Some(file) = args.blocks.filter(|file| !dense.any(|(id, _)| id.0 == *file)) {
+        let message = format!("the group has no dense file {file}: omit --blocks to list them");
+        return Err(UsageError(message).into());
+    }
     let groups: Vec<Value> = states
         .iter()
         .filter(asked)
@@ -112,6 +127,10 @@ fn inspect_group(
         });
     let group = state.files.group;
     let bad = walked.as_ref().err().cloned().or_else(|| problem(group, state));
+    let mut settled = Settled::open(state, catalog, &mut stopped.source());
+    let read = |file| Blocks::read(&mut settled, Some(DenseId(file)), &mut stopped.source());
+    let blocks = args.blocks.map(read).unwrap_or_default();
+    let bad = bad.or(blocks.bad).or_else(|| settled.problem());
     let end = walked.ok();
     json!({
         "group": group.0,
@@ -131,7 +150,10 @@ fn inspect_group(
             "by": kept.partition.map(|key| full_name(catalog, key)),
         })),
         "segments": segments(state, &contents, catalog),
-        "partitions": partitions(state, &contents, catalog),
+        "dense_files": settled.files_to_json(),
+        "missing": settled.missing_to_json(),
+        "partitions": partitions(&settled, &contents),
+        "blocks": blocks.shown,
         "entries": args.entries.then(|| entries.into_json()),
     })
 }
@@ -188,7 +210,8 @@ fn segments(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec<V
     described.collect()
 }
 
-fn partitions(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec<Value> {
+fn partitions(settled: &Settled<'_>, contents: &Contents) -> Vec<Value> {
+    let Settled { state, catalog, shelf } = settled;
     let mut partitions = state.sorted_partitions();
     partitions.sort_by_key(|partition| topic_partition(catalog, partition.key));
     let described = partitions.into_iter().map(|partition| {
@@ -202,6 +225,9 @@ fn partitions(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec
             "log_start": partition.log_start().0,
             "log_end": partition.log_end().0,
             "bytes": share.needed,
+            "journal_from": partition.journal_from().0,
+            "settled_bytes": shelf.bytes(partition.key),
+            "compacted_until": shelf.cleaned(partition.key).map(|cleaned| cleaned.until().0),
             "needed_from": oldest.map(|position| position.0),
             "needed_from_segment": oldest.map(|position| position.0 / contents.segment_bytes),
             "pins_bytes": contents.pinned_by(partition),
@@ -218,7 +244,8 @@ pub fn topic_partition(catalog: &Catalog, key: PartitionKey) -> (String, Option<
     }
 }
 
-fn full_name(catalog: &Catalog, key: PartitionKey) -> String {
+/// A partition as Kafka writes it: `topic-0`.
+pub fn full_name(catalog: &Catalog, key: PartitionKey) -> String {
     match topic_partition(catalog, key) {
         (topic, Some(number)) => format!("{topic}-{number}"),
         (topic, None) => topic,

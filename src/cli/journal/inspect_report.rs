@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::super::output::{Table, human_bytes, plural};
 use super::entries;
+use super::settled::missing_to_text;
 
 /// The whole report.
 pub fn to_text(report: &Value) -> String {
@@ -53,11 +54,20 @@ fn group_to_text(group: &Value) -> String {
         let (segment, position) = (&kept["segment"], &kept["position"]);
         line("kept from", format!("segment {segment}, position {position}, by {by}"));
     }
+    text.push_str(&missing_to_text(list(&group["missing"])));
     text.push('\n');
     text.push_str(&segments_to_text(list(&group["segments"])));
+    if !list(&group["dense_files"]).is_empty() {
+        text.push('\n');
+        text.push_str(&dense_files_to_text(list(&group["dense_files"])));
+    }
     if !list(&group["partitions"]).is_empty() {
         text.push('\n');
         text.push_str(&partitions_to_text(list(&group["partitions"])));
+    }
+    if !group["blocks"].is_null() {
+        text.push('\n');
+        text.push_str(&blocks_to_text(list(&group["blocks"])));
     }
     if !group["entries"].is_null() {
         text.push('\n');
@@ -111,9 +121,54 @@ fn segments_to_text(segments: &[Value]) -> String {
     table.render()
 }
 
+fn dense_files_to_text(files: &[Value]) -> String {
+    let headings = ["DENSE FILE", "CLASS", "BYTES", "RECORDS", "NEEDED", "NEEDED BLOCKS"];
+    let mut table = Table::new(2, &headings);
+    for file in files {
+        table.row([
+            number(&file["file"]),
+            words(&file["class"]),
+            bytes(&file["bytes"]),
+            bytes(&file["record_bytes"]),
+            bytes(&file["needed_bytes"]),
+            number(&file["needed_blocks"]),
+        ]);
+    }
+    table.render()
+}
+
+fn blocks_to_text(blocks: &[Value]) -> String {
+    let headings = ["BLOCK AT", "BYTES", "CRC", "NEEDED", "BATCHES", "RECORDS", "HOLDS"];
+    let mut table = Table::new(2, &headings);
+    for block in blocks {
+        let (topic, partition) = (words(&block["topic"]), number(&block["partition"]));
+        let (first, last) = (&block["first_offset"], &block["last_offset"]);
+        table.row([
+            number(&block["at"]),
+            bytes(&block["bytes"]),
+            if block["crc_ok"] == true { "ok" } else { "BAD" }.to_owned(),
+            if block["needed"] == true { "yes" } else { "no" }.to_owned(),
+            number(&block["batches"]),
+            number(&block["records"]),
+            format!("{topic}-{partition}: offsets {first} to {last}"),
+        ]);
+    }
+    table.render()
+}
+
 fn partitions_to_text(partitions: &[Value]) -> String {
-    let headings =
-        ["TOPIC", "PARTITION", "START", "END", "BYTES", "NEEDED FROM", "SEGMENT", "PINS"];
+    let headings = [
+        "TOPIC",
+        "PARTITION",
+        "START",
+        "END",
+        "BYTES",
+        "NEEDED FROM",
+        "SEGMENT",
+        "PINS",
+        "JOURNAL FROM",
+        "SETTLED",
+    ];
     let mut table = Table::new(2, &headings);
     for partition in partitions {
         table.row([
@@ -125,6 +180,8 @@ fn partitions_to_text(partitions: &[Value]) -> String {
             number(&partition["needed_from"]),
             number(&partition["needed_from_segment"]),
             bytes(&partition["pins_bytes"]),
+            number(&partition["journal_from"]),
+            bytes(&partition["settled_bytes"]),
         ]);
     }
     table.render()

@@ -1,15 +1,17 @@
-//! The `hutong journal` command: what the journals of a stopped node hold, and whether they are
-//! valid.
+//! The `hutong journal` command: what the journals and dense files of a stopped node hold, and
+//! whether they are valid.
 //!
 //! Both commands lock the directory while they read it, and change nothing. `verify` can also
 //! compare journals with those of a running node, which it asks over the peer protocol.
 
 mod against;
+mod blocks;
 mod contents;
 mod entries;
 mod inspect;
 mod inspect_report;
 mod running;
+mod settled;
 mod stopped;
 mod verify;
 mod walk;
@@ -19,7 +21,8 @@ use clap::{Args, Subcommand};
 #[derive(Debug, Args)]
 #[command(
     about = "Look into the journals of a stopped node, and check them",
-    long_about = "Look into the journals of a stopped node, and check them. Nothing is changed.\n\n\
+    long_about = "Look into the journals and dense files of a stopped node, and check them. \
+                  Nothing is changed.\n\n\
                   Examples:\n\n  \
                   hutong journal inspect /var/lib/hutong\n  \
                   hutong journal verify /var/lib/hutong"

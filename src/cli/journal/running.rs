@@ -55,13 +55,20 @@ fn walk(
     let mut place = JournalPlace { group, at: Position(0), previous_crc: None };
     // The first node tells only of committed entries.
     let mut against = Against::new(there, group, Position(u64::MAX));
+    // Under load the journal may grow faster than it is compared.
+    let mut until = None;
     while let Some(sums) = here.sums(place)? {
+        if place.at < sums.start {
+            against.skip();
+        }
+        let until = *until.get_or_insert(sums.end);
         let ends = sums.entries.iter().skip(1).map(|entry| entry.position).chain([sums.next]);
         for (entry, end) in sums.entries.iter().zip(ends) {
             against.entry(EntrySum { ..*entry }, end)?;
         }
         let last = sums.entries.last().map(|entry| entry.crc);
-        if last.is_none() || against.is_done() {
+        let is_at_end = sums.next >= until || last.is_none() && sums.next >= sums.start;
+        if is_at_end || against.is_done() {
             let damaged = sums.is_damaged.then_some(sums.next);
             return Ok(Some(Walked { group, damaged, compared: against.finish() }));
         }

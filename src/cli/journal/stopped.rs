@@ -83,12 +83,13 @@ impl Stopped {
         self.dir.group_files(group)
     }
 
-    /// The state of all groups and the catalog at the end of their journals.
-    pub fn state(&self) -> anyhow::Result<(Vec<GroupState>, Catalog)> {
+    /// The state of all groups and the catalog at the end of their journals. The journals of the
+    /// groups in `senseless` aren't applied: their checksums are right, but not what they hold.
+    pub fn state(&self, senseless: &[GroupId]) -> anyhow::Result<(Vec<GroupState>, Catalog)> {
         let mut groups = self
             .groups()?
             .into_iter()
-            .map(|group| self.group(group))
+            .map(|group| self.group(group, senseless.contains(&group)))
             .collect::<anyhow::Result<Vec<_>>>()?;
         let facts = self.facts();
         let mut catalog = Catalog::new(facts.groups, &facts.formed(), facts.formed_level());
@@ -96,16 +97,21 @@ impl Stopped {
             catalog = group.catalog.take().unwrap_or(catalog);
             apply_commands(&mut catalog, &group.entries);
         }
+        // Without the catalog's journal, all topics would seem to be deleted.
+        let is_known = groups.first().is_some_and(|group| group.recovered.is_ok());
         for group in &mut groups {
-            group.settle(&catalog);
+            group.apply_rest(is_known.then_some(&catalog));
         }
         Ok((groups, catalog))
     }
 
-    fn group(&self, group: GroupId) -> anyhow::Result<GroupState> {
+    fn group(&self, group: GroupId, is_senseless: bool) -> anyhow::Result<GroupState> {
         let files = self.files(group)?;
-        let replayed =
-            replay_group(self.node(), self.facts().segment_bytes, &files, &mut self.source());
+        let segment_bytes = self.facts().segment_bytes;
+        let replayed = match is_senseless {
+            true => Err(format!("group {group}: its journal can't be applied")),
+            false => replay_group(self.node(), segment_bytes, &files, &mut self.source()),
+        };
         let mut state = GroupState {
             vote: VoteFile::decode(&files.vote).map(|file| file.vote),
             checkpoint: self.checkpoint(&files),
@@ -137,7 +143,7 @@ impl Stopped {
 impl GroupState {
     /// Applies the entries after the checkpoint: moves the starts of partitions' logs, and drops
     /// deleted partitions.
-    fn settle(&mut self, catalog: &Catalog) {
+    fn apply_rest(&mut self, catalog: Option<&Catalog>) {
         for entry in std::mem::take(&mut self.entries) {
             for item in entry.control {
                 if let ControlItem::LogStart { partition, offset, .. } = item
@@ -148,6 +154,7 @@ impl GroupState {
                 }
             }
         }
+        let Some(catalog) = catalog else { return };
         let gone: Vec<PartitionKey> =
             self.keys().filter(|key| catalog.partition(*key).is_none()).collect();
         for key in gone {

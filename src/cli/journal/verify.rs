@@ -1,4 +1,4 @@
-//! The `hutong journal verify` command: checks every entry, every batch and every checksum.
+//! The `hutong journal verify` command: checks every entry, block, batch and checksum.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use super::super::FoundBad;
 use super::super::output::{human_bytes, human_count, print, print_json};
 use super::against::{Against, Compared, check_kept, connect};
+use super::blocks::Blocks;
 use super::running;
+use super::settled::Settled;
 use super::stopped::Stopped;
 use super::walk::{BadPlace, walk};
 use crate::cli::login::LoginArgs;
@@ -34,6 +36,8 @@ use crate::shard::peers::repair_wire::EntrySum;
     long_about = "Check everything in the journals of a stopped node: from the oldest segment on, \
                   that each entry has the right checksum and follows the one before; of each \
                   record batch its crc and that its offsets follow; and votes and checkpoints. \
+                  Of each dense file it checks all blocks, both directories and both footers, and \
+                  it names the offsets that have left the journal and that no intact block has. \
                   Changes nothing. Exits with 1 if anything is bad, and names the first bad place \
                   of each group.\n\n\
                   A torn tail, as a crash leaves it, is told and is not bad: the next start cuts \
@@ -41,7 +45,9 @@ use crate::shard::peers::repair_wire::EntrySum;
                   With --against, each entry's checksum is also compared with that of another \
                   node, which runs, as far as both have it and it is committed there. Two running \
                   nodes are compared with --node and --against. Exits with 1 if they differ, and \
-                  names the first entry that does.\n\n\
+                  names the first entry that does. Each checksum includes all entries before it, \
+                  also those that are settled. Dense files themselves aren't compared: each node \
+                  makes its own.\n\n\
                   Examples:\n\n  \
                   hutong journal verify /var/lib/hutong\n  \
                   hutong journal verify /var/lib/hutong --against node2:9092\n  \
@@ -98,6 +104,14 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     for group in stopped.groups()? {
         checked.push(check_group(&stopped, &stopped.files(group)?, remote.as_mut())?);
     }
+    let senseless = checked.iter().filter(|it| it.is_senseless).map(|it| it.group);
+    let (states, catalog) = stopped.state(&senseless.collect::<Vec<_>>())?;
+    // Dense files come last. They may take hours, in which the other node trims its journals.
+    for (state, checked) in states.iter().zip(&mut checked) {
+        let mut settled = Settled::open(state, &catalog, &mut stopped.source());
+        checked.settled = Blocks::read(&mut settled, None, &mut stopped.source());
+        checked.bad = checked.bad.take().or(checked.settled.bad.take());
+    }
     if let Some(remote) = &remote {
         check_kept(remote, checked.iter().filter_map(|group| group.compared.as_ref()))?;
     }
@@ -127,7 +141,10 @@ struct Checked {
     records: u64,
     last: (LogIndex, Term),
     cut: Option<Cut>,
+    settled: Blocks,
     bad: Option<BadPlace>,
+    /// Whether something is wrong that has a right checksum. Applying the journal might panic.
+    is_senseless: bool,
     /// The result of comparing the group with that of another node.
     compared: Option<Compared>,
     /// The offset that each partition's next record must have, if it is known yet.
@@ -193,7 +210,9 @@ impl Checked {
             records: 0,
             last: Default::default(),
             cut: None,
+            settled: Blocks::default(),
             bad: None,
+            is_senseless: false,
             compared: None,
             next_offsets: FxHashMap::default(),
         }
@@ -249,6 +268,7 @@ impl Checked {
 
     fn bad_entry(&mut self, position: Position, what: &str) {
         let segment = SegmentId(position.0 / self.segment_bytes);
+        self.is_senseless = true;
         self.found_bad(BadPlace::at(self.group, segment, position, what));
     }
 
@@ -291,6 +311,7 @@ impl Checked {
             let (key, end) = (partition.key, partition.log_end());
             if let Some(&next) = self.next_offsets.get(&key).filter(|next| **next != end.0) {
                 let what = format!("partition {key} ends at offset {next}, and it says {end}");
+                self.is_senseless = true;
                 self.found_bad(bad_checkpoint(self.group, &what));
             }
         }
@@ -315,6 +336,7 @@ impl Checked {
                 cut.position
             ));
         }
+        text.push_str(&self.settled.to_text());
         match &self.bad {
             Some(bad) => text.push_str(&format!("  BAD: {}\n", bad.problem)),
             None => text.push_str("  ok\n"),
@@ -337,6 +359,7 @@ impl Checked {
                 "entries": cut.entries,
                 "bytes": cut.bytes,
             })),
+            "settled": self.settled.to_json(),
             "bad": self.bad.as_ref().map(BadPlace::to_json),
             "against": self.compared.as_ref().map(Compared::to_json),
         })

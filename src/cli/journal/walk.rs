@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use crate::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
 use crate::journal::source::{GroupFiles, SegmentSource};
-use crate::model::ids::{GroupId, NodeId, SegmentId};
+use crate::model::ids::{DenseId, GroupId, NodeId, SegmentId};
 use crate::model::position::Position;
 use crate::replica::vote::VoteFile;
 
@@ -16,6 +16,7 @@ pub struct BadPlace {
     pub group: GroupId,
     pub segment: Option<SegmentId>,
     pub position: Option<Position>,
+    pub dense_file: Option<DenseId>,
     /// A message that names the group, the segment and the position.
     pub problem: String,
 }
@@ -27,18 +28,26 @@ impl BadPlace {
             group,
             segment: Some(segment),
             position: Some(position),
+            dense_file: None,
             problem: format!("group {group}, segment {segment}, position {position}: {what}"),
         }
     }
 
     /// A problem with one of the group's other files.
     pub fn of_group(group: GroupId, problem: String) -> BadPlace {
-        BadPlace { group, segment: None, position: None, problem }
+        BadPlace { group, segment: None, position: None, dense_file: None, problem }
+    }
+
+    /// A problem with a dense file.
+    pub fn in_dense(group: GroupId, file: DenseId, what: &str) -> BadPlace {
+        let problem = format!("group {group}, dense file {file}: {what}");
+        BadPlace { dense_file: Some(file), ..BadPlace::of_group(group, problem) }
     }
 
     fn of_recovery(group: GroupId, error: &RecoverError) -> BadPlace {
         let (segment, position) = error.place();
-        BadPlace { group, segment: Some(segment), position, problem: error.to_string() }
+        let problem = error.to_string();
+        BadPlace { group, segment: Some(segment), position, dense_file: None, problem }
     }
 
     /// The problem for scripts.
@@ -47,6 +56,7 @@ impl BadPlace {
             "group": self.group.0,
             "segment": self.segment.map(|segment| segment.0),
             "position": self.position.map(|position| position.0),
+            "dense_file": self.dense_file.map(|file| file.0),
             "problem": self.problem,
         })
     }

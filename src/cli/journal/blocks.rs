@@ -1,0 +1,212 @@
+//! Reads and checks the blocks of dense files: all for `verify`, those of one file for `inspect`.
+
+use serde_json::{Value, json};
+
+use super::super::output::{human_bytes, human_count};
+use super::inspect::{full_name, topic_partition};
+use super::settled::{Settled, missing_to_text};
+use super::walk::BadPlace;
+use crate::dense::shelf::Flaw;
+use crate::dense::{Block, Directory};
+use crate::journal::source::SegmentSource;
+use crate::kafka::record_batch;
+use crate::model::ids::{DenseId, PartitionKey};
+
+/// A number of batches, and of the records in them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Count {
+    batches: u64,
+    records: u64,
+}
+
+impl Count {
+    fn add(&mut self, batches: &[u8]) {
+        for (_, batch) in record_batch::batches(batches) {
+            self.batches += 1;
+            self.records += u64::try_from(batch.record_count).unwrap_or(0);
+        }
+    }
+}
+
+/// The result of reading dense files.
+#[derive(Debug, Default)]
+pub struct Blocks {
+    files: u64,
+    bytes: u64,
+    blocks: u64,
+    damaged: u64,
+    /// Without the batches that are deleted, or that a newer file has replaced.
+    needed: Count,
+    missing: Vec<Value>,
+    /// The first problem.
+    pub bad: Option<BadPlace>,
+    /// Each block, if only one file was read.
+    pub shown: Option<Vec<Value>>,
+}
+
+impl Blocks {
+    /// Reads all files of a group, or `only` one. Damaged blocks are marked on the shelf.
+    pub fn read(
+        settled: &mut Settled<'_>,
+        only: Option<DenseId>,
+        source: &mut dyn SegmentSource,
+    ) -> Blocks {
+        let files = &settled.state.files;
+        let mut all = Blocks { shown: only.map(|_| Vec::new()), ..Blocks::default() };
+        let mut extent = Vec::new();
+        for &(file, bytes) in files.dense.iter().filter(|it| only.is_none_or(|only| only == it.0)) {
+            all.files += 1;
+            all.bytes += bytes;
+            let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
+            // The shelf knows already what is wrong with a directory.
+            let Ok(directory) = Directory::read(files.group, file, bytes, &mut read) else {
+                continue;
+            };
+            for (key, block) in directory.blocks {
+                let (at, bytes) = block.extent();
+                extent.resize(bytes, 0);
+                let checked = read(at, &mut extent).and_then(|()| check(key, &block, &extent));
+                all.add(settled, (key, block), checked.map(|()| &extent[..]));
+            }
+        }
+        all.missing = settled.missing_to_json();
+        all.bad = all.bad.or_else(|| settled.problem());
+        all
+    }
+
+    fn add(
+        &mut self,
+        settled: &mut Settled<'_>,
+        (key, block): (PartitionKey, Block),
+        extent: Result<&[u8], String>,
+    ) {
+        self.blocks += 1;
+        let near = settled.shelf.blocks_from(key, block.first).iter();
+        let near = near.take_while(|it| it.first < block.next);
+        let needed: Vec<Block> = near.filter(|it| it.place() == block.place()).copied().collect();
+        let (first, last, mut held) = (block.first.0, block.next.0 - 1, None::<Count>);
+        match extent {
+            Ok(extent) => {
+                held.get_or_insert_default().add(&extent[block.batches(extent)]);
+                needed.iter().for_each(|part| self.needed.add(&extent[part.batches(extent)]));
+            }
+            Err(why) => {
+                self.damaged += 1;
+                settled.shelf.set_flaw(key, &block, Flaw::Rotten);
+                let (name, at) = (full_name(settled.catalog, key), block.at);
+                let harm = if needed.is_empty() { "; it is no longer needed" } else { "" };
+                let what = format!(
+                    "the block at byte {at}, with offsets {first} to {last} of {name}: {why}{harm}"
+                );
+                let group = settled.state.files.group;
+                self.bad.get_or_insert(BadPlace::in_dense(group, block.file, &what));
+            }
+        }
+        if let Some(shown) = &mut self.shown {
+            let (topic, partition) = topic_partition(settled.catalog, key);
+            shown.push(json!({
+                "at": block.at, "bytes": block.bytes, "topic": topic, "partition": partition,
+                "key": key.0, "first_offset": first, "last_offset": last,
+                "max_timestamp": (block.bytes > 0).then_some(block.max_timestamp),
+                "batches": held.map(|it| it.batches), "records": held.map(|it| it.records),
+                "needed": !needed.is_empty(), "crc_ok": held.is_some(),
+            }));
+        }
+    }
+
+    /// The result as lines for people. There are none for a group without settled records.
+    pub fn to_text(&self) -> String {
+        let counted = (self.files > 0).then(|| {
+            format!(
+                "  settled: dense files {}, {}, blocks {}, record batches {}, records {}\n",
+                human_count(self.files),
+                human_bytes(self.bytes),
+                human_count(self.blocks),
+                human_count(self.needed.batches),
+                human_count(self.needed.records),
+            )
+        });
+        counted.unwrap_or_default() + &missing_to_text(&self.missing)
+    }
+
+    /// The result for scripts.
+    pub fn to_json(&self) -> Value {
+        json!({
+            "files": self.files,
+            "bytes": self.bytes,
+            "blocks": self.blocks,
+            "damaged_blocks": self.damaged,
+            "batches": self.needed.batches,
+            "records": self.needed.records,
+            "missing": self.missing,
+        })
+    }
+}
+
+/// Checks a block's checksum, and that its batches are whole, in order and within its offsets.
+fn check(key: PartitionKey, block: &Block, extent: &[u8]) -> Result<(), String> {
+    if !block.is_intact(key, extent) {
+        return Err("its checksum is wrong".to_owned());
+    }
+    let batches = &extent[block.batches(extent)];
+    if batches.len() != block.bytes as usize {
+        return Err("its record batches are not those that the directory names".to_owned());
+    }
+    // The first batch may begin before the block: a log start can lie within a batch.
+    let mut last = i64::MIN;
+    for (range, batch) in record_batch::batches(batches) {
+        let offset = batch.base_offset;
+        if !record_batch::crc_matches(&batches[range]) {
+            return Err(format!("the crc of the record batch at offset {offset} is wrong"));
+        }
+        if offset <= last {
+            return Err(format!("a record batch with offset {offset} follows offset {last}"));
+        }
+        if batch.max_timestamp >= 0 && batch.max_timestamp > block.max_timestamp {
+            return Err(format!("the batch at offset {offset} is newer than the directory says"));
+        }
+        last = batch.last_offset();
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
+    use crate::model::position::Offset;
+
+    fn batch(offset: i64, timestamp: i64) -> Vec<u8> {
+        let mut batch = build_batch(&[(None, &b"value"[..]); 2], timestamp, Producer::NONE);
+        set_base_offset_and_epoch(&mut batch, offset, 0);
+        batch
+    }
+
+    /// Checks a block for offsets 10 to 19 whose own checksum is right.
+    fn checked(batches: &[Vec<u8>]) -> Result<(), String> {
+        let (key, mut extent) = (PartitionKey(3), batches.concat());
+        let (first, next, bytes) = (Offset(10), Offset(20), extent.len() as u32);
+        let block = Block { first, next, max_timestamp: 5, at: 0, bytes, file: DenseId(1) };
+        extent.extend(block.seal(key, &extent));
+        check(key, &block, &extent)
+    }
+
+    #[test]
+    fn a_block_that_was_written_wrongly_is_bad_though_its_checksum_is_right() {
+        assert_eq!(checked(&[batch(9, 5), batch(18, 4)]), Ok(()));
+        assert_eq!(checked(&[]), Ok(()));
+        let mut changed = batch(10, 5);
+        changed[70] ^= 1;
+        for (batches, why) in [
+            (vec![changed], "the crc of the record batch at offset 10"),
+            (vec![batch(12, 5), batch(13, 5)], "offset 13 follows offset 13"),
+            (vec![batch(8, 5)], "not those that the directory names"),
+            (vec![batch(19, 5)], "not those that the directory names"),
+            (vec![batch(10, 5), vec![0; 9]], "not those that the directory names"),
+            (vec![batch(10, 6)], "newer than the directory says"),
+        ] {
+            let found = checked(&batches).unwrap_err();
+            assert!(found.contains(why), "{found}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! A group's dense files as their directories describe them, and the offsets that they lack.
+
+use std::ops::Range;
+
+use serde_json::{Value, json};
+
+use super::inspect::{full_name, topic_partition};
+use super::stopped::GroupState;
+use super::walk::BadPlace;
+use crate::dense::{Class, Shelf};
+use crate::journal::source::SegmentSource;
+use crate::metadata::Catalog;
+use crate::model::ids::PartitionKey;
+use crate::model::position::Offset;
+
+/// The settled records of one group.
+pub struct Settled<'a> {
+    pub state: &'a GroupState,
+    pub catalog: &'a Catalog,
+    /// Without the blocks that are no longer needed.
+    pub shelf: Shelf,
+}
+
+impl<'a> Settled<'a> {
+    /// Reads the directories, and no blocks.
+    pub fn open(
+        state: &'a GroupState,
+        catalog: &'a Catalog,
+        source: &mut dyn SegmentSource,
+    ) -> Settled<'a> {
+        let mut shelf = Shelf::open(&state.files, source);
+        // Without its journal nobody knows where a group's partitions begin.
+        if state.recovered.is_ok() {
+            shelf.trim(|key| Some(state.partitions.by_key(key)?.log_start()));
+        }
+        Settled { state, catalog, shelf }
+    }
+
+    /// The offsets that neither the journal nor a block has.
+    fn missing(&self) -> impl Iterator<Item = (PartitionKey, Range<Offset>)> {
+        self.state.sorted_partitions().into_iter().flat_map(|it| {
+            let missing = self.shelf.missing(it.key, it.log_start()..it.journal_from());
+            missing.into_iter().map(move |offsets| (it.key, offsets))
+        })
+    }
+
+    /// The first problem that shows without reading blocks.
+    pub fn problem(&self) -> Option<BadPlace> {
+        let group = self.state.files.group;
+        if let Some((file, why)) = self.shelf.unreadable.first_key_value() {
+            return Some(BadPlace::in_dense(group, *file, why));
+        }
+        if let Some((key, offsets)) = self.missing().next() {
+            let (first, last) = (offsets.start, offsets.end.0 - 1);
+            let problem = format!(
+                "group {group}: no dense file has offsets {first} to {last} of {}. A node with \
+                 others fetches them when it runs; else restore the file from a copy",
+                full_name(self.catalog, key)
+            );
+            return Some(BadPlace::of_group(group, problem));
+        }
+        let (file, _) = self.shelf.files().iter().find(|(_, file)| file.is_frail)?;
+        let what = "one of its two directories or footers is damaged. Nothing is lost: the node \
+                    writes the file anew when it runs";
+        Some(BadPlace::in_dense(group, *file, what))
+    }
+
+    /// The missing offsets, for scripts.
+    pub fn missing_to_json(&self) -> Vec<Value> {
+        let told = self.missing().map(|(key, offsets)| {
+            let (topic, partition) = topic_partition(self.catalog, key);
+            json!({
+                "topic": topic, "partition": partition,
+                "first_offset": offsets.start.0, "last_offset": offsets.end.0 - 1,
+            })
+        });
+        told.collect()
+    }
+
+    /// The files, for scripts. Of one without a readable directory only the size is known.
+    pub fn files_to_json(&self) -> Vec<Value> {
+        let told = self.state.files.dense.iter().map(|(id, bytes)| {
+            let file = self.shelf.files().get(id);
+            json!({
+                "file": id.0,
+                "bytes": bytes,
+                "class": file.map(|file| match file.class {
+                    Class::Passing => "passing",
+                    Class::Lasting => "lasting",
+                    Class::Compacted => "compacted",
+                }),
+                "record_bytes": file.map(|file| file.batch_bytes),
+                "needed_bytes": file.map(|file| file.live_bytes),
+                "needed_blocks": file.map(|file| file.live_blocks),
+            })
+        });
+        told.collect()
+    }
+}
+
+/// A line for each range of [`Settled::missing_to_json`].
+pub fn missing_to_text(missing: &[Value]) -> String {
+    let lines = missing.iter().map(|it| {
+        let (topic, partition) = (it["topic"].as_str().unwrap_or("?"), &it["partition"]);
+        let (first, last) = (&it["first_offset"], &it["last_offset"]);
+        format!("  MISSING: offsets {first} to {last} of {topic}-{partition}\n")
+    });
+    lines.collect()
+}
