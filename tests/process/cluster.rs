@@ -13,6 +13,7 @@ use hutong_load::verify::Running;
 use nix::sys::signal::Signal;
 
 use crate::broker::{Broker, free_ports, wait_until};
+use crate::dice::Dice;
 use crate::network::Network;
 use crate::progress::wait_for_records;
 
@@ -76,17 +77,6 @@ fn start_load(nodes: &[Broker]) -> Running {
     Running::start(line).unwrap()
 }
 
-/// Random numbers that decide what happens next. The test prints the seed.
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self, sides: usize) -> usize {
-        self.0 =
-            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % sides
-    }
-}
-
 /// Cuts a node off in one of several ways. The other two still reach each other, and clients reach
 /// at least these two.
 fn cut_off(network: &mut Network, node: usize, dice: &mut Dice) -> &'static str {
@@ -125,9 +115,7 @@ fn whatever_happens_to_one_node_at_a_time_each_record_is_there_once_and_in_order
 fn chaos() {
     let seconds = std::env::var("HUTONG_CHAOS_SECONDS").ok().and_then(|it| it.parse().ok());
     let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(CHAOS_SECONDS));
-    let seed = u64::from(std::process::id());
-    println!("seed {seed}");
-    let mut dice = Dice(seed);
+    let mut dice = Dice::new();
     let (mut nodes, mut network) = start_nodes();
     let running = start_load(&nodes);
     wait_for_records(&running, 1000);

@@ -121,7 +121,8 @@ fn over_twenty_kills_nothing_acknowledged_is_lost_or_doubled_or_out_of_order() {
     );
 }
 
-struct SetOnDrop<'a>(&'a AtomicBool);
+/// Tells threads to end, also if an assertion fails.
+pub struct SetOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {

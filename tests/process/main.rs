@@ -6,6 +6,7 @@
 
 mod broker;
 mod bystander;
+mod dice;
 mod group_members;
 mod network;
 mod nodes;
@@ -37,6 +38,7 @@ mod repair;
 mod restart_time;
 mod retention;
 mod security_commands;
+mod settled;
 mod snapshots;
 mod stops_and_refusals;
 mod tls;

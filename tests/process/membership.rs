@@ -21,7 +21,7 @@ fn cluster(bootstrap: &str, arguments: &[&str]) -> Output {
 
 /// Makes a change that must succeed, and returns the command's output. It tries again, as the
 /// command may fail while leadership moves.
-fn changed(bootstrap: &str, arguments: &[&str]) -> String {
+pub fn changed(bootstrap: &str, arguments: &[&str]) -> String {
     let mut told = None;
     wait_until("the cluster is changed", CHANGE_TIMEOUT, || {
         let output = cluster(bootstrap, arguments);
@@ -44,7 +44,7 @@ fn refused(bootstrap: &str, arguments: &[&str]) -> String {
 
 /// A new, empty node that is to join the cluster. It is given the addresses of all nodes that there
 /// ever were.
-fn newcomer(nodes: &Nodes) -> Broker {
+pub fn newcomer(nodes: &Nodes) -> Broker {
     let mut ports: Vec<u16> = nodes.all.iter().map(Broker::port).collect();
     ports.push(free_ports(1));
     Broker::member(nodes.all.len(), &ports).with_flags(&["--join"])
@@ -104,7 +104,7 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
 }
 
 /// The addresses of the nodes that run.
-fn addresses_of_running(nodes: &Nodes) -> String {
+pub fn addresses_of_running(nodes: &Nodes) -> String {
     let running = nodes.all.iter().filter(|node| node.runs());
     running.map(Broker::address).collect::<Vec<_>>().join(",")
 }

@@ -51,7 +51,7 @@ fn released(name: &str) -> PathBuf {
 }
 
 /// Unpacks a data directory to the place where a node will look for it.
-fn unpack(archive: &str, data_dir: &Path) {
+pub fn unpack(archive: &str, data_dir: &Path) {
     let mut tar = Command::new("tar")
         .args(["--extract", "--directory"])
         .arg(data_dir.parent().unwrap())
@@ -116,7 +116,8 @@ fn check_settings(bootstrap: &str, topic: &str, expected: &BTreeMap<String, Stri
     }
 }
 
-fn check(bootstrap: &str, expected: &str) {
+/// Checks that a broker has all that the release had written.
+pub fn check(bootstrap: &str, expected: &str) {
     let file = GzDecoder::new(File::open(released(expected)).unwrap());
     let expected: Expected = serde_json::from_reader(file).unwrap();
     assert!(!expected.partitions.is_empty() && !expected.groups.is_empty());

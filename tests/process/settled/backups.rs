@@ -1,0 +1,68 @@
+//! Tests backups of a node that settles, compacts, deletes and trims while it is copied.
+
+use std::time::Duration;
+
+use super::files::{first_segment, wait_until_trimmed};
+use super::stream::{COMPACTED, Client, SEGMENT, Stream, under_load};
+use super::{SMALL_JOURNAL, hutong};
+use crate::broker::{Broker, Scratch};
+use crate::membership::addresses_of_running;
+use crate::nodes::Nodes;
+
+/// Copies the last node until it has trimmed its journal during so many backups, and starts these.
+fn back_up_under_load(nodes: usize, backups: usize) {
+    let nodes = Nodes::start(nodes, &SMALL_JOURNAL);
+    let (all, node) = (addresses_of_running(&nodes), nodes.all.last().unwrap());
+    let client = &mut Client::new(&all);
+    let keyed = Stream::keyed(client, "keyed", &COMPACTED);
+    let plain = Stream::plain(client, "plain", &[]);
+    let short = Stream::plain(client, "short", &[("retention.bytes", "40000000")]);
+    keyed.send(client, 50);
+    plain.send(client, 2 * SEGMENT);
+    wait_until_trimmed(node, 1);
+    for _ in 0..backups {
+        let streams = [&keyed, &plain, &short];
+        let (dir, before) = under_load(&all, &streams, Duration::from_millis(20), || {
+            let tries = (0..100).find_map(|_| {
+                let (before, segment) = (streams.map(Stream::end), first_segment(node));
+                let dir = back_up(node, &all);
+                (first_segment(node) > segment).then_some((dir, before))
+            });
+            tries.expect("the journal is trimmed during a backup")
+        });
+        let (code, said) = hutong(&["journal", "verify", dir.path.join("data").to_str().unwrap()]);
+        assert_eq!(code, 0, "{said}");
+        let id = nodes.all.len().to_string();
+        let copy = Broker::start_in(dir, 1, &["--no-pin", "--node-id", &id]);
+        let client = &mut Client::new(&copy.address());
+        let restored = streams.map(|stream| stream.restored(client));
+        for (stream, before) in restored.iter().zip(before) {
+            assert!(stream.end() >= before, "all that was acknowledged before is in the copy");
+        }
+        for stream in &restored[..2] {
+            stream.check(client);
+            stream.send(client, 1);
+        }
+    }
+}
+
+fn back_up(node: &Broker, bootstrap: &str) -> Scratch {
+    let dir = Scratch::new();
+    let (from, to) = (node.data_dir(), dir.path.join("data"));
+    let (from, to) = (from.to_str().unwrap(), to.to_str().unwrap());
+    let (code, said) = hutong(&["backup", from, to, "--bootstrap", bootstrap]);
+    assert!(code == 0 && said.contains(" dense file"), "{said}");
+    print!("{said}");
+    dir
+}
+
+#[test]
+fn a_backup_of_a_node_that_settles_meanwhile_has_all_that_was_acknowledged() {
+    back_up_under_load(1, 1);
+}
+
+#[test]
+#[ignore = "it writes gigabytes"]
+fn so_has_each_of_several_backups_of_one_node_of_three() {
+    back_up_under_load(3, 6);
+}

@@ -1,0 +1,156 @@
+//! Looks at the files of a node's first group, and damages them as a bad disk would.
+
+use std::fs::{self, File};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::PathBuf;
+
+use hutong::dense::{Block, Directory};
+use hutong::model::ids::{CATALOG_GROUP, DenseId};
+
+use super::PATIENCE;
+use crate::broker::{Broker, wait_until};
+
+const PAGE: u64 = 4096;
+
+fn entries(node: &Broker) -> impl Iterator<Item = fs::DirEntry> {
+    fs::read_dir(node.data_dir().join("group-0")).unwrap().map(Result::unwrap)
+}
+
+/// The numbers of the files whose names begin and end like this, in order.
+pub fn numbers(node: &Broker, begin: &str, end: &str) -> Vec<u32> {
+    let number = |name: &str| name.strip_prefix(begin)?.strip_suffix(end)?.parse().ok();
+    let mut all: Vec<u32> =
+        entries(node).filter_map(|it| number(it.file_name().to_str()?)).collect();
+    all.sort_unstable();
+    all
+}
+
+/// The numbers of the dense files.
+pub fn dense(node: &Broker) -> Vec<u32> {
+    numbers(node, "dense-", ".records")
+}
+
+/// The number of the oldest segment.
+pub fn first_segment(node: &Broker) -> u32 {
+    numbers(node, "segment-", ".journal").first().copied().unwrap_or(0)
+}
+
+/// Waits until this many segments are gone. Their records are only in dense files then.
+pub fn wait_until_trimmed(node: &Broker, segments: u32) {
+    wait_until("the journal is trimmed", PATIENCE, || first_segment(node) >= segments);
+}
+
+/// The disk space of the files whose names begin like this.
+pub fn space(node: &Broker, begin: &str) -> u64 {
+    let named = entries(node).filter(|it| it.file_name().to_string_lossy().starts_with(begin));
+    named.filter_map(|it| it.metadata().ok()).map(|it| it.blocks() * 512).sum()
+}
+
+/// What happens to a dense file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Harm {
+    Batch,
+    /// The base offset of a batch, which the batch's own checksum doesn't cover.
+    BaseOffset,
+    Seal,
+    Directory(u64),
+    Footer(u64),
+    Directories,
+    Footers,
+    CutShort,
+    Lost,
+}
+
+impl Harm {
+    /// A change in each part of a file, and the loss of one.
+    pub const ALL: [Harm; 11] = [
+        Harm::Batch,
+        Harm::BaseOffset,
+        Harm::Seal,
+        Harm::Directory(0),
+        Harm::Directory(1),
+        Harm::Footer(0),
+        Harm::Footer(1),
+        Harm::Directories,
+        Harm::Footers,
+        Harm::CutShort,
+        Harm::Lost,
+    ];
+}
+
+/// A dense file as it was before it was harmed.
+pub struct DenseFile {
+    pub path: PathBuf,
+    pub directory: Directory,
+    content: Vec<u8>,
+}
+
+impl DenseFile {
+    /// The file with the first records of a node that has one topic.
+    pub fn oldest(node: &Broker) -> DenseFile {
+        let mut files = dense(node).into_iter().rev().map(|number| DenseFile::read(node, number));
+        files.find(|file| file.block(0).first.0 == 0).expect("offset 0 is settled")
+    }
+
+    fn read(node: &Broker, number: u32) -> DenseFile {
+        let path = node.data_dir().join(format!("group-0/dense-{number:020}.records"));
+        let content = fs::read(&path).unwrap();
+        let mut read = |at, into: &mut [u8]| {
+            into.copy_from_slice(&content[at as usize..][..into.len()]);
+            Ok(())
+        };
+        let bytes = content.len() as u64;
+        let directory = Directory::read(CATALOG_GROUP, DenseId(number), bytes, &mut read).unwrap();
+        DenseFile { path, directory, content }
+    }
+
+    fn block(&self, number: usize) -> Block {
+        self.directory.blocks[number].1
+    }
+
+    /// Harms the file. Returns the offsets that it loses.
+    pub fn harm(&self, harm: Harm) -> Range<i64> {
+        let (blocks, bytes) = (self.directory.blocks.len(), self.directory.file_bytes);
+        let (block, last) = (self.block(blocks / 2), self.block(blocks - 1));
+        let (directories, footers) = (last.extent().0 + last.extent().1 as u64, bytes - 2 * PAGE);
+        let directory = |copy| directories + copy * (footers - directories) / 2 + 14;
+        let footer = |copy| footers + copy * PAGE + 25;
+        let flip = |at| self.flip(at);
+        match harm {
+            Harm::Batch => flip(block.at + u64::from(block.bytes) / 2),
+            Harm::BaseOffset => flip(block.at + 7),
+            Harm::Seal => flip(block.at + u64::from(block.bytes)),
+            Harm::Directory(copy) => flip(directory(copy)),
+            Harm::Footer(copy) => flip(footer(copy)),
+            Harm::Directories => (0..2).map(directory).for_each(flip),
+            Harm::Footers => (0..2).map(footer).for_each(flip),
+            Harm::CutShort => self.open().set_len(block.at).unwrap(),
+            Harm::Lost => fs::remove_file(&self.path).unwrap(),
+        }
+        match harm {
+            Harm::Batch | Harm::BaseOffset | Harm::Seal => block.first.0..block.next.0,
+            Harm::Directory(_) | Harm::Footer(_) => 0..0,
+            _ => self.block(0).first.0..last.next.0,
+        }
+    }
+
+    /// Damages the block with this offset.
+    pub fn rot_at(&self, offset: i64) {
+        let (_, block) = self.directory.blocks.iter().find(|it| offset < it.1.next.0).unwrap();
+        self.flip(block.at + 1000);
+    }
+
+    fn flip(&self, at: u64) {
+        self.open().write_all_at(&[self.content[at as usize] ^ 1], at).unwrap();
+    }
+
+    fn open(&self) -> File {
+        File::options().write(true).open(&self.path).unwrap()
+    }
+
+    /// Puts the file back as it was.
+    pub fn restore(&self) {
+        fs::write(&self.path, &self.content).unwrap();
+    }
+}
