@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::journal::page::align_up;
 use crate::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
 use crate::model::ids::{GroupId, NodeId, PartitionKey, SegmentId};
-use crate::model::position::{LogIndex, Offset, Position, Term};
+use crate::model::position::{Chain, LogIndex, Offset, Position, Term};
 use crate::model::time::Wallclock;
 
 /// The version of the format that `docs/journal-format.md` draws.
@@ -242,6 +242,11 @@ impl EntryHead {
     /// The first position after the entry.
     pub fn end(&self) -> Position {
         Position(self.header.position.0 + self.entry_bytes() as u64)
+    }
+
+    /// The entry as the last one of a log.
+    pub fn chain(&self) -> Chain {
+        Chain { index: self.header.index, term: self.header.term, crc: self.crc, end: self.end() }
     }
 
     /// Reads the fixed part of the entry at `position`, if the bytes look like one. The checksum

@@ -12,6 +12,7 @@
 //! - `entry_starts`: where readers may begin
 //! - this file: the writer, which combines all of these
 //! - `writes`: what goes to disk in one write
+//! - `reader`: how entries are found on disk
 //! - `recovery`: what to believe after a crash
 
 use std::collections::VecDeque;
@@ -34,6 +35,7 @@ pub mod entry_starts;
 pub mod flush;
 pub mod format;
 pub mod page;
+pub mod reader;
 pub mod recovery;
 pub mod segments;
 pub mod source;

@@ -18,6 +18,7 @@ use thiserror::Error;
 
 use crate::journal::JournalTail;
 use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES, SegmentHeader};
+use crate::journal::reader::{Unreadable, Window};
 use crate::journal::segments::Segments;
 use crate::journal::source::SegmentSource;
 use crate::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, JOURNAL_ENTRIES_IN_FLIGHT_MAX};
@@ -140,7 +141,9 @@ pub fn recover(
     mut visit: impl FnMut(&Entry<'_>),
 ) -> Result<Recovered, RecoverError> {
     let segments = check_segments(files, from, source)?;
-    let mut walk = Walk { window: Window::new(files, source), segments, at: from, chain };
+    let end = files.segments.last().map_or(0, |last| (last.0 + 1) * files.segment_bytes);
+    let window = Window::new(files.group, files.segment_bytes, Position(end));
+    let mut walk = Walk { window, source, segments, at: from, chain };
     while let Some(entry) = walk.next_entry()? {
         visit(&entry);
     }
@@ -203,7 +206,8 @@ fn check_header(
 }
 
 struct Walk<'a> {
-    window: Window<'a>,
+    window: Window,
+    source: &'a mut dyn SegmentSource,
     segments: Segments,
     at: Position,
     chain: Option<Chain>,
@@ -213,45 +217,31 @@ impl Walk<'_> {
     /// The next entry that continues the chain. It is at the current place or, if it didn't fit
     /// there, at the start of the next segment.
     fn next_entry(&mut self) -> Result<Option<Entry<'_>>, RecoverError> {
-        let mut found = None;
-        for position in self.candidates() {
-            let chain = self.chain;
-            if let Some(entry) = self.window.entry(position)?
-                && chain.is_none_or(|chain| continues(&chain, &entry))
-            {
-                found = Some(position);
-                break;
-            }
-        }
-        let Some(position) = found else { return Ok(None) };
-        let entry = self.window.entry(position)?.expect("it was just read");
+        let follows = |head: &EntryHead| self.chain.is_none_or(|chain| continues(&chain, head));
+        let Some(entry) = self.window.entry_behind(self.source, self.at, follows)? else {
+            return Ok(None);
+        };
         self.at = entry.end();
         self.chain =
             Some(Chain { index: entry.header.index, term: entry.header.term, crc: entry.crc });
         Ok(Some(entry))
     }
 
-    fn candidates(&self) -> impl Iterator<Item = Position> + use<> {
-        let (_, at) = self.segments.locate(self.at);
-        let here = if at == 0 { Position(self.at.0 + SEGMENT_HEADER_BYTES) } else { self.at };
-        [here, self.segments.next_segment_start(self.at)].into_iter()
-    }
-
     /// Examines everything behind the end of the chain.
     fn judge_tail(&mut self, files: &JournalFiles<'_>) -> Result<Option<Cut>, RecoverError> {
         let last = self.chain.unwrap_or_default();
         let mut cut = None;
-        let mut position = self.candidates().next().expect("there are two");
-        while let Some(next) = self.window.next_head(position)? {
+        let mut position = self.segments.entry_start(self.at);
+        while let Some(next) = self.next_head(position)? {
             position = Position(next.0 + ENTRY_ALIGN_BYTES as u64);
-            let Some(head) = self.window.head(next)? else { continue };
+            let Some(head) = self.window.head(self.source, next)? else { continue };
             if head.header.term < last.term || head.header.index <= last.index {
                 continue;
             }
             if files.truncation.is_some_and(|truncation| truncation.may_have_cut(&head)) {
                 continue;
             }
-            let whole = self.window.entry(next)?.is_some();
+            let whole = self.window.is_intact(self.source, next)?;
             if whole && proves_damage(files, self.at, &last, &head) {
                 let (segment, _) = self.segments.locate(self.at);
                 return Err(RecoverError::Damaged {
@@ -270,7 +260,7 @@ impl Walk<'_> {
     }
 }
 
-fn continues(chain: &Chain, entry: &Entry<'_>) -> bool {
+fn continues(chain: &Chain, entry: &EntryHead) -> bool {
     entry.header.index.0 == chain.index.0 + 1
         && entry.header.term >= chain.term
         && entry.header.previous_crc == chain.crc
@@ -286,14 +276,10 @@ fn proves_damage(files: &JournalFiles<'_>, bad: Position, last: &Chain, later: &
     later.header.index.0 > last.index.0 + JOURNAL_ENTRIES_IN_FLIGHT_MAX as u64
 }
 
-/// The part of a segment that is in memory. It moves along with the reading.
-struct Window<'a> {
-    group: GroupId,
-    segment_bytes: u64,
-    end: Position,
-    source: &'a mut dyn SegmentSource,
-    from: Position,
-    bytes: Vec<u8>,
+impl From<Unreadable> for RecoverError {
+    fn from(Unreadable { group, segment, problem }: Unreadable) -> RecoverError {
+        RecoverError::Segment { group, segment, problem }
+    }
 }
 
 /// The search for further entries stops after this many bytes without one, apart from the
@@ -303,68 +289,21 @@ const QUIET_BYTES_MAX: u64 = 3 * ENTRY_BYTES_MAX as u64;
 /// How much is searched at the beginning of each segment behind that.
 const SEGMENT_LOOK_BYTES: u64 = 8 << 20;
 
-impl<'a> Window<'a> {
-    fn new(files: &JournalFiles<'_>, source: &'a mut dyn SegmentSource) -> Window<'a> {
-        let end = files.segments.last().map_or(0, |last| (last.0 + 1) * files.segment_bytes);
-        Window {
-            group: files.group,
-            segment_bytes: files.segment_bytes,
-            end: Position(end),
-            source,
-            from: Position(0),
-            bytes: Vec::new(),
-        }
-    }
-
-    /// Reads from `position` on. Returns at least `bytes` bytes, unless the segment ends before.
-    fn load(&mut self, position: Position, bytes: u64) -> Result<&[u8], RecoverError> {
-        if position >= self.end {
-            return Ok(&[]);
-        }
-        let segment = position.0 / self.segment_bytes;
-        let segment_end = (segment + 1) * self.segment_bytes;
-        let wanted_end = (position.0 + bytes).min(segment_end);
-        let held = self.from.0..self.from.0 + self.bytes.len() as u64;
-        if !(held.contains(&position.0) && wanted_end <= held.end) {
-            let window_bytes = self.source.window_bytes();
-            let length = bytes.max(window_bytes).min(segment_end - position.0);
-            self.bytes.resize(length as usize, 0);
-            self.from = position;
-            let at = position.0 % self.segment_bytes;
-            self.source.read(self.group, SegmentId(segment), at, &mut self.bytes).map_err(
-                |problem| RecoverError::Segment {
-                    group: self.group,
-                    segment: SegmentId(segment),
-                    problem,
-                },
-            )?;
-        }
-        Ok(&self.bytes[(position.0 - self.from.0) as usize..])
-    }
-
-    fn head(&mut self, position: Position) -> Result<Option<EntryHead>, RecoverError> {
-        Ok(EntryHead::read(self.load(position, ENTRY_ALIGN_BYTES as u64)?, position))
-    }
-
-    fn entry(&mut self, position: Position) -> Result<Option<Entry<'_>>, RecoverError> {
-        let Some(head) = self.head(position)? else { return Ok(None) };
-        Ok(Entry::read(self.load(position, head.entry_bytes() as u64)?, position))
-    }
-
+impl Walk<'_> {
     /// The first place at or after `position` where something looks like an entry.
     ///
     /// After `QUIET_BYTES_MAX` without one, only the beginnings of segments are searched. If the
     /// journal continues, each segment begins with an entry.
     fn next_head(&mut self, mut position: Position) -> Result<Option<Position>, RecoverError> {
         let quiet_end = position.0 + QUIET_BYTES_MAX;
-        while position < self.end {
-            if self.head(position)?.is_some() {
+        while position < self.window.end {
+            if self.window.head(self.source, position)?.is_some() {
                 return Ok(Some(position));
             }
             position = Position(position.0 + ENTRY_ALIGN_BYTES as u64);
-            let at = position.0 % self.segment_bytes;
+            let at = position.0 % self.segments.segment_bytes();
             if position.0 >= quiet_end && at >= SEGMENT_LOOK_BYTES {
-                position = Position(position.0 - at + self.segment_bytes);
+                position = Position(position.0 - at + self.segments.segment_bytes());
             }
         }
         Ok(None)

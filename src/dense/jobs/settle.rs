@@ -6,8 +6,11 @@ use rustc_hash::FxHashMap;
 
 use crate::dense::jobs::{Desk, Done, Progress, Stop};
 use crate::dense::{Class, Storage};
-use crate::journal::format::{Entry, EntryHead, RunKind, SEGMENT_HEADER_BYTES};
-use crate::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES, SETTLE_BYTES_MAX};
+use crate::journal::format::{Entry, RunKind};
+use crate::journal::reader::Window;
+use crate::journal::source::SegmentSource;
+use crate::limits::{READ_CHUNK_BYTES, SETTLE_BYTES_MAX};
+use crate::model::failure::IoFailure;
 use crate::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
 use crate::model::position::{Offset, Position};
 
@@ -57,7 +60,7 @@ pub struct Settle {
     /// The file for each class.
     files: [DenseId; 3],
     by_key: FxHashMap<PartitionKey, usize>,
-    window: Window,
+    window: Option<Window>,
     /// The next entry to settle, and the checksum before it.
     at: (Position, Option<u32>),
     /// The last entry that was settled.
@@ -87,7 +90,7 @@ impl Settle {
             settlers,
             files,
             by_key: FxHashMap::default(),
-            window: Window::default(),
+            window: None,
             at: (stretch.from, None),
             last: stretch.from,
             damage: None,
@@ -123,11 +126,15 @@ impl Settle {
     }
 
     fn read_entry(&mut self, group: GroupId, storage: &mut dyn Storage) -> Result<Progress, Stop> {
-        if self.by_key.is_empty() {
+        let mut window = self.window.take().unwrap_or_else(|| {
             self.by_key.extend(self.settlers.iter().enumerate().map(|(at, it)| (it.key, at)));
-        }
-        let mut window = std::mem::take(&mut self.window);
-        let Some(entry) = window.entry_behind(storage, group, &self.stretch, self.at)? else {
+            Window::new(group, self.stretch.segment_bytes, self.stretch.limit)
+        });
+        let (at, crc) = self.at;
+        let found = window.entry_behind(&mut Segments(storage), at, |head| {
+            crc.map_or(head.header.position == at, |crc| head.header.previous_crc == crc)
+        });
+        let Some(entry) = found.map_err(|failed| IoFailure::Failed(failed.problem))? else {
             self.damage = Some(self.at);
             return Ok(self.sort(self.last));
         };
@@ -138,7 +145,7 @@ impl Settle {
         }
         self.gather(&entry);
         (self.last, self.at) = (position, (end, Some(entry.crc)));
-        self.window = window;
+        self.window = Some(window);
         Ok(Progress::Bytes((end.0 - position.0) as usize))
     }
 
@@ -172,62 +179,21 @@ impl Settle {
     }
 }
 
-/// The part of the journal that was read last.
-#[derive(Debug, Default)]
-struct Window {
-    start: u64,
-    bytes: Vec<u8>,
-}
+/// The journal files of a [`Storage`].
+struct Segments<'a>(&'a mut dyn Storage);
 
-impl Window {
-    /// The entry that follows one with this end and checksum. `None` if it is damaged.
-    fn entry_behind(
-        &mut self,
-        storage: &mut dyn Storage,
-        group: GroupId,
-        stretch: &Stretch,
-        (end, previous_crc): (Position, Option<u32>),
-    ) -> Result<Option<Entry<'_>>, Stop> {
-        let size = stretch.segment_bytes;
-        // An entry that didn't fit into its segment lies at the start of the next one.
-        let here = Some(end.0).filter(|end| !end.is_multiple_of(size));
-        let next = previous_crc.map(|_| end.0.next_multiple_of(size) + SEGMENT_HEADER_BYTES);
-        for at in here.into_iter().chain(next).filter(|at| *at < stretch.limit.0) {
-            let head = self.read(storage, group, stretch, at, ENTRY_ALIGN_BYTES)?;
-            let head = EntryHead::read(head, Position(at))
-                .filter(|head| previous_crc.is_none_or(|crc| crc == head.header.previous_crc));
-            let Some(head) = head else { continue };
-            let bytes = self.read(storage, group, stretch, at, head.entry_bytes())?;
-            if Entry::read(bytes, Position(at)).is_some() {
-                let bytes = &self.bytes[(at - self.start) as usize..];
-                return Ok(Some(Entry::of_page(bytes, Position(at))));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The journal from `at` on: at least this many bytes, unless the segment ends before.
+impl SegmentSource for Segments<'_> {
     fn read(
         &mut self,
-        storage: &mut dyn Storage,
         group: GroupId,
-        stretch: &Stretch,
+        segment: SegmentId,
         at: u64,
-        bytes: usize,
-    ) -> Result<&[u8], Stop> {
-        let (size, had) = (stretch.segment_bytes, self.start + self.bytes.len() as u64);
-        let readable = (at + 1).next_multiple_of(size).min(stretch.limit.0);
-        if (at + bytes as u64).min(readable) > had {
-            let kept = had.saturating_sub(at) as usize;
-            let length = self.bytes.len();
-            self.bytes.copy_within(length - kept.., 0);
-            // The head of the next entry comes along, so that a large one needs only one read.
-            let wanted = (bytes + ENTRY_ALIGN_BYTES).max(READ_CHUNK_BYTES);
-            self.bytes.resize(wanted.min((readable - at) as usize), 0);
-            self.start = at;
-            let (segment, from) = (SegmentId(at / size), at % size + kept as u64);
-            storage.read_journal(group, segment, from, &mut self.bytes[kept..])?;
-        }
-        Ok(&self.bytes[(at - self.start) as usize..])
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        self.0.read_journal(group, segment, at, into).map_err(|failure| failure.to_string())
+    }
+
+    fn window_bytes(&self) -> u64 {
+        READ_CHUNK_BYTES as u64
     }
 }

@@ -5,8 +5,9 @@
 //! repair changes those.
 
 use crate::journal::Journal;
-use crate::journal::format::{Entry, EntryHead};
+use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
+use crate::journal::reader::{Behind, scan};
 use crate::limits::ENTRY_ALIGN_BYTES;
 use crate::model::position::Position;
 use crate::shard::peers::repair_wire::JournalPlace;
@@ -80,22 +81,24 @@ impl Look {
             self.bytes = ENTRY_ALIGN_BYTES;
             return self.read(journal, limit);
         };
-        let bytes = page.bytes();
-        let until = self.until(journal, limit);
-        let head = EntryHead::read(bytes, self.reading).filter(|head| head.end() <= until);
-        let Some(head) = head else { return self.not_here(journal, limit, None) };
-        if head.entry_bytes() > bytes.len() {
-            if head.entry_bytes() > self.bytes {
-                self.bytes = head.entry_bytes();
-                return self.read(journal, limit);
+        let (mut heads, mut previous_crc) = (Vec::new(), self.place.previous_crc);
+        let (end, behind) = scan(page.bytes(), self.reading, self.until(journal, limit), |head| {
+            let before = previous_crc.replace(head.crc);
+            let follows = before.is_none_or(|crc| crc == head.header.previous_crc);
+            heads.extend(follows.then_some(*head));
+            follows
+        });
+        match behind {
+            _ if !heads.is_empty() => Looked::Entries { page, heads, end },
+            Behind::More(bytes) if bytes > self.bytes => {
+                self.bytes = bytes;
+                self.read(journal, limit)
             }
-            return self.not_here(journal, limit, None);
+            Behind::More(_) | Behind::Nothing => self.not_here(journal, limit, None),
+            Behind::Damaged(head) | Behind::Refused(head) => {
+                self.not_here(journal, limit, Some(head))
+            }
         }
-        let (heads, end) = follow(bytes, self.reading, limit, self.place.previous_crc);
-        if heads.is_empty() {
-            return self.not_here(journal, limit, Some(head));
-        }
-        Looked::Entries { page, heads, end }
     }
 
     /// The entry isn't where the last read looked. It may still be at the start of the next
@@ -120,27 +123,6 @@ impl Look {
         };
         Looked::Bad { says: there.filter(is_ours).map(|head| head.end()) }
     }
-}
-
-/// The intact entries at the front of `bytes`, which lie at `position`. The first must follow the
-/// entry with checksum `previous_crc`, and each of the others the one before it.
-fn follow(
-    bytes: &[u8],
-    position: Position,
-    limit: Position,
-    mut previous_crc: Option<u32>,
-) -> (Vec<EntryHead>, Position) {
-    let (mut heads, mut end) = (Vec::new(), position);
-    while let Some(entry) = bytes.get((end.0 - position.0) as usize..)
-        && let Some(entry) = Entry::read(entry, end)
-        && entry.end() <= limit
-        && previous_crc.is_none_or(|crc| crc == entry.header.previous_crc)
-    {
-        heads.push(EntryHead { header: entry.header, crc: entry.crc });
-        previous_crc = Some(entry.crc);
-        end = entry.end();
-    }
-    (heads, end)
 }
 
 #[cfg(test)]

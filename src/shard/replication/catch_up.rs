@@ -2,17 +2,15 @@
 //!
 //! Raft's own messages take their entries from the cache. For older entries, the leader asks the
 //! member where its journal ends. It reads its own journal from there on, and sends the entries in
-//! messages like Raft's. Only a few are on their way at a time, so the other members' live tail has
-//! the disk and the connection to itself most of the time. Once the member reaches the beginning of
-//! the cache, Raft's own messages take over.
+//! messages like Raft's. Once the member reaches the beginning of the cache, Raft's own messages
+//! take over.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::journal::format::{self, EntryHead};
+use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
-use crate::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, READ_CHUNK_BYTES};
 use crate::model::ids::{NodeId, ReadFor, ReadId, SegmentId};
 use crate::model::position::{Chain, LogIndex, Position, Term};
 use crate::model::time::Time;
@@ -21,9 +19,7 @@ use crate::shard::boundary::output::{LogLevel, Part};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::Group;
-
-/// How many messages may be on their way to a member.
-const IN_FLIGHT_MAX: usize = 4;
+use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
 
 /// How long a member may be silent before it is asked again.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -51,10 +47,6 @@ struct CatchUp {
     applied: Option<Chain>,
     /// What the member answered when it was asked.
     reach: Reach,
-    /// The place where no entry followed `sent`. It is the end of a segment, or damage.
-    passed: Option<Position>,
-    /// Whether a different entry was found there.
-    left_over: bool,
     /// The last entry of each message that is on its way.
     in_flight: VecDeque<LogIndex>,
     heard: Time,
@@ -67,16 +59,14 @@ enum State {
     Asked,
     /// It must be asked whether it has the last entry applied here.
     Probe,
-    /// The next read begins here. Without `bytes`, one chunk is read.
-    Next { at: Position, bytes: Option<usize> },
+    /// The journal is being read for it.
+    Fed(Feed),
     /// It lacks entries that were trimmed here, so only a snapshot can help it.
     Trimmed,
     /// The next entry is damaged here, and is being fetched from another node.
     Damaged,
     /// What it needs could not be read. It is asked again after a while.
     Resting,
-    /// A read for it is under way.
-    Reading { read: ReadId, at: Position, bytes: usize },
 }
 
 impl CatchUp {
@@ -86,8 +76,6 @@ impl CatchUp {
             sent: Chain::default(),
             applied: None,
             reach: Reach::default(),
-            passed: None,
-            left_over: false,
             in_flight: VecDeque::new(),
             heard: now,
         }
@@ -188,20 +176,17 @@ impl<P: Page> Group<P> {
         let mut work = Vec::new();
         let CatchUps { members, next_read, .. } = &mut self.catch_ups;
         for up in members.values_mut() {
-            let State::Next { at, bytes } = up.state else { continue };
-            if up.in_flight.len() >= IN_FLIGHT_MAX || up.sent.index.0 + 1 >= cached_from.0 {
+            let State::Fed(feed) = &mut up.state else { continue };
+            if feed.reading().is_some()
+                || up.in_flight.len() >= IN_FLIGHT_MAX
+                || up.sent.index.0 + 1 >= cached_from.0
+            {
                 continue;
             }
             *next_read += 1;
             let read = ReadId { purpose: ReadFor::CatchUp, number: *next_read };
-            let (segment, byte) = self.log.journal.locate(at);
-            // A read ends where an entry is known to begin. Otherwise the last entry would be read
-            // twice.
-            let whole = self.log.journal.chunk_end(at).map(|end| (end.0 - at.0) as usize);
-            let bytes = bytes.or(whole).unwrap_or(READ_CHUNK_BYTES);
-            let bytes = bytes.min((self.log.journal.segment_bytes() - byte) as usize);
-            up.state = State::Reading { read, at, bytes };
-            work.push(CatchUpWork::Read { read, segment, at: byte, bytes });
+            let (segment, at, bytes) = feed.read(&self.log.journal, read);
+            work.push(CatchUpWork::Read { read, segment, at, bytes });
         }
         work
     }
@@ -289,7 +274,7 @@ impl<P: Page> Group<P> {
         // snapshot first, unless nothing is committed yet.
         let has_some = up.reach.last.index > LogIndex(0) || nothing_applied;
         up.state = match has_some && at >= self.log.journal.start() {
-            true => State::Next { at, bytes: None },
+            true => State::Fed(Feed::new(at)),
             false => State::Trimmed,
         };
     }
@@ -310,7 +295,6 @@ impl<P: Page> Group<P> {
         }
         up.applied = None;
         up.sent = if may_have && matched >= own.index { own } else { applied };
-        up.passed = None;
         self.begin_behind(node);
     }
 
@@ -344,12 +328,18 @@ impl<P: Page> Group<P> {
     }
 
     /// No intact entry continues what was sent.
-    fn missing(&mut self, node: NodeId, at: Position, now: Time) -> Option<CatchUpWork<P>> {
+    fn missing(
+        &mut self,
+        node: NodeId,
+        at: Position,
+        left_over: bool,
+        now: Time,
+    ) -> Option<CatchUpWork<P>> {
         let (applied, flushed) = (self.applied().end, self.log.journal.flush_position());
         let up = self.catch_ups.members.get_mut(&node)?;
         if at >= applied.min(flushed) {
             // Either the entry isn't committed and on this disk yet, or it is damaged. Begin anew.
-            let is_damaged = at < flushed && !up.left_over;
+            let is_damaged = at < flushed && !left_over;
             self.try_later(node, now);
             return if is_damaged { self.give_way(at) } else { None };
         }
@@ -407,40 +397,16 @@ impl<P: Page> Group<P> {
     ) -> Vec<CatchUpWork<P>> {
         self.lead_in_this_term();
         let mut members = self.catch_ups.members.iter();
-        let found = members.find_map(|(node, up)| match up.state {
-            State::Reading { read: awaited, at, bytes } if awaited == read => {
-                Some((*node, at, bytes))
-            }
-            _ => None,
-        });
-        let Some((node, at, bytes)) = found else { return Vec::new() };
+        let found = members
+            .find(|(_, up)| matches!(up.state, State::Fed(feed) if feed.reading() == Some(read)));
+        let Some((&node, _)) = found else { return Vec::new() };
         let Some(page) = page else {
             self.try_later(node, now);
             return Vec::new();
         };
-        let mut work: Vec<_> = self.send_read(node, at, bytes, page, now).into_iter().collect();
+        let mut work: Vec<_> = self.send_read(node, page, now).into_iter().collect();
         work.extend(self.catch_up(now));
         work
-    }
-
-    /// The next entry didn't fit here, so it begins the next segment, unless this was already the
-    /// start of one. `left_over` says that a different entry lies here, which was once cut off.
-    fn pass(
-        &mut self,
-        node: NodeId,
-        at: Position,
-        left_over: bool,
-        now: Time,
-    ) -> Option<CatchUpWork<P>> {
-        let up = self.catch_ups.members.get_mut(&node)?;
-        let next = self.log.journal.next_segment_start(at);
-        if self.log.journal.is_segment_start(at) || next >= self.log.journal.flush_position() {
-            let first = up.passed.unwrap_or(at);
-            return self.missing(node, first, now);
-        }
-        (up.passed, up.left_over) = (Some(at), left_over);
-        up.state = State::Next { at: next, bytes: None };
-        None
     }
 
     fn try_later(&mut self, node: NodeId, now: Time) {
@@ -450,126 +416,41 @@ impl<P: Page> Group<P> {
         }
     }
 
-    /// Sends the intact entries of a page, or decides what to read instead.
-    fn send_read(
-        &mut self,
-        node: NodeId,
-        at: Position,
-        bytes: usize,
-        page: P,
-        now: Time,
-    ) -> Option<CatchUpWork<P>> {
-        let up = self.catch_ups.members.get_mut(&node)?;
-        let found = whole_entries(page.bytes(), at, up.sent, self.log.journal.readable_until(at));
-        match found {
-            Found::Entries { entries, last, end, cut_off } => {
-                let previous = (up.sent.index, up.sent.term);
+    /// Sends the intact entries of a page, or decides what to do instead.
+    fn send_read(&mut self, node: NodeId, page: P, now: Time) -> Option<CatchUpWork<P>> {
+        let (up, journal) = (self.catch_ups.members.get_mut(&node)?, &self.log.journal);
+        let State::Fed(feed) = &mut up.state else { return None };
+        match feed.on_read(journal, &page, Some(up.sent), journal.flush_position()) {
+            Fed::Entries { heads, last, bytes } => {
+                let entries: Vec<_> = heads.iter().map(described).collect();
+                let sent = std::mem::replace(&mut up.sent, last);
+                let previous = (sent.index, sent.term);
                 let message = self.log.replica.append_message(node, previous, &entries)?;
                 up.in_flight.push_back(last.index);
-                up.passed = None;
-                up.sent = last;
-                let next = self.log.journal.entry_start(last.end);
-                // A large entry is read by itself. In whole chunks, most of it would be read twice.
-                let large = cut_off.filter(|bytes| *bytes > READ_CHUNK_BYTES / 2);
-                up.state = State::Next { at: next, bytes: large.map(with_next_head) };
-                self.catch_ups.bytes += end as u64;
-                let entries = Some(Part::Page { page, start: 0, end });
+                self.catch_ups.bytes += bytes as u64;
+                let entries = Some(Part::Page { page, start: 0, end: bytes });
                 Some(CatchUpWork::Send { message: Box::new(message), entries })
             }
-            Found::Larger(needed) if needed > bytes => {
-                up.state = State::Next { at, bytes: Some(with_next_head(needed)) };
-                None
-            }
-            Found::Nothing | Found::Larger(_) => self.pass(node, at, false, now),
-            Found::Differs if up.passed.is_none() && !self.log.journal.is_segment_start(at) => {
-                self.pass(node, at, true, now)
-            }
-            Found::Differs if up.passed.is_some() && !up.left_over => {
-                let at = up.passed.take().unwrap_or(at);
-                self.missing(node, at, now)
-            }
-            Found::Differs => {
-                let known = up.applied.is_some();
-                if !known {
-                    self.catch_ups.members.remove(&node);
-                    let line = format!(
-                        "the journal of node {node} differs from this one before position {at}, \
-                         in what it has applied: compare them with 'hutong journal verify'"
-                    );
-                    return Some(CatchUpWork::Note(LogLevel::Error, line));
-                }
+            Fed::Again => None,
+            Fed::Missing { at, left_over } => self.missing(node, at, left_over, now),
+            Fed::Differs if up.applied.is_some() => {
                 self.begin_in_common(node);
                 None
             }
-        }
-    }
-}
-
-/// What was found at a place of the journal.
-pub enum Found {
-    /// Entries up to `last`, which fill the first `end` bytes. If the beginning of another one
-    /// follows, `cut_off` is that entry's size.
-    Entries {
-        entries: Vec<(Term, LogIndex, Descriptor)>,
-        last: Chain,
-        end: usize,
-        cut_off: Option<usize>,
-    },
-    /// The beginning of an entry of this many bytes.
-    Larger(usize),
-    /// No entry begins there.
-    Nothing,
-    /// An entry that doesn't continue the chain.
-    Differs,
-}
-
-/// How much to read for an entry of this size. That includes the head of the next entry, which
-/// states that entry's size.
-fn with_next_head(entry_bytes: usize) -> usize {
-    entry_bytes + ENTRY_ALIGN_BYTES
-}
-
-/// The intact entries at the front of `bytes`, which lie at `position` and follow `previous`. None
-/// of them ends behind `until`.
-pub fn whole_entries(bytes: &[u8], position: Position, previous: Chain, until: Position) -> Found {
-    let mut entries = Vec::new();
-    let mut last = previous;
-    let mut cut_off = None;
-    let mut at = 0;
-    while at < bytes.len() {
-        let here = Position(position.0 + at as u64);
-        let Some(head) = EntryHead::read(&bytes[at..], here) else { break };
-        let size = head.entry_bytes();
-        if head.end() > until || size > ENTRY_BYTES_MAX {
-            break;
-        }
-        if at + size > bytes.len() {
-            if entries.is_empty() {
-                return Found::Larger(size);
+            Fed::Differs => {
+                let at = self.catch_ups.members.remove(&node)?.sent.end;
+                let line = format!(
+                    "the journal of node {node} differs from this one before position {at}, in \
+                     what it has applied: compare them with 'hutong journal verify'"
+                );
+                Some(CatchUpWork::Note(LogLevel::Error, line))
             }
-            cut_off = Some(size);
-            break;
         }
-        // First check that the entry is intact, since its checksum of the one before may have
-        // rotted, too.
-        let Some(entry) = format::Entry::read(&bytes[at..], here) else { break };
-        if head.header.previous_crc != last.crc || head.header.index.0 != last.index.0 + 1 {
-            if entries.is_empty() {
-                return Found::Differs;
-            }
-            break;
-        }
-        let (term, index) = (head.header.term, head.header.index);
-        entries.push((
-            term,
-            index,
-            Descriptor { position: here, bytes: size as u32, crc: entry.crc },
-        ));
-        last = Chain { index, term, crc: entry.crc, end: entry.end() };
-        at += size;
     }
-    match entries.is_empty() {
-        true => Found::Nothing,
-        false => Found::Entries { entries, last, end: at, cut_off },
-    }
+}
+
+/// An entry as Raft's log has it.
+fn described(head: &EntryHead) -> (Term, LogIndex, Descriptor) {
+    let (position, bytes) = (head.header.position, head.entry_bytes() as u32);
+    (head.header.term, head.header.index, Descriptor { position, bytes, crc: head.crc })
 }

@@ -18,6 +18,7 @@ use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::replication::snapshot_transfer::send::Snapshots;
 
 pub mod catch_up;
+mod feed;
 pub mod fitness;
 pub mod follow;
 pub mod groups;

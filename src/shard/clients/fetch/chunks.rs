@@ -11,8 +11,9 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use crate::journal::Journal;
-use crate::journal::format::{Entry, EntryHead};
+use crate::journal::format::Entry;
 use crate::journal::page::Page;
+use crate::journal::reader::{Behind, scan};
 use crate::limits::{ENTRY_ALIGN_BYTES, READ_AHEAD_CHUNKS, READ_CHUNK_BYTES, READ_CHUNKS_KEPT};
 use crate::model::ids::{GroupId, ReadFor, ReadId};
 use crate::model::position::Position;
@@ -251,26 +252,16 @@ impl<P: Page> Chunks<P> {
 impl<P: Page> Chunk<P> {
     /// Checks the entries of a page that was read from `start`. None of them ends after `until`.
     fn check(group: GroupId, start: Position, until: Position, ahead: u32, page: P) -> Chunk<P> {
-        let bytes = page.bytes();
-        let mut at = 0;
-        let then = loop {
-            let rest = &bytes[at..];
-            let position = Position(start.0 + at as u64);
-            if rest.is_empty() {
-                break Then::More { bytes: ENTRY_ALIGN_BYTES };
-            }
-            let head = EntryHead::read(rest, position).filter(|head| head.end() <= until);
-            let Some(head) = head else { break Then::NextSegment };
-            if head.entry_bytes() > rest.len() {
-                break Then::More { bytes: head.entry_bytes() };
-            }
-            if Entry::read(rest, position).is_none() {
+        let (end, behind) = scan(page.bytes(), start, until, |_| true);
+        let then = match behind {
+            Behind::More(bytes) => Then::More { bytes },
+            Behind::Nothing | Behind::Refused(_) => Then::NextSegment,
+            Behind::Damaged(head) => {
                 let previous_crc = head.header.previous_crc;
-                break Then::Damaged(Damaged { previous_crc, crc: head.crc, end: head.end() });
+                Then::Damaged(Damaged { previous_crc, crc: head.crc, end: head.end() })
             }
-            at += head.entry_bytes();
         };
-        Chunk { group, start, page, end: Position(start.0 + at as u64), then, ahead }
+        Chunk { group, start, page, end, then, ahead }
     }
 
     /// The entry at a position in the chunk, and where it begins in the page. The position may come

@@ -18,9 +18,8 @@ use crate::shard::log::checkpoint::{self, Checkpoint};
 use crate::shard::log::marker::{given_up, marker};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
 use crate::shard::replication::Group;
-use crate::shard::replication::catch_up::{Found, whole_entries};
+use crate::shard::replication::feed::following;
 use crate::shard::replication::snapshot_transfer::helps;
-use crate::shard::replication::snapshot_transfer::send::before_first;
 
 /// A member that has heard nothing for this long, and has nothing to do, reports to its leader.
 const NUDGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -365,18 +364,17 @@ impl<P: Page> Group<P> {
         let segment_bytes = self.log.journal.segment_bytes();
         let filling = self.filling.as_ref().expect("it is being filled");
         let (due, previous) = match filling.last.index {
-            LogIndex(0) => (offer.start, before_first(&bytes, at)),
+            LogIndex(0) => (offer.start, None),
             _ => (self.log.journal.entry_start(filling.last.end), Some(filling.last)),
         };
         let has_room = filling.waiting_bytes + bytes.len() <= PEER_QUEUE_BYTES_MAX;
         let fits = at.0 % segment_bytes + bytes.len() as u64 <= segment_bytes;
         let is_next = at == due || (filling.last.index.0 > 0 && at > due);
-        let Some(previous) = previous else { return Ok(false) };
         if !filling.has_checkpoint() || filling.has_journal() || !has_room || !fits || !is_next {
             return Ok(false);
         }
-        let last = match whole_entries(&bytes, at, previous, offer.until.end) {
-            Found::Entries { last, end, .. } if end == bytes.len() => last,
+        let last = match following(&bytes, at, previous, offer.until.end).0.last() {
+            Some(last) if last.end().0 - at.0 == bytes.len() as u64 => last.chain(),
             _ => {
                 self.following.damaged_messages += 1;
                 return Ok(false);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::journal::Journal;
-use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::limits::READ_CHUNK_BYTES;
 use crate::model::ids::{NodeId, ReadFor, ReadId};
@@ -16,11 +15,9 @@ use crate::shard::boundary::output::{LogLevel, Part};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::Group;
-use crate::shard::replication::catch_up::{CatchUpWork, Found, whole_entries};
+use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
 use crate::shard::replication::snapshot_transfer::helps;
-
-/// How many parts may be on their way to a member.
-const IN_FLIGHT_MAX: usize = 4;
 
 /// A member that is silent for this long is given up. The journal kept for it may then be trimmed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -90,19 +87,9 @@ enum Stage {
     /// Was offered the snapshot at this time.
     Offered(Time),
     /// The checkpoint is to be sent from this byte on.
-    Checkpoint {
-        at: u64,
-    },
-    /// The journal is to be read from this position.
-    Next {
-        at: Position,
-        bytes: usize,
-    },
-    Reading {
-        read: ReadId,
-        at: Position,
-        bytes: usize,
-    },
+    Checkpoint { at: u64 },
+    /// The journal is being read for it.
+    Fed(Feed),
     /// Everything was sent.
     Sent,
     /// The member has the snapshot, and catches up on the entries that follow.
@@ -136,7 +123,7 @@ impl Sending {
         } else if is_all(&self.offer, &filled.last) {
             Stage::Sent
         } else {
-            Stage::Next { at, bytes: READ_CHUNK_BYTES }
+            Stage::Fed(Feed::new(at))
         };
     }
 
@@ -322,7 +309,7 @@ impl<P: Page> Group<P> {
                 sending.stage = match end == checkpoint.len() {
                     false => Stage::Checkpoint { at: end as u64 },
                     true if is_all(&sending.offer, &sending.sent) => Stage::Sent,
-                    true => Stage::Next { at: sending.offer.start, bytes: READ_CHUNK_BYTES },
+                    true => Stage::Fed(Feed::new(sending.offer.start)),
                 };
             }
         }
@@ -333,16 +320,14 @@ impl<P: Page> Group<P> {
         let mut work = Vec::new();
         let Snapshots { members, next_read, .. } = &mut self.snapshots;
         for sending in members.values_mut() {
-            let Stage::Next { at, bytes } = sending.stage else { continue };
-            if sending.in_flight.len() >= IN_FLIGHT_MAX {
+            let Stage::Fed(feed) = &mut sending.stage else { continue };
+            if feed.reading().is_some() || sending.in_flight.len() >= IN_FLIGHT_MAX {
                 continue;
             }
             *next_read += 1;
             let read = ReadId { purpose: ReadFor::Snapshot, number: *next_read };
-            let (segment, byte) = self.log.journal.locate(at);
-            let bytes = bytes.min((self.log.journal.segment_bytes() - byte) as usize);
-            sending.stage = Stage::Reading { read, at, bytes };
-            work.push(CatchUpWork::Read { read, segment, at: byte, bytes });
+            let (segment, at, bytes) = feed.read(&self.log.journal, read);
+            work.push(CatchUpWork::Read { read, segment, at, bytes });
         }
         work
     }
@@ -468,9 +453,10 @@ impl<P: Page> Group<P> {
         sending.in_flight.retain(|part| !taken(part));
         match sending.stage {
             Stage::Offered(_) => sending.go_on(filled, at),
+            Stage::Fed(feed) if feed.reading().is_some() => {}
             // The member has heard nothing for a while and has nothing to do, so the parts on their
             // way are lost.
-            Stage::Checkpoint { .. } | Stage::Next { .. } | Stage::Sent if unasked => {
+            Stage::Checkpoint { .. } | Stage::Fed(_) | Stage::Sent if unasked => {
                 sending.go_on(filled, at);
             }
             _ => {}
@@ -504,15 +490,11 @@ impl<P: Page> Group<P> {
         now: Time,
     ) -> Vec<CatchUpWork<P>> {
         let mut members = self.snapshots.members.iter();
-        let found = members.find_map(|(node, sending)| match sending.stage {
-            Stage::Reading { read: awaited, at, bytes } if awaited == read => {
-                Some((*node, at, bytes))
-            }
-            _ => None,
-        });
-        let Some((node, at, bytes)) = found else { return Vec::new() };
+        let found = members
+            .find(|(_, it)| matches!(it.stage, Stage::Fed(feed) if feed.reading() == Some(read)));
+        let Some((&node, _)) = found else { return Vec::new() };
         let part = match page {
-            Some(page) => self.snapshot_part(node, at, bytes, page, now),
+            Some(page) => self.snapshot_part(node, page, now),
             None => self.damaged(node, now),
         };
         let mut work: Vec<_> = part.into_iter().collect();
@@ -520,57 +502,26 @@ impl<P: Page> Group<P> {
         work
     }
 
-    fn snapshot_part(
-        &mut self,
-        node: NodeId,
-        at: Position,
-        bytes: usize,
-        page: P,
-        now: Time,
-    ) -> Option<CatchUpWork<P>> {
+    fn snapshot_part(&mut self, node: NodeId, page: P, now: Time) -> Option<CatchUpWork<P>> {
         let sending = self.snapshots.members.get_mut(&node)?;
-        let until = sending.offer.until;
-        let previous = match sending.sent.index {
-            LogIndex(0) => before_first(page.bytes(), at),
-            _ => Some(sending.sent),
-        };
-        let found = previous.map_or(Found::Nothing, |previous| {
-            let until = until.end.min(self.log.journal.readable_until(at));
-            whole_entries(page.bytes(), at, previous, until)
-        });
-        match found {
-            Found::Entries { last, end, .. } => {
+        let Stage::Fed(feed) = &mut sending.stage else { return None };
+        let (until, sent) = (sending.offer.until, Some(sending.sent).filter(|it| it.index.0 > 0));
+        match feed.on_read(&self.log.journal, &page, sent, until.end) {
+            Fed::Entries { last, bytes, .. } => {
                 sending.in_flight.push_back((PartOf::Journal, last.end.0));
                 sending.sent = last;
-                sending.stage = match is_all(&sending.offer, &last) {
-                    true => Stage::Sent,
-                    false => {
-                        let at = self.log.journal.entry_start(last.end);
-                        Stage::Next { at, bytes: READ_CHUNK_BYTES }
-                    }
-                };
-                sending.sent_bytes += end as u64;
-                self.snapshots.metrics.sent_bytes += end as u64;
+                if is_all(&sending.offer, &last) {
+                    sending.stage = Stage::Sent;
+                }
+                sending.sent_bytes += bytes as u64;
+                self.snapshots.metrics.sent_bytes += bytes as u64;
                 let (snapshot, of) = (until.index, PartOf::Journal);
-                let head = PartHead { snapshot, of, at: at.0 };
-                let part = Part::Page { page, start: 0, end };
+                let head = PartHead { snapshot, of, at: last.end.0 - bytes as u64 };
+                let part = Part::Page { page, start: 0, end: bytes };
                 Some(CatchUpWork::Part { to: node, head, part })
             }
-            Found::Larger(needed) if needed > bytes => {
-                sending.stage = Stage::Next { at, bytes: needed };
-                None
-            }
-            Found::Nothing | Found::Larger(_) | Found::Differs => {
-                // The entry didn't fit there, so it begins the next segment, unless this was
-                // already the start of one. An entry that differs is left over from before entries
-                // were cut off.
-                let next = self.log.journal.next_segment_start(at);
-                if self.log.journal.is_segment_start(at) || next >= until.end {
-                    return self.damaged(node, now);
-                }
-                sending.stage = Stage::Next { at: next, bytes: READ_CHUNK_BYTES };
-                None
-            }
+            Fed::Again => None,
+            Fed::Missing { .. } | Fed::Differs => self.damaged(node, now),
         }
     }
 
@@ -598,7 +549,7 @@ impl<P: Page> Group<P> {
         for sending in self.snapshots.members.values_mut() {
             if matches!(sending.stage, Stage::Damaged(_)) {
                 let at = next_place(&self.log.journal, sending);
-                sending.stage = Stage::Next { at, bytes: READ_CHUNK_BYTES };
+                sending.stage = Stage::Fed(Feed::new(at));
             }
         }
     }
@@ -610,12 +561,4 @@ fn next_place<P: Page>(journal: &Journal<P>, sending: &Sending) -> Position {
         LogIndex(0) => sending.offer.start,
         _ => journal.entry_start(sending.sent.end),
     }
-}
-
-/// The end of the entry before the first one in `bytes`, as the first one states it.
-pub(super) fn before_first(bytes: &[u8], position: Position) -> Option<Chain> {
-    let head = EntryHead::read(bytes, position)?;
-    let index = LogIndex(head.header.index.0.checked_sub(1)?);
-    let term = head.header.term;
-    Some(Chain { index, term, crc: head.header.previous_crc, end: position })
 }
