@@ -1,8 +1,8 @@
 //! Hutong, a message broker for Linux.
 //!
 //! Read the modules in this order: `model` (types that all others share), `kafka` and `duplex` (the
-//! two protocols), `journal`, `replica` (consensus), `partition`, `coordinator`, `security` and
-//! `metadata`, `shard` (the core, which joins them), and `runtime`, which does the I/O.
+//! two protocols), `journal`, `dense`, `replica` (consensus), `partition`, `coordinator`,
+//! `security` and `metadata`, `shard` (the core, which joins them), and `runtime` (the I/O).
 //! `docs/ARCHITECTURE.md` is the map.
 
 pub mod cli;

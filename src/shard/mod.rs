@@ -9,8 +9,8 @@
 //! 1. A turn is any number of `handle`, one `advance`, and then `poll_output` until it returns
 //!    `None`.
 //! 2. The time never goes back. The core stores deadlines, never elapsed durations.
-//! 3. Each `WriteJournal`, `ReadJournal`, `WriteVote`, `CreateSegment` and `WriteCheckpoint` gets
-//!    exactly one completion, successful or not.
+//! 3. Each `WriteJournal`, `ReadJournal`, `ReadDense`, `RunJob`, `WriteVote`, `CreateSegment` and
+//!    `WriteCheckpoint` gets exactly one completion, successful or not.
 //! 4. The core alone decides about order. The outputs of a turn may be carried out in any order and
 //!    at the same time. Only outputs for the same connection or the same shard must stay in order.
 //! 5. A failed write is `Fatal`, because the contents of the disk are unknown after it.

@@ -23,10 +23,10 @@ pub struct Settled {
     pub may_lack: bool,
     /// A job reads the journal from here on.
     pub reading: Option<Position>,
-    /// The checkpoint on disk still looks for settled records from here on. The second position is
-    /// for those of which the checkpoint that is being written knows better.
-    unsaved: Option<Position>,
-    saving: Option<Position>,
+    /// Where the checkpoint on disk still looks for settled records in the journal. `saving` has
+    /// the partitions of which the checkpoint that is being written knows better.
+    unsaved: BTreeMap<PartitionKey, (Position, Offset)>,
+    saving: BTreeMap<PartitionKey, (Position, Offset)>,
     /// Why compacted partitions aren't compacted further.
     pub waits: BTreeMap<PartitionKey, Waits>,
     pub metrics: SettledMetrics,
@@ -105,7 +105,7 @@ impl Settled {
     /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
     pub fn adopt(&mut self, partitions: &Partitions) {
         self.trim(partitions);
-        (self.unsaved, self.saving) = (None, None);
+        (self.unsaved, self.saving) = Default::default();
         self.may_lack = partitions.iter().any(|partition| !self.missing(partition).is_empty());
         if self.may_lack || !self.shelf.unreadable.is_empty() {
             self.plan_now();
@@ -127,6 +127,12 @@ impl Settled {
         self.shelf.missing(key, start..covered.max(partition.journal_from()))
     }
 
+    /// Whether no block at all covers some settled offsets behind this one, as after a lost file.
+    pub fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
+        let is_gap = |first| first > offset && self.shelf.find(partition.key, first).is_none();
+        self.may_lack && self.missing(partition).iter().any(|offsets| is_gap(offsets.start))
+    }
+
     /// Has the work planned in the next turn.
     pub fn plan_now(&mut self) {
         self.plan_by(Time(0));
@@ -137,27 +143,35 @@ impl Settled {
         self.due = Some(self.due.map_or(time, |due| due.min(time)));
     }
 
-    /// A partition no longer needs the journal at this position.
-    pub fn released(&mut self, position: Position) {
-        self.unsaved = self.unsaved.into_iter().chain([position]).min();
+    /// A partition no longer needs the journal at this position, where it had this offset.
+    pub fn released(&mut self, key: PartitionKey, position: Position, offset: Offset) {
+        self.unsaved.entry(key).or_insert((position, offset));
     }
 
     /// The oldest position that only the checkpoint on disk needs.
     pub fn unsaved(&self) -> Option<Position> {
-        self.unsaved.into_iter().chain(self.saving).min()
+        self.unsaved.values().chain(self.saving.values()).map(|(position, _)| *position).min()
+    }
+
+    /// The offset from which a start would look for a partition's records in the journal.
+    pub fn saved_until(&self, partition: &Partition) -> Offset {
+        let old = self.saving.get(&partition.key).or(self.unsaved.get(&partition.key));
+        old.map_or(partition.journal_from(), |(_, offset)| *offset)
     }
 
     /// A checkpoint was taken.
     pub fn on_checkpoint_taken(&mut self) {
-        (self.saving, self.unsaved) = (self.unsaved(), None);
+        // If the last one has failed, its older places still count.
+        self.unsaved.append(&mut self.saving);
+        self.saving = std::mem::take(&mut self.unsaved);
     }
 
     /// It is on disk.
     pub fn on_checkpoint_written(&mut self) {
-        self.saving = None;
-        if self.unsaved.is_some() {
+        if !self.saving.is_empty() || !self.unsaved.is_empty() {
             self.plan_now();
         }
+        self.saving.clear();
     }
 
     /// The journal must not be trimmed from this position on.

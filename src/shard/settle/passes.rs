@@ -82,12 +82,13 @@ impl<P: Page> Settle<'_, P> {
         self.run(task, behind / URGENT_TIMES > size);
     }
 
-    /// Takes a checkpoint if only the last one keeps a segment from being used again.
+    /// Takes a checkpoint if only the last one keeps a segment or a tombstone.
     fn save_releases(&mut self, needed: Position) {
+        let is_awaited = self.tombstones_await_checkpoint();
         let log = &mut self.group.log;
         let segment = |position| log.journal.locate(position).0;
         let frees = log.settled.unsaved().is_some_and(|old| segment(old) < segment(needed));
-        if frees && !log.checkpoint.is_writing() {
+        if (frees || is_awaited) && !log.checkpoint.is_writing() {
             log.checkpoint.hurry(log.applied().end);
         }
     }
@@ -185,8 +186,8 @@ impl<P: Page> Settle<'_, P> {
         if !log.settled.shelf.missing(key, partition.journal_from()..next.offset).is_empty() {
             return false;
         }
+        log.settled.released(key, old, partition.journal_from());
         partition.release(next);
-        log.settled.released(old);
         true
     }
 }

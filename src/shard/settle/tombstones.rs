@@ -43,7 +43,7 @@ impl<P: Page> Settle<'_, P> {
         rules: &Compaction,
     ) -> Option<(Offset, Offset)> {
         let first = self.group.settled.shelf.cleaned(partition.key)?.tombstone?;
-        let until = self.cleaned_ago(partition.key, rules.delete_retention_ms);
+        let until = self.ripe(partition, rules.delete_retention_ms);
         (first < until && first.0 < partition.high_watermark().0 - 1).then_some((first, until))
     }
 
@@ -60,6 +60,21 @@ impl<P: Page> Settle<'_, P> {
             until = until.min(*told.get(&partition.key)?);
         }
         (first < until).then_some(until)
+    }
+
+    /// A deleted value is only gone for good once no start can settle it from the journal again.
+    fn ripe(&self, partition: &Partition, age_ms: i64) -> Offset {
+        self.cleaned_ago(partition.key, age_ms).min(self.group.settled.saved_until(partition))
+    }
+
+    /// Whether a new checkpoint would let more tombstones go, here or on another member.
+    pub(super) fn tombstones_await_checkpoint(&self) -> bool {
+        self.group.partitions.iter().any(|partition| {
+            let (key, saved) = (partition.key, self.group.settled.saved_until(partition));
+            let is_ripe = |it: Compaction| saved < self.cleaned_ago(key, it.delete_retention_ms);
+            saved < partition.journal_from()
+                && settings(self.catalog, key).and_then(|it| it.compaction).is_some_and(is_ripe)
+        })
     }
 
     fn cleaned_ago(&self, key: PartitionKey, age_ms: i64) -> Offset {
@@ -98,7 +113,7 @@ impl<P: Page> Settle<'_, P> {
         for &CleanedAsked { key, until, age_ms } in asked.iter().filter(|_| is_sure) {
             let Some(partition) = self.group.partitions.by_key(key) else { continue };
             if self.group.settled.missing(partition).is_empty() {
-                told.push((key, self.cleaned_ago(key, age_ms).max(partition.log_start())));
+                told.push((key, self.ripe(partition, age_ms).max(partition.log_start())));
             }
             let urged = self.plan.tombstones.urged.entry(key).or_default();
             *urged = until.max(*urged);

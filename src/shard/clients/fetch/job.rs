@@ -78,7 +78,7 @@ pub struct JobPart<P> {
     /// The position of the last damaged entry that it waited for.
     pub lacked: Option<Position>,
     /// Whether a block is being read for it.
-    pub awaits_block: bool,
+    pub needs_block: bool,
     pub asked: Asked,
 }
 
@@ -98,7 +98,7 @@ impl<P: Page> JobPart<P> {
             reader: None,
             lacks: None,
             lacked: None,
-            awaits_block: false,
+            needs_block: false,
             asked,
         }
     }
@@ -113,7 +113,7 @@ impl<P: Page> JobPart<P> {
             reader: Some(Box::new(PartitionReader::new(key, goal, offset, None))),
             lacks: None,
             lacked: None,
-            awaits_block: false,
+            needs_block: false,
             asked: Asked { key, offset, bytes_max: usize::MAX },
         }
     }

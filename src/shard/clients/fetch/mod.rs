@@ -177,13 +177,13 @@ impl<P: Page> Fetches<P> {
     /// Takes the parts that lag behind through the chunks in memory, always the one that is
     /// furthest behind. Then requests the next chunk. Returns false if the job must wait for it.
     fn catch_up(&mut self, id: usize, parts: &mut Parts<'_, P>) -> bool {
-        while self.jobs[id].reads.awaited == 0
+        while self.jobs[id].reads.waiting == 0
             && let Some(part) = self.jobs[id].behind.furthest()
         {
             self.step_part(id, part, true, parts);
         }
         let job = &mut self.jobs[id];
-        if job.reads.awaited > 0 {
+        if job.reads.waiting > 0 {
             return false;
         }
         if matches!(job.purpose, Purpose::Fetch(_)) && job.taken > 0 && job.behind.is_enough() {
@@ -241,14 +241,14 @@ impl<P: Page> Fetches<P> {
         if let Purpose::Fetch(fetch) = &job.purpose {
             let others = job.taken - reader.bytes;
             let mut room = fetch.bytes_max.saturating_sub(others);
-            if !allowed && !part.awaits_block && (!job.behind.is_empty() || job.reads.awaited > 0) {
+            if !allowed && !part.needs_block && (!job.behind.is_empty() || job.reads.waiting > 0) {
                 // Parts that lag behind come later. Half of the response is kept for them, because
                 // they may come before this part in the request.
                 room = room.saturating_sub(fetch.bytes_max / 2);
             }
             reader.bound(part.asked.bytes_max.min(room), others == 0);
         }
-        if self.take_settled((id, at), (group.id, &group.settled.shelf), partition, parts) {
+        if self.take_settled((id, at), group, partition, parts) {
             self.take_journal((id, at), allowed, group, partition, parts);
         }
     }

@@ -1,24 +1,24 @@
 //! The parts of a job whose next records are in dense files. Their blocks are read side by side,
 //! before the job turns to the journal.
 
+use crate::dense::Block;
 use crate::dense::shelf::Flaw;
-use crate::dense::{Block, Shelf};
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::limits::{DENSE_BLOCK_BYTES, FETCH_RESPONSE_BYTES_MAX, READ_AHEAD_CHUNKS};
-use crate::model::ids::GroupId;
 use crate::model::time::Time;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
 use crate::shard::clients::fetch::reader::PartitionReader;
 use crate::shard::clients::fetch::{Fetches, Parts};
+use crate::shard::replication::Group;
 
 /// The blocks of one job.
 #[derive(Debug, Default)]
 pub struct Reads {
     /// How many parts wait for a block.
-    pub awaited: usize,
+    pub waiting: usize,
     /// The size of all blocks that it has used or waits for.
     bytes: usize,
 }
@@ -28,13 +28,22 @@ impl<P: Page> Fetches<P> {
     pub(super) fn take_settled(
         &mut self,
         (id, at): (usize, usize),
-        (group, shelf): (GroupId, &Shelf),
+        group: &Group<P>,
         partition: &Partition,
         parts: &mut Parts<'_, P>,
     ) -> bool {
         let Job { purpose, parts: job_parts, taken, reads, .. } = &mut self.jobs[id];
         let (part, key) = (&mut job_parts[at], partition.key);
-        let mut is_counted = std::mem::take(&mut part.awaits_block);
+        // A lost file may have hidden older blocks, whose values were deleted long ago.
+        if group.settled.has_gap_behind(partition, part.from())
+            && !group.replica.is_alone()
+            && parts.catalog.partition(key).is_some_and(|(it, _)| it.config.compaction.is_some())
+        {
+            part.lacks_block();
+            return false;
+        }
+        let (group, shelf) = (group.id, &group.settled.shelf);
+        let mut is_counted = std::mem::take(&mut part.needs_block);
         loop {
             let reader = part.reader.as_mut().expect("it has begun");
             let next = reader.next_offset();
@@ -60,8 +69,8 @@ impl<P: Page> Fetches<P> {
             }
             let of = BlockOf { group, key, block };
             let Some(page) = self.blocks.get(&of) else {
-                part.awaits_block = true;
-                reads.awaited += 1;
+                part.needs_block = true;
+                reads.waiting += 1;
                 self.blocks.read(of, Some((id, at)), parts.outputs);
                 return false;
             };
@@ -72,7 +81,7 @@ impl<P: Page> Fetches<P> {
                 return false;
             }
             // A fetch of many blocks keeps the disk busy by itself.
-            if reads.awaited == 0 && reads.bytes <= 4 * DENSE_BLOCK_BYTES {
+            if reads.waiting == 0 && reads.bytes <= 4 * DENSE_BLOCK_BYTES {
                 let ahead = shelf.blocks_from(key, block.next).iter();
                 for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
                     self.blocks.read(BlockOf { group, key, block }, None, parts.outputs);
@@ -94,7 +103,7 @@ impl<P: Page> Fetches<P> {
         let shelf = parts.groups.get(of.group).map(|group| &group.settled.shelf);
         for (id, at) in waiters {
             let job = &mut self.jobs[id];
-            job.reads.awaited -= 1;
+            job.reads.waiting -= 1;
             let next = job.parts[at].reader.as_ref().map(|reader| reader.next_offset());
             let counts = shelf.zip(next).and_then(|(shelf, next)| shelf.find(of.key, next));
             // If a merge has replaced the block meanwhile, the part reads the new one.
@@ -122,7 +131,7 @@ fn has_enough<P: Page>(
 ) -> bool {
     let Purpose::Fetch(fetch) = purpose else { return false };
     let is_served = taken >= fetch.bytes_min.max(1);
-    let is_spent = reads.bytes >= fetch.bytes_max.max(1) && (is_served || reads.awaited > 0);
+    let is_spent = reads.bytes >= fetch.bytes_max.max(1) && (is_served || reads.waiting > 0);
     is_spent
         || (taken > 0 && reads.bytes >= 2 * FETCH_RESPONSE_BYTES_MAX)
         || (is_served && reader.bytes > 0 && block.bytes as usize > reader.room())
@@ -131,7 +140,7 @@ fn has_enough<P: Page>(
 impl<P> JobPart<P> {
     /// The next records are missing or damaged. Those before them are delivered first.
     fn lacks_block(&mut self) {
-        self.awaits_block = false;
+        self.needs_block = false;
         if self.reader.as_ref().is_none_or(|reader| reader.bytes == 0) {
             self.error = ErrorCode::KAFKA_STORAGE_ERROR;
         }
