@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use hutong::dense::{Block, Class, Directory};
 use hutong::journal::format::{
     ENTRY_HEADER_BYTES, Entry, EntryHeader, RUN_BYTES, Run, RunKind, SegmentHeader, checksum,
     entry_bytes, write_entry,
@@ -14,7 +15,7 @@ use hutong::journal::recovery::Truncation;
 use hutong::kafka::api::APIS;
 use hutong::limits;
 use hutong::metadata::{BrokerConfig, BrokerFacts, ForAllTopics, TopicConfig};
-use hutong::model::ids::{GroupId, NodeId, PartitionKey, SegmentId};
+use hutong::model::ids::{DenseId, GroupId, NodeId, PartitionKey, SegmentId};
 use hutong::model::position::{LogIndex, Offset, Position, Term};
 use hutong::model::release::{Level, PEER_PROTOCOL_OLDEST};
 use hutong::model::time::Wallclock;
@@ -137,6 +138,29 @@ fn the_example_is_an_entry() {
     let data = entry.data(runs[0].1.clone());
     assert!(data.windows(5).any(|text| text == b"first"));
     assert!(data.windows(5).any(|text| text == b"hello"));
+}
+
+#[test]
+fn the_end_of_a_dense_file_is_as_drawn() {
+    let (file, class, first, next) = (DenseId(41), Class::Lasting, Offset(43), Offset(44));
+    let block = Block { first, next, max_timestamp: 45, at: 0, bytes: 46, file };
+    let (blocks, cleaned) = (vec![(PartitionKey(42), block)], Vec::new());
+    let directory = Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
+    let bytes = directory.encode(GROUP);
+    let pages: Vec<&[u8]> = bytes.chunks(4096).collect();
+    assert!(pages.len() == 4 && pages[0] == pages[1] && pages[2] == pages[3]);
+    let line =
+        [("partition", 42), ("first", 43), ("next", 44), ("max timestamp", 45), ("bytes", 46)];
+    Drawing::find("whose block").compare(&bytes[4..], &line);
+    let crc = u64::from(checksum(pages[0]));
+    let footer = [
+        ("class", 2),
+        ("group", 3),
+        ("file", 41),
+        ("directory crc", crc),
+        ("directory size", 4096),
+    ];
+    Drawing::find("\"HTDF\"").compare(pages[2], &footer);
 }
 
 #[test]
@@ -508,6 +532,7 @@ impl Drawing {
 
     fn size(&self, field: &Field) -> u64 {
         match field.kind.as_str() {
+            "u8" => 1,
             "u16" => 2,
             "u32" => 4,
             "u64" | "i64" => 8,
