@@ -317,7 +317,10 @@ impl Backup {
             let mut shelf = Shelf::open(files, &mut DirSource::new(self.target.path()));
             copy.dense.mark_rotten(&mut shelf);
             for partition in checkpoint.partitions.iter() {
-                whole::check(&shelf, partition, &catalog)
+                let Some((topic, number)) = catalog.partition(partition.key) else { continue };
+                let name = format!("{}-{number}", topic.name);
+                let settled = partition.log_start()..partition.journal_from();
+                whole::check(&shelf, (partition.key, &name), settled, partition.log_end())
                     .map_err(|why| format!("group {}: {why}", files.group))?;
             }
         }

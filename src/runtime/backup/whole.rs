@@ -1,37 +1,42 @@
 //! Checks that the dense files of a copy fit the checkpoint with which it starts.
 
-use crate::dense::Shelf;
-use crate::metadata::Catalog;
-use crate::partition::Partition;
+use std::ops::Range;
 
-/// Checks that intact blocks have all of a partition that its journal lacks, and nothing that came
-/// after the journal's end.
+use crate::dense::Shelf;
+use crate::model::ids::PartitionKey;
+use crate::model::position::Offset;
+
+/// Checks that intact blocks have the `settled` offsets of a partition, and none that came after
+/// the `end` of its journal.
 ///
 /// # Errors
 /// What is wrong and what to do, as the end of a sentence.
-pub fn check(shelf: &Shelf, partition: &Partition, catalog: &Catalog) -> Result<(), String> {
-    let (key, start, end) = (partition.key, partition.log_start(), partition.log_end());
-    let Some((topic, number)) = catalog.partition(key) else { return Ok(()) };
-    let (topic, blocks) = (&topic.name, shelf.blocks_from(key, start));
+pub fn check(
+    shelf: &Shelf,
+    (key, name): (PartitionKey, &str),
+    settled: Range<Offset>,
+    end: Offset,
+) -> Result<(), String> {
+    let blocks = shelf.blocks_from(key, settled.start);
     if let Some(last) = blocks.last().filter(|last| last.next > end) {
         return Err(format!(
-            "{topic}-{number} is settled up to offset {}, and its journal ends at {end}: try again \
+            "{name} is settled up to offset {}, and its journal ends at {end}: try again \
              when 'hutong cluster status' finds nothing wrong, or copy another node",
             last.next
         ));
     }
     if let Some(block) = blocks.iter().find(|block| shelf.flaw(block).is_some()) {
         return Err(format!(
-            "offsets {} to {} of {topic}-{number} are damaged in dense file {}: {CURE}",
-            block.first.max(start),
+            "offsets {} to {} of {name} are damaged in dense file {}: {CURE}",
+            block.first.max(settled.start),
             block.next.0 - 1,
             block.file
         ));
     }
-    match shelf.missing(key, start..partition.journal_from()).first() {
+    match shelf.missing(key, settled).first() {
         None => Ok(()),
         Some(missing) => Err(format!(
-            "offsets {} to {} of {topic}-{number} are in no dense file that can be read: {CURE}",
+            "offsets {} to {} of {name} are in no dense file that can be read: {CURE}",
             missing.start,
             missing.end.0 - 1
         )),
