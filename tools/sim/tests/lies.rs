@@ -10,13 +10,13 @@ use hutong_sim::{Options, run};
 
 /// Returns the rule that was broken.
 fn is_caught(lie: Lie, nodes: usize) -> String {
-    is_caught_with(lie, nodes, false)
+    is_caught_with(lie, nodes, false, |_| true)
 }
 
-fn is_caught_with(lie: Lie, nodes: usize, settles: bool) -> String {
+fn is_caught_with(lie: Lie, nodes: usize, settles: bool, counts: impl Fn(&str) -> bool) -> String {
     for seed in 1..=200 {
         let options = Options { seed, nodes, lie, settles, print: false };
-        if let Err(why) = run(&options) {
+        if let Some(why) = run(&options).err().filter(|why| counts(why)) {
             println!("{lie:?} of {nodes} nodes: seed {seed} caught it: {why:.300}");
             return why;
         }
@@ -103,59 +103,59 @@ mod access {
 mod dense {
     use super::*;
 
-    fn breaks(lie: Lie, nodes: usize, rules: &[&str]) {
-        let why = is_caught_with(lie, nodes, true);
-        assert!(rules.iter().any(|rule| why.contains(rule)), "{why}");
+    /// Another check may find the bug first. Then the search goes on, to test this one.
+    fn breaks(lie: Lie, nodes: usize, rule: &str) {
+        is_caught_with(lie, nodes, true, |why| why.contains(rule));
     }
 
     #[test]
     fn a_run_that_is_left_out() {
-        breaks(Lie::LeavesRunOut, 1, &["is left out", "offsets:", "neither in a block"]);
+        breaks(Lie::LeavesRunOut, 1, "is left out");
     }
 
     #[test]
     fn trimming_the_journal_before_the_file_is_on_disk() {
-        breaks(Lie::ForgetsDenseFile, 3, &["neither in a block", "is back"]);
+        breaks(Lie::ForgetsDenseFile, 3, "neither in a block");
     }
 
     #[test]
     fn a_checksum_without_the_head_of_a_batch() {
-        breaks(Lie::SealsWithoutHead, 1, &["was committed as"]);
+        breaks(Lie::SealsWithoutHead, 1, "was committed as");
     }
 
     #[test]
     fn compacting_the_last_record_away() {
-        breaks(Lie::DropsLastRecord, 1, &["it is the last record"]);
+        breaks(Lie::DropsLastRecord, 1, "it is the last record");
     }
 
     #[test]
     fn dropping_tombstones_alone() {
-        breaks(Lie::DropsTombstonesAlone, 3, &["goes too early"]);
+        breaks(Lie::DropsTombstonesAlone, 3, "goes too early");
     }
 
     #[test]
     fn dropping_tombstones_while_a_member_is_down() {
-        breaks(Lie::ForgetsMembersThatAreDown, 3, &["goes too early"]);
+        breaks(Lie::ForgetsMembersThatAreDown, 3, "goes too early");
     }
 
     #[test]
     fn a_pull_that_loses_a_batch() {
-        breaks(Lie::PullsTooLittle, 3, &["is left out", "goes too early"]);
+        breaks(Lie::PullsTooLittle, 3, "is left out");
     }
 
     #[test]
     fn blocks_that_expire_too_early() {
-        breaks(Lie::BackdatesBlocks, 1, &["retention:", "would expire", "lag.ms"]);
+        breaks(Lie::BackdatesBlocks, 1, "retention:");
     }
 
     #[test]
     fn files_that_are_never_removed() {
-        breaks(Lie::KeepsDeadFiles, 1, &["a dead file"]);
+        breaks(Lie::KeepsDeadFiles, 1, "a dead file");
     }
 
     #[test]
     fn a_journal_that_never_shrinks() {
-        breaks(Lie::NeverSettles, 1, &["the journal keeps"]);
+        breaks(Lie::NeverSettles, 1, "the journal keeps");
     }
 }
 

@@ -121,6 +121,12 @@ fn seeds_of_clusters_that_change_that_once_found_something_pass() {
 }
 
 #[test]
+fn seeds_with_small_journals_that_once_found_something_pass() {
+    // A follower needed an entry that was damaged on the leader, and settled on the third node.
+    all_pass([513].into_iter(), 3);
+}
+
+#[test]
 fn fresh_seeds_of_one_node_pass() {
     all_pass(fresh(9), 1);
 }
