@@ -146,6 +146,21 @@ fn a_rotten_entry_that_the_others_have_settled_is_replaced_by_their_records() {
 }
 
 #[test]
+fn a_member_is_brought_up_although_no_journal_has_one_of_its_next_entries() {
+    let mut cluster = cluster(3, &[]);
+    cluster.kill(0);
+    cluster.reconfigure(0, |config| config.journal_bytes = u64::MAX);
+    bring_back(&mut cluster);
+    cluster.kill(2);
+    fill(&mut cluster, 100);
+    cluster.rot_in(0, 1, 3);
+    cluster.restart(2);
+    cluster.run_ms(60_000);
+    assert_eq!(cluster.said(2, "goes on from the snapshot"), 1, "{:#?}", cluster.log_of(0));
+    assert_eq!(offsets(&mut cluster), Vec::from_iter(0..100));
+}
+
+#[test]
 fn a_tombstone_stays_while_a_member_is_away() {
     let mut cluster = cluster(3, COMPACTED);
     put(&mut cluster, "deleted", true);

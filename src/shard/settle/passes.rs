@@ -25,6 +25,8 @@ const URGENT_TIMES: u64 = 4;
 #[derive(Debug, Default)]
 pub struct Passes {
     pub not_before: Time,
+    /// The end of a segment with a lost entry. No member can be brought up while it is there.
+    pub doomed: Position,
     /// Other members need these partitions settled up to these offsets.
     urged: BTreeMap<PartitionKey, Offset>,
     /// For compacted partitions, an offset that was committed at this time and isn't settled yet.
@@ -65,7 +67,7 @@ impl<P: Page> Settle<'_, P> {
         let segment_end = (oldest.0 + 1).next_multiple_of(segment_bytes);
         let behind = limit.0.saturating_sub(segment_end);
         let size = if self.is_disk_full() { 0 } else { self.journal_size() };
-        let (keys, until) = match behind > size {
+        let (keys, until) = match behind > size || oldest < self.plan.passes.doomed {
             true => (self.group.partitions.iter().map(|it| it.key).collect(), segment_end),
             false => (self.due_early(), limit.0),
         };
@@ -88,7 +90,9 @@ impl<P: Page> Settle<'_, P> {
         let log = &mut self.group.log;
         let segment = |position| log.journal.locate(position).0;
         let frees = log.settled.unsaved().is_some_and(|old| segment(old) < segment(needed));
-        if (frees || is_awaited) && !log.checkpoint.is_writing() {
+        let doomed = self.plan.passes.doomed;
+        let ends_doomed = log.checkpoint.position < doomed && doomed <= needed;
+        if (frees || is_awaited || ends_doomed) && !log.checkpoint.is_writing() {
             log.checkpoint.hurry(log.applied().end);
         }
     }

@@ -61,12 +61,16 @@ impl<P: Page> Settle<'_, P> {
     /// The repair of a journal entry has succeeded or failed.
     pub fn on_journal_repair(&mut self, at: Position, is_mended: bool) {
         let segment = |position| self.group.journal.locate(position).0;
-        let lost = &mut self.plan.pull.lost_entry;
+        let has_others = !self.other_members().is_empty();
+        let (lost, doomed) = (&mut self.plan.pull.lost_entry, &mut self.plan.passes.doomed);
         if is_mended {
-            lost.take_if(|lost| *lost == at);
-        } else if segment(at) < segment(self.group.applied().end) {
+            if lost.take_if(|lost| *lost == at).is_some() {
+                *doomed = Position(0);
+            }
+        } else if has_others && segment(at) < segment(self.group.applied().end) {
             // The other nodes may have settled and trimmed this segment.
             *lost = Some(lost.map_or(at, |lost| lost.max(at)));
+            *doomed = Position((segment(at).0 + 1) * self.config.segment_bytes).max(*doomed);
             self.group.log.settled.plan_now();
         }
     }
