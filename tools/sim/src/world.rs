@@ -91,6 +91,10 @@ impl World {
         if options.settles && (must_dwell || random.chance(80)) {
             plan.settles(&mut random, must_dwell);
         }
+        if options.lie == Lie::BackdatesBlocks {
+            // This bug only shows if records with a retention time leave the journal early.
+            (plan.retained_percent, plan.settling.topics, plan.think) = (100, 0, 5 * MS);
+        }
         if options.lie == Lie::SaysAllIsWell {
             // This bug only shows in such groups.
             plan.mixed_groups = 2;

@@ -122,8 +122,9 @@ fn seeds_of_clusters_that_change_that_once_found_something_pass() {
 
 #[test]
 fn seeds_with_small_journals_that_once_found_something_pass() {
-    // A follower needed an entry that was damaged on the leader, and settled on the third node.
-    all_pass([513].into_iter(), 3);
+    // A follower, or a snapshot for it, needed an entry that was damaged on the leader. The third
+    // node had settled and trimmed it.
+    all_pass([513, 1078].into_iter(), 3);
 }
 
 #[test]
