@@ -87,7 +87,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // It sends requests to nodes that Kafka clients can't send.
     ("cli/cluster_cmd", &["config", "metadata::layout", "model", "runtime", "shard::peers"]),
     // These tools are clients like any other. They only know how to start the broker.
-    ("cli", &["config", "limits", "model", "runtime", "security"]),
+    ("cli", &["config", "kafka", "limits", "model", "runtime", "security"]),
     ("lib", &[]),
     ("main", &[]),
 ];

@@ -20,6 +20,7 @@ mod group;
 mod journal;
 pub mod login;
 mod output;
+mod page;
 mod quota;
 mod serve;
 mod top;
