@@ -16,7 +16,8 @@ use super::{ConfigError, RawConfig};
 const LISTENER_PREFIX: &str = "listener.name.";
 
 /// Settings that may be written as an array, each with the divider of its text.
-const LISTS: [(&str, &str); 4] = [
+const LISTS: [(&str, &str); 5] = [
+    ("page-hosts", ","),
     ("sasl-enabled-mechanisms", ","),
     ("sasl-oauthbearer-expected-audience", ","),
     ("ssl-principal-mapping-rules", ","),

@@ -176,6 +176,12 @@ impl Broker {
         let listen = SocketAddr::new(self.host, self.port);
         let listen = (!self.flags.iter().any(|flag| flag == "--listeners")).then_some(listen);
         let mut command = serve_at(&self.data_dir(), listen, self.shards);
+        // Brokers of different tests would compete for the page's default port.
+        let decides_page =
+            |it: &String| matches!(it.split('=').next(), Some("--page" | "--no-page"));
+        if !self.flags.iter().any(decides_page) {
+            command.arg("--no-page");
+        }
         if let Some(namespace) = self.namespace.clone() {
             // SAFETY: between fork and exec only one system call is made.
             unsafe {
@@ -280,7 +286,8 @@ impl Broker {
         Duration::from_millis(ticks * 10)
     }
 
-    fn pid(&self) -> u32 {
+    /// The id of its process.
+    pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("it runs").child.id()
     }
 
@@ -301,7 +308,10 @@ impl Drop for Broker {
 /// The command `hutong serve`, ready to be spawned. The process dies with the thread that spawns
 /// it, so that none is left behind when the tests are interrupted.
 pub fn serve(data_dir: &Path, port: u16, shards: u16) -> Command {
-    serve_at(data_dir, Some(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)), shards)
+    let listen = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
+    let mut command = serve_at(data_dir, Some(listen), shards);
+    command.arg("--no-page");
+    command
 }
 
 fn serve_at(data_dir: &Path, listen: Option<SocketAddr>, shards: u16) -> Command {

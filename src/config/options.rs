@@ -1,0 +1,303 @@
+//! The options of `hutong serve` as a person writes them, and which source overrides which.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use serde::Deserialize;
+
+use super::ByteSize;
+use super::peers::PeerList;
+use super::security::SecurityOptions;
+
+/// The arguments of `hutong serve`.
+#[derive(Args, Debug, Default)]
+#[command(about = "Run a node until a signal stops it", long_about = None)]
+pub struct ServeArgs {
+    /// Read settings from this TOML file. It takes the names of the options below (`data-dir =
+    /// "/var/lib/hutong"`); an option given on the command line beats the file
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub settings: RawConfig,
+}
+
+/// Every setting as a person wrote it, on the command line or in the file.
+#[derive(Args, Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+pub struct RawConfig {
+    /// Number of this node in its cluster; a data directory belongs to one node for good
+    /// [default: 0]
+    #[arg(long, value_name = "N")]
+    pub node_id: Option<u32>,
+
+    /// Name of the cluster, the same for all of its nodes; a data directory belongs to one cluster
+    /// for good [default: a random one, if the node is alone]
+    #[arg(long, value_name = "TEXT")]
+    pub cluster_id: Option<String>,
+
+    /// All nodes of the cluster with the address of shard 0 of each, the same for all of them:
+    /// 1@host:port,2@host:port,3@host:port [default: this node is alone]
+    #[arg(long, value_name = "LIST")]
+    pub peers: Option<PeerList>,
+
+    /// Join a cluster that is there, instead of forming one with --peers: waits until 'hutong
+    /// cluster add' has made this node one of it. Only an empty data directory is asked for it
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub join: Option<bool>,
+
+    /// Directory of the journals; made if it isn't there. Put it on a local disk: ext4 or XFS
+    /// [default: ./hutong-data]
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+
+    /// Address and port of shard 0; shard s listens on port + s. Of a name, all addresses are
+    /// listened on. Port 0 lets the system choose [default: what --peers says of this node, or port
+    /// 9092 of 127.0.0.1 and ::1]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub listen: Option<String>,
+
+    /// Host that clients are told to connect to, and the port of shard 0 if it is another one
+    /// there, as behind a NAT; shard s is at port + s. Must lead here from where clients are
+    /// [default: the host of this node in --peers, or of --listen]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub advertise: Option<String>,
+
+    /// Several listeners with the names that Kafka's settings give them, each with the address of
+    /// shard 0: INSIDE://0.0.0.0:9092,OUTSIDE://0.0.0.0:19092. Clients are told the addresses of
+    /// the listener that they came by [default: PLAINTEXT, as --listen says]
+    #[arg(long, value_name = "LIST")]
+    pub listeners: Option<String>,
+
+    /// Addresses that the clients of each listener are told: OUTSIDE://broker1.example.org:19092
+    /// [default: those of --listeners]
+    #[arg(long, value_name = "LIST")]
+    pub advertised_listeners: Option<String>,
+
+    /// Security protocol of each listener whose name isn't one: INSIDE:PLAINTEXT,OUTSIDE:SASL_SSL.
+    /// There are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL
+    #[arg(long, value_name = "LIST")]
+    pub listener_security_protocol_map: Option<String>,
+
+    /// Shards, each with a CPU, a port and journals of its own [default: one for each CPU allowed]
+    #[arg(long, value_name = "N")]
+    pub shards: Option<u16>,
+
+    /// Groups (journals) of the cluster; fixed when it is made, and the same for all nodes. More
+    /// groups than shards let nodes grow onto more CPUs later [default: nodes times shards]
+    #[arg(long, value_name = "N")]
+    pub groups: Option<u32>,
+
+    /// Level at which a new cluster begins, the same for all of its nodes. A lower one than the
+    /// newest lets nodes go back to an earlier release; 'hutong cluster upgrade' raises it later
+    /// [default: the newest, 2]
+    #[arg(long, value_name = "N")]
+    pub cluster_level: Option<u16>,
+
+    /// CPUs to pin the shards to, one each, such as 0-3,8 [default: the CPUs allowed]
+    #[arg(long, value_name = "LIST", conflicts_with = "no_pin")]
+    pub cpus: Option<String>,
+
+    /// Don't pin shards to CPUs; for machines shared with other work
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub no_pin: Option<bool>,
+
+    /// Size of a journal segment file, such as 128MiB; fixed when the data directory is made
+    /// [default: 128MiB]
+    #[arg(long, value_name = "SIZE")]
+    pub segment_bytes: Option<ByteSize>,
+
+    /// How much the journals of this node keep together; older records move to dense files. Each
+    /// group keeps at least one segment [default: 1GiB]
+    #[arg(long, value_name = "SIZE")]
+    pub journal_bytes: Option<ByteSize>,
+
+    /// Memory of this node for the keys that it compacts, 29 bytes each; more keys take more
+    /// rounds [default: 64MiB]
+    #[arg(long, value_name = "SIZE")]
+    pub compaction_memory: Option<ByteSize>,
+
+    /// Memory of each shard for the newest part of its journals, from which consumers that keep
+    /// up are served [default: 48MiB]
+    #[arg(long, value_name = "SIZE")]
+    pub journal_cache: Option<ByteSize>,
+
+    /// How fast journals and dense files are read in the background to find what has rotted on the
+    /// disk, for all shards together; 0 turns that off [default: 4MiB]
+    #[arg(long, value_name = "SIZE")]
+    pub scrub_per_second: Option<ByteSize>,
+
+    /// Without effect since disk buffers take what they need
+    #[arg(long, value_name = "SIZE", hide = true)]
+    pub io_memory: Option<ByteSize>,
+
+    /// How shards wait for sockets and disks: io-uring, epoll (slower; for systems that refuse
+    /// io_uring), or auto (io_uring if it is allowed) [default: auto]
+    #[arg(long, value_name = "MODE", env = "HUTONG_IO", hide_possible_values = true)]
+    pub io: Option<Io>,
+
+    /// How journal writes reach the disk: dsync (each write is durable by itself), fdatasync (one
+    /// sync for all writes done meanwhile), or auto (measure at start, take the faster)
+    /// [default: auto]
+    #[arg(long, value_name = "MODE", hide_possible_values = true)]
+    pub journal_sync: Option<JournalSync>,
+
+    /// Answer unknown topics with an error instead of creating them
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub no_auto_create_topics: Option<bool>,
+
+    /// Partitions of a topic that is created without a number [default: 1]
+    #[arg(long, value_name = "N")]
+    pub default_partitions: Option<i32>,
+
+    /// How many clients each shard serves at the same time; it refuses more [default: 20000]
+    #[arg(long, value_name = "N")]
+    pub connections_max: Option<u32>,
+
+    /// Close the connection of a client that has sent nothing for this many milliseconds and waits
+    /// for no response; -1: never [default: 600000]
+    #[arg(long, value_name = "MS", allow_negative_numbers = true)]
+    pub connections_max_idle_ms: Option<i64>,
+
+    /// Serve metrics over HTTP at this address, such as 127.0.0.1:9644, for Prometheus and 'hutong
+    /// top'. Anybody who can reach the address can read them [default: no metrics]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub metrics: Option<String>,
+
+    /// Serve the page for browsers at this address [default: 127.0.0.1:9088]
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_page")]
+    pub page: Option<String>,
+
+    /// Don't serve the page
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub no_page: Option<bool>,
+
+    /// Further host names under which browsers may ask for the page, without ports:
+    /// broker1,hutong.example.org
+    #[arg(long, value_name = "LIST")]
+    pub page_hosts: Option<String>,
+
+    /// Log lines as text or as json, on standard error [default: text]
+    #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
+    pub log_format: Option<LogFormat>,
+
+    /// The least important log lines to print: error, warn, info, debug or trace [default: info]
+    #[arg(long, value_name = "LEVEL", hide_possible_values = true)]
+    pub log_level: Option<LogLevel>,
+
+    #[command(flatten)]
+    #[serde(skip)]
+    pub security: SecurityOptions,
+}
+
+/// How log lines look.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    /// For people.
+    #[default]
+    Text,
+    /// For machines.
+    Json,
+}
+
+/// Which log lines are printed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogLevel {
+    Error,
+    Warn,
+    #[default]
+    Info,
+    Debug,
+    Trace,
+}
+
+/// How journal writes are made durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JournalSync {
+    /// Measure both at start.
+    #[default]
+    Auto,
+    /// `O_DIRECT|O_DSYNC`: a write that has returned is on disk.
+    Dsync,
+    /// `O_DIRECT`, and one fdatasync for the writes that were done meanwhile.
+    Fdatasync,
+}
+
+/// How shards wait for sockets and disks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Io {
+    /// io_uring if the system allows it, otherwise epoll.
+    #[default]
+    Auto,
+    /// io_uring, or no start.
+    #[value(alias = "io_uring")]
+    #[serde(alias = "io_uring")]
+    IoUring,
+    /// epoll for sockets, and threads for the disk.
+    Epoll,
+}
+
+impl RawConfig {
+    /// These settings, completed by those of `below` where they are unset.
+    pub(super) fn over(self, below: RawConfig) -> RawConfig {
+        // An option about CPUs overrides the file's settings about them, whichever of the two it
+        // is.
+        let placed = self.cpus.is_some() || self.no_pin.is_some();
+        // The same goes for options about listeners. What clients are told depends on them.
+        let listens = self.listen.is_some() || self.listeners.is_some();
+        let is_other_list = self.listeners.is_some() != below.listeners.is_some();
+        let advertises = self.advertise.is_some()
+            || self.advertised_listeners.is_some()
+            || listens && is_other_list;
+        let decides_page = self.page.is_some() || self.no_page.is_some();
+        RawConfig {
+            node_id: self.node_id.or(below.node_id),
+            cluster_id: self.cluster_id.or(below.cluster_id),
+            peers: self.peers.or(below.peers),
+            join: self.join.or(below.join),
+            data_dir: self.data_dir.or(below.data_dir),
+            listen: if listens { self.listen } else { below.listen },
+            advertise: if advertises { self.advertise } else { below.advertise },
+            listeners: if listens { self.listeners } else { below.listeners },
+            advertised_listeners: match advertises {
+                true => self.advertised_listeners,
+                false => below.advertised_listeners,
+            },
+            listener_security_protocol_map: self
+                .listener_security_protocol_map
+                .or(below.listener_security_protocol_map),
+            shards: self.shards.or(below.shards),
+            groups: self.groups.or(below.groups),
+            cluster_level: self.cluster_level.or(below.cluster_level),
+            cpus: if placed { self.cpus } else { below.cpus },
+            no_pin: if placed { self.no_pin } else { below.no_pin },
+            segment_bytes: self.segment_bytes.or(below.segment_bytes),
+            journal_bytes: self.journal_bytes.or(below.journal_bytes),
+            compaction_memory: self.compaction_memory.or(below.compaction_memory),
+            journal_cache: self.journal_cache.or(below.journal_cache),
+            scrub_per_second: self.scrub_per_second.or(below.scrub_per_second),
+            io_memory: self.io_memory.or(below.io_memory),
+            io: self.io.or(below.io),
+            journal_sync: self.journal_sync.or(below.journal_sync),
+            no_auto_create_topics: self.no_auto_create_topics.or(below.no_auto_create_topics),
+            default_partitions: self.default_partitions.or(below.default_partitions),
+            connections_max: self.connections_max.or(below.connections_max),
+            connections_max_idle_ms: self.connections_max_idle_ms.or(below.connections_max_idle_ms),
+            metrics: self.metrics.or(below.metrics),
+            page: self.page.or(below.page),
+            no_page: if decides_page { self.no_page } else { below.no_page },
+            page_hosts: self.page_hosts.or(below.page_hosts),
+            log_format: self.log_format.or(below.log_format),
+            log_level: self.log_level.or(below.log_level),
+            security: self.security.over(below.security),
+        }
+    }
+}
