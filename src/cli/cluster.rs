@@ -61,6 +61,7 @@ impl ConnectArgs {
 pub struct Cluster {
     timeout: Duration,
     login: Login,
+    bootstrap: Vec<Endpoint>,
     seed: Connection,
     connections: BTreeMap<i32, Connection>,
     brokers: BTreeMap<i32, Endpoint>,
@@ -81,7 +82,8 @@ impl Cluster {
     ) -> anyhow::Result<Cluster> {
         let seed = Connection::open_first_as(bootstrap, timeout, login)?;
         let (connections, brokers) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Cluster { timeout, login: login.clone(), seed, connections, brokers, controller: None })
+        let (login, bootstrap) = (login.clone(), bootstrap.to_vec());
+        Ok(Cluster { timeout, login, bootstrap, seed, connections, brokers, controller: None })
     }
 
     /// Asks for these topics, or for all, and remembers the brokers that the answer names.
@@ -91,6 +93,7 @@ impl Cluster {
             .with_topics(topics.map(|names| names.iter().map(named).collect()))
             // Looking at a topic must not create it.
             .with_allow_auto_topic_creation(false);
+        self.replace_broken_seed()?;
         let answer = self.seed.send(&request)?;
         if answer.error_code != 0 {
             bail!("the cluster can't tell its topics: {}", error_name(answer.error_code));
@@ -106,6 +109,15 @@ impl Cluster {
         }
         self.controller = Some(*answer.controller_id).filter(|&id| id >= 0);
         Ok(answer)
+    }
+
+    /// Turns to another broker if the one that tells the metadata has failed.
+    fn replace_broken_seed(&mut self) -> anyhow::Result<()> {
+        let Some(failed) = self.seed.broken_at() else { return Ok(()) };
+        let mut known: Vec<_> = self.brokers.values().chain(&self.bootstrap).cloned().collect();
+        known.sort_by_key(|at| (at.host == failed.host, at == failed));
+        self.seed = Connection::open_first_as(&known, self.timeout, &self.login)?;
+        Ok(())
     }
 
     /// The connection to a broker that the metadata named.

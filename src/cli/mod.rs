@@ -19,9 +19,11 @@ mod doctor;
 mod group;
 mod journal;
 pub mod login;
+mod man;
 mod output;
 mod page;
 mod quota;
+mod records;
 mod serve;
 mod top;
 mod topic;
@@ -86,6 +88,7 @@ enum Command {
     Journal(journal::JournalArgs),
     Doctor(doctor::DoctorArgs),
     Completions(CompletionsArgs),
+    Man(man::ManArgs),
 }
 
 #[derive(Debug, Args)]
@@ -136,6 +139,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Journal(args) => journal::run(&args),
         Command::Doctor(args) => doctor::run(&args),
         Command::Completions(args) => completions(args.shell),
+        Command::Man(args) => man::run(&args, bootstrap::command::<Cli>()),
     }
 }
 

@@ -29,6 +29,7 @@ mod records;
 mod request_schemas;
 pub mod response_errors;
 pub mod topic_id_requests;
+pub mod unpack;
 mod wire;
 
 #[cfg(test)]

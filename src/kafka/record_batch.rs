@@ -309,6 +309,11 @@ pub fn crc_matches(batch: &[u8]) -> bool {
     BatchHeader::read(batch).is_some_and(|header| crc32c(&batch[ATTRIBUTES_AT..]) == header.crc)
 }
 
+/// Whether `records` begin with a message of magic 0 or 1, as old logs of Kafka have them.
+pub fn has_old_format(records: &[u8]) -> bool {
+    matches!(records.get(MAGIC_AT), Some(0 | 1))
+}
+
 /// Finds out why the header can't be read.
 #[cold]
 fn unreadable(records: &[u8]) -> BatchError {

@@ -53,6 +53,19 @@ pub(super) fn record_front(records: &[u8]) -> Option<RecordFront<'_>> {
     Some(RecordFront { bytes, timestamp, offset, key, has_value })
 }
 
+/// Reads a signed varint. `None` if it is invalid.
+pub(super) fn take_number(bytes: &mut &[u8]) -> Option<i64> {
+    take_varint(bytes).ok()
+}
+
+/// Reads a field with its length. `None` if it is invalid, and `Some(None)` if it is null.
+pub(super) fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    match take_number(bytes)? {
+        -1 => Some(None),
+        length => bytes.split_off(..usize::try_from(length).ok()?).map(Some),
+    }
+}
+
 /// The smallest size of a record: its length, attributes, two deltas, two lengths and a count.
 pub(super) const RECORD_BYTES_MIN: usize = 7;
 

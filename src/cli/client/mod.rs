@@ -124,6 +124,8 @@ pub struct Connection {
     session: Option<(Instant, Duration)>,
     /// Whether the broker has answered a request that a SASL listener takes only after a login.
     is_admitted: bool,
+    /// Whether a request has got no response. The stream is out of step then.
+    is_broken: bool,
     timeout: Duration,
     versions: Vec<ApiVersion>,
     correlation_id: i32,
@@ -149,6 +151,7 @@ impl Connection {
             login: login.clone(),
             session: None,
             is_admitted: false,
+            is_broken: false,
             timeout,
             versions: Vec::new(),
             correlation_id: 0,
@@ -204,6 +207,11 @@ impl Connection {
         self.session.map(|(_, lifetime)| lifetime)
     }
 
+    /// The broker's address, if the last request got no response. The next one connects anew.
+    pub fn broken_at(&self) -> Option<&Endpoint> {
+        self.is_broken.then_some(&self.at)
+    }
+
     /// The stream, for a caller that writes its own frames.
     pub fn into_stream(self) -> ClientStream {
         self.stream
@@ -222,8 +230,18 @@ impl Connection {
 
     /// Sends a request and waits for its response.
     pub fn send<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+        self.send_up_to(request, i16::MAX)
+    }
+
+    /// Like [`send`](Connection::send), for a request whose fields change after `version_max`.
+    pub fn send_up_to<R: Request>(
+        &mut self,
+        request: &R,
+        version_max: i16,
+    ) -> Result<R::Response, ClientError> {
         self.renew()?;
-        let answer = self.ask(request).map_err(|error| match error {
+        let version = self.version::<R>()?.min(version_max);
+        let answer = self.ask_in(request, version).map_err(|error| match error {
             ClientError::Broken { .. } if !self.is_admitted => {
                 Connection::find_forgotten(&self.at, &self.login).unwrap_or(error)
             }
@@ -234,7 +252,14 @@ impl Connection {
     }
 
     fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
-        let version = self.version::<R>()?;
+        self.ask_in(request, self.version::<R>()?)
+    }
+
+    fn ask_in<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, ClientError> {
         let mut body = self.exchange(request, version)?;
         R::Response::decode(&mut body, version).map_err(|cause| self.unreadable::<R>(cause))
     }
@@ -275,6 +300,7 @@ impl Connection {
             ClientError::Unwritable { at, what, cause }
         })?;
         let deadline = Instant::now() + self.timeout;
+        self.is_broken = true;
         let answer = self
             .stream
             .write_all(&frame)
@@ -287,6 +313,7 @@ impl Connection {
             let (got, sent) = (header.correlation_id, self.correlation_id);
             return Err(self.unreadable::<R>(format!("it belongs to request {got}, not {sent}")));
         }
+        self.is_broken = false;
         Ok(body)
     }
 

@@ -84,10 +84,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Connects anew if the session is nearly over. Unlike a second login on the same connection,
-    /// that also works after any pause.
+    /// Connects anew if the connection broke or the session is nearly over. Unlike a second login
+    /// on the same connection, that also works after any pause.
     pub(super) fn renew(&mut self) -> Result<(), ClientError> {
-        if self.session.is_some_and(|(began, lifetime)| began.elapsed() >= renew_after(lifetime)) {
+        if self.is_broken
+            || self
+                .session
+                .is_some_and(|(began, lifetime)| began.elapsed() >= renew_after(lifetime))
+        {
             *self = Connection::open_as(&self.at, self.timeout, &self.login)?;
         }
         Ok(())

@@ -148,7 +148,7 @@ fn of_classic(group: classic::DescribedGroup) -> ConsumerGroup {
 }
 
 /// The partitions in an assignment. There are none if it can't be decoded.
-fn assigned(assignment: &Bytes) -> Vec<(TopicName, i32)> {
+pub fn assigned(assignment: &Bytes) -> Vec<(TopicName, i32)> {
     let mut bytes = assignment.clone();
     if bytes.remaining() < 2 {
         return Vec::new();

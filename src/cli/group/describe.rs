@@ -38,7 +38,7 @@ pub struct DescribeArgs {
 }
 
 /// A group and everything that is shown of it.
-struct Told {
+pub struct Told {
     coordinator: i32,
     group: ConsumerGroup,
     committed: Committed,
@@ -64,7 +64,8 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     problem.map_or(Ok(()), Err)
 }
 
-fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
+/// Asks for a group's members and offsets, and for the ends of its partitions.
+pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let coordinator = coordinator(cluster, id)?;
     let group = group(cluster, id)?;
     let committed = committed(cluster, id)?;
@@ -183,7 +184,8 @@ fn number(n: Option<i64>) -> String {
     n.map_or("-".to_owned(), |n| n.to_string())
 }
 
-fn to_json(told: &Told) -> Value {
+/// A group as `--json` shows it.
+pub fn to_json(told: &Told) -> Value {
     let group = &told.group;
     let members = group.members.iter().map(|member| {
         json!({

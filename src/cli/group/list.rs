@@ -19,7 +19,7 @@ const STATES_FROM: i16 = 4;
 /// The first version in which groups can be filtered by their protocol.
 const TYPES_FROM: i16 = 5;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(
     about = "List the consumer groups of all brokers",
     long_about = "List the consumer groups of all brokers, with their states.\n\n\
@@ -99,7 +99,8 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     print(&table.render())
 }
 
-fn groups_of_all(
+/// The groups that `args` ask for, each with the id of its coordinator.
+pub fn groups_of_all(
     cluster: &mut Cluster,
     args: &ListArgs,
 ) -> anyhow::Result<Vec<(i32, ListedGroup)>> {

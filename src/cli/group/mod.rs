@@ -3,14 +3,14 @@
 //!
 //! Nothing here is specific to Hutong, so the same commands work against any Kafka.
 
-mod consumer_group;
-mod coordinator;
+pub(super) mod consumer_group;
+pub(super) mod coordinator;
 mod delete;
-mod describe;
-mod list;
+pub(super) mod describe;
+pub(super) mod list;
 mod plan;
 mod reset;
-mod target;
+pub(super) mod target;
 
 use clap::{Args, Subcommand};
 

@@ -48,7 +48,7 @@ const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
 /// The settings of each topic. `None` if the user may not see them, as most producers and consumers
 /// may not.
-type Settings = BTreeMap<String, Option<Vec<DescribeConfigsResourceResult>>>;
+pub type Settings = BTreeMap<String, Option<Vec<DescribeConfigsResourceResult>>>;
 
 /// Shows the topics in the order of their names.
 pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
@@ -78,7 +78,10 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
 }
 
 /// The settings that somebody has set, for each topic by its name.
-fn settings(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> anyhow::Result<Settings> {
+pub fn settings(
+    cluster: &mut Cluster,
+    topics: &[MetadataResponseTopic],
+) -> anyhow::Result<Settings> {
     let resource = |topic: &MetadataResponseTopic| {
         let name = topic.name.as_ref().map(|name| name.0.clone()).unwrap_or_default();
         DescribeConfigsResource::default()
@@ -213,7 +216,8 @@ fn source(setting: &DescribeConfigsResourceResult) -> &'static str {
     }
 }
 
-fn to_json(
+/// A topic as `--json` shows it.
+pub fn to_json(
     topic: &MetadataResponseTopic,
     offsets: &Offsets,
     sizes: &Sizes,

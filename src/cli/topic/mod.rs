@@ -6,10 +6,10 @@
 mod alter;
 mod create;
 mod delete;
-mod describe;
-mod list;
+pub(super) mod describe;
+pub(super) mod list;
 pub(super) mod offsets;
-mod sizes;
+pub(super) mod sizes;
 
 use clap::{Args, Subcommand};
 
