@@ -22,7 +22,9 @@ use super::client::{ClientError, Connection, Endpoint};
 use crate::runtime::node_connection::Dialer;
 use crate::runtime::tls::client::{ClientStream, ClientTls};
 use crate::security::names::{Mechanism, Protocol};
+use crate::security::secret::Secret;
 use exchange::Credentials;
+use token::{Source, Tokens};
 
 /// The TLS settings and the credentials of a tool. The default is plain text without a login.
 /// Clones share the salted password and the token.
@@ -39,6 +41,25 @@ impl Login {
     /// Which property is wrong or missing.
     pub fn from_properties(text: &str) -> Result<Login, UsageError> {
         properties::read(text).and_then(settings::Settings::into_login).map_err(usage)
+    }
+
+    /// The same login, with another TLS client.
+    pub fn with_tls(self, tls: ClientTls) -> Login {
+        Login { tls: Some(tls), ..self }
+    }
+
+    /// A login in plain text. With OAUTHBEARER, `secret` is a token and `user` is ignored.
+    pub fn of(mechanism: Mechanism, user: &str, secret: Secret) -> Login {
+        let user = user.to_owned();
+        let credentials = match mechanism {
+            Mechanism::Scram(hash) => Credentials::scram(hash, user, secret),
+            Mechanism::Plain => Credentials::Plain { user, password: secret },
+            Mechanism::OauthBearer => {
+                let tokens = Tokens { source: Source::Given(secret), extensions: Vec::new() };
+                Credentials::Bearer(tokens.into())
+            }
+        };
+        Login { tls: None, credentials: Some(credentials) }
     }
 
     /// The TLS client, if connections use TLS.

@@ -38,6 +38,8 @@ pub enum Source {
     /// It is read for each login, because another program may renew it.
     File(PathBuf),
     Provider(Box<Provider>),
+    /// A visitor of the page has typed it.
+    Given(Secret),
 }
 
 impl Tokens {
@@ -47,6 +49,7 @@ impl Tokens {
             Source::File(path) => token(&text_file::read_small(path).map_err(Error::msg)?)
                 .with_context(|| format!("{} must hold only a token", path.display()))?,
             Source::Provider(provider) => provider.token()?,
+            Source::Given(token) => token.clone(),
         };
         let extensions: String = self.extensions.iter().map(|it| format!("\x01{it}")).collect();
         Ok([b"n,,\x01auth=Bearer ", token.expose(), extensions.as_bytes(), b"\x01\x01"].concat())
