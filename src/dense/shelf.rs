@@ -57,11 +57,20 @@ pub enum Flaw {
 impl Shelf {
     /// Reads the directories of a group's dense files.
     pub fn open(files: &GroupFiles, source: &mut dyn SegmentSource) -> Shelf {
+        Shelf::open_with(files, source, |_| ())
+    }
+
+    /// Does the same, and shows each directory to `visit`.
+    pub fn open_with(
+        files: &GroupFiles,
+        source: &mut dyn SegmentSource,
+        mut visit: impl FnMut(&Directory),
+    ) -> Shelf {
         let mut shelf = Shelf::default();
         for &(file, bytes) in &files.dense {
             shelf.last_file = shelf.last_file.max(file.0);
             let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
-            match Directory::read(files.group, file, bytes, &mut read) {
+            match Directory::read(files.group, file, bytes, &mut read).inspect(&mut visit) {
                 Ok(directory) => shelf.add(directory),
                 Err(why) => drop(shelf.unreadable.insert(file, why)),
             }
@@ -156,11 +165,15 @@ impl Shelf {
         self.files.get(&block.file)?.flaws.get(&block.at).copied()
     }
 
+    /// The parts of a block that still count.
+    pub fn parts_of(&self, key: PartitionKey, block: &Block) -> impl Iterator<Item = &Block> {
+        let near = self.blocks_from(key, block.first).iter().take_while(|it| it.first < block.next);
+        near.filter(|it| it.place() == block.place())
+    }
+
     /// Notes a flaw. Returns whether that is news about a block that still counts.
     pub fn set_flaw(&mut self, key: PartitionKey, block: &Block, flaw: Flaw) -> bool {
-        let mut near =
-            self.blocks_from(key, block.first).iter().take_while(|it| it.first < block.next);
-        let is_news = near.any(|it| it.place() == block.place()) && self.flaw(block) < Some(flaw);
+        let is_news = self.parts_of(key, block).next().is_some() && self.flaw(block) < Some(flaw);
         if let Some(file) = self.files.get_mut(&block.file).filter(|_| is_news) {
             file.flaws.insert(block.at, flaw);
         }

@@ -129,8 +129,11 @@ impl Settled {
 
     /// Whether no block at all covers some settled offsets behind this one, as after a lost file.
     pub fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
-        let is_gap = |first| first > offset && self.shelf.find(partition.key, first).is_none();
-        self.may_lack && self.missing(partition).iter().any(|offsets| is_gap(offsets.start))
+        self.may_lack && {
+            let blocks = self.shelf.blocks_from(partition.key, offset);
+            let firsts = blocks.iter().skip(1).map(|it| it.first).chain([partition.journal_from()]);
+            blocks.iter().zip(firsts).any(|(block, following)| block.next < following)
+        }
     }
 
     /// Has the work planned in the next turn.
