@@ -31,6 +31,7 @@ pub mod listeners;
 mod options;
 mod page;
 pub mod peers;
+mod presets;
 mod reach;
 pub mod security;
 pub mod settling;
@@ -45,6 +46,8 @@ pub use page::PageConfig;
 const CONNECTIONS_MAX_DEFAULT: u32 = 20_000;
 /// The default for how long a client may be silent, as with Kafka.
 const CONNECTIONS_MAX_IDLE_MS_DEFAULT: i64 = 600_000;
+/// The default for how long an empty consumer group waits for more members, as with Kafka.
+const REBALANCE_DELAY_MS_DEFAULT: u32 = 3000;
 /// The smallest journal cache. It must have room for the entries that are being written.
 const JOURNAL_CACHE_BYTES_MIN: u64 = 8 << 20;
 
@@ -59,6 +62,8 @@ pub struct Config {
     /// Whether an empty data directory joins an existing cluster.
     pub join: bool,
     pub data_dir: PathBuf,
+    /// Whether the data goes into a new directory below `data_dir`, which is deleted at the end.
+    pub ephemeral: bool,
     /// Where the node listens, and which addresses clients are told. Other nodes use the first
     /// listener.
     pub listeners: Vec<Listener>,
@@ -81,6 +86,8 @@ pub struct Config {
     pub journal_sync: JournalSync,
     pub auto_create_topics: bool,
     pub default_partitions: i32,
+    /// How long an empty consumer group waits for more members.
+    pub initial_rebalance_delay_ms: u32,
     pub connections_max: u32,
     /// How long a client may be silent. `None` means for ever.
     pub connections_max_idle: Option<Duration>,
@@ -108,6 +115,9 @@ impl Config {
         if let Some(password) = std::env::var_os(PASSWORD_VARIABLE) {
             raw.security.bootstrap_password = Some(Secret::new(password.into_encoded_bytes()));
         }
+        if std::env::var_os(presets::CONTAINER_VARIABLE).is_some_and(|value| value == "1") {
+            raw = raw.for_container();
+        }
         Config::new(raw, &allowed_cpus()?)
     }
 
@@ -116,6 +126,8 @@ impl Config {
     /// # Errors
     /// One sentence that says what is wrong and what to do.
     pub fn new(raw: RawConfig, allowed: &[usize]) -> Result<Config, ConfigError> {
+        let raw = if raw.dev == Some(true) { raw.for_dev() } else { raw };
+        let ephemeral = raw.ephemeral == Some(true);
         let node_id = NodeId(within("--node-id", raw.node_id, 0, 0, NODE_ID_MAX)?);
         let (shards, cpus) =
             placement(raw.shards, raw.cpus.as_deref(), raw.no_pin == Some(true), allowed)?;
@@ -137,7 +149,8 @@ impl Config {
             join: joins(raw.join, &peers)?,
             security: Security::new(&raw.security, &listeners, peers.len() < 2)?,
             peers,
-            data_dir: raw.data_dir.unwrap_or_else(|| PathBuf::from("./hutong-data")),
+            data_dir: raw.data_dir.unwrap_or_else(|| data_dir_default(ephemeral)),
+            ephemeral,
             listeners,
             shards,
             groups: groups(raw.groups)?,
@@ -160,6 +173,7 @@ impl Config {
                 1,
                 TOPIC_PARTITIONS_MAX,
             )?,
+            initial_rebalance_delay_ms: rebalance_delay(raw.group_initial_rebalance_delay_ms)?,
             connections_max: within(
                 "--connections-max",
                 raw.connections_max,
@@ -228,6 +242,14 @@ fn journal_cache_bytes(size: Option<ByteSize>) -> Result<usize, ConfigError> {
     let (default, max) = (JOURNAL_CACHE_BYTES_DEFAULT as u64, u64::from(u32::MAX) * 16);
     let bytes = size.map(|size| size.0);
     Ok(within("--journal-cache", bytes, default, JOURNAL_CACHE_BYTES_MIN, max)? as usize)
+}
+
+fn data_dir_default(ephemeral: bool) -> PathBuf {
+    if ephemeral { std::env::temp_dir() } else { PathBuf::from("./hutong-data") }
+}
+
+fn rebalance_delay(ms: Option<u32>) -> Result<u32, ConfigError> {
+    within("--group-initial-rebalance-delay-ms", ms, REBALANCE_DELAY_MS_DEFAULT, 0, i32::MAX as u32)
 }
 
 fn groups(groups: Option<u32>) -> Result<Option<u32>, ConfigError> {

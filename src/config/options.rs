@@ -26,6 +26,18 @@ pub struct ServeArgs {
 #[derive(Args, Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct RawConfig {
+    /// Take defaults for tests and development: one shard that isn't pinned, little memory, and
+    /// consumer groups that begin at once. Other options beat them
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub dev: Option<bool>,
+
+    /// Start empty, and delete the data when the node stops. It is kept in a new directory inside
+    /// --data-dir, or else inside $TMPDIR or /tmp; nothing else is deleted
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub ephemeral: Option<bool>,
+
     /// Number of this node in its cluster; a data directory belongs to one node for good
     /// [default: 0]
     #[arg(long, value_name = "N")]
@@ -153,6 +165,11 @@ pub struct RawConfig {
     #[arg(long, value_name = "N")]
     pub default_partitions: Option<i32>,
 
+    /// How many milliseconds an empty consumer group waits for more members before its first
+    /// assignment [default: 3000]
+    #[arg(long, value_name = "MS")]
+    pub group_initial_rebalance_delay_ms: Option<u32>,
+
     /// How many clients each shard serves at the same time; it refuses more [default: 20000]
     #[arg(long, value_name = "N")]
     pub connections_max: Option<u32>,
@@ -259,6 +276,8 @@ impl RawConfig {
             || listens && is_other_list;
         let decides_page = self.page.is_some() || self.no_page.is_some();
         RawConfig {
+            dev: self.dev.or(below.dev),
+            ephemeral: self.ephemeral.or(below.ephemeral),
             node_id: self.node_id.or(below.node_id),
             cluster_id: self.cluster_id.or(below.cluster_id),
             peers: self.peers.or(below.peers),
@@ -289,6 +308,9 @@ impl RawConfig {
             journal_sync: self.journal_sync.or(below.journal_sync),
             no_auto_create_topics: self.no_auto_create_topics.or(below.no_auto_create_topics),
             default_partitions: self.default_partitions.or(below.default_partitions),
+            group_initial_rebalance_delay_ms: self
+                .group_initial_rebalance_delay_ms
+                .or(below.group_initial_rebalance_delay_ms),
             connections_max: self.connections_max.or(below.connections_max),
             connections_max_idle_ms: self.connections_max_idle_ms.or(below.connections_max_idle_ms),
             metrics: self.metrics.or(below.metrics),

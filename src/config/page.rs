@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::{ConfigError, RawConfig, http_address};
 
-const PORT_DEFAULT: u16 = 9088;
+pub(super) const PORT_DEFAULT: u16 = 9088;
 
 /// Where the page is served, and under which names.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -26,6 +26,7 @@ pub mod direct_file;
 pub mod disk_memory;
 pub mod disk_room;
 pub mod driver;
+pub mod ephemeral;
 pub mod executor;
 pub mod flush_task;
 pub mod frames;
@@ -55,6 +56,7 @@ pub mod socket;
 pub mod solo;
 pub mod strangers;
 pub mod sync_probe;
+pub mod systemd;
 #[cfg(test)]
 mod test_core;
 #[cfg(test)]

@@ -1,0 +1,77 @@
+//! Other defaults for tests and for containers. Whatever a person has set overrides them.
+
+use super::page::PORT_DEFAULT as PAGE_PORT;
+use super::{ByteSize, JOURNAL_CACHE_BYTES_MIN, JournalSync, RawConfig};
+
+/// The container image sets this variable to 1.
+pub const CONTAINER_VARIABLE: &str = "HUTONG_CONTAINER";
+
+/// Enough for about 140,000 keys in one round.
+const DEV_COMPACTION_MEMORY: ByteSize = ByteSize(4 << 20);
+
+impl RawConfig {
+    /// These settings with the defaults of `--dev`.
+    pub(super) fn for_dev(self) -> RawConfig {
+        self.on_one_shard().over(RawConfig {
+            journal_cache: Some(ByteSize(JOURNAL_CACHE_BYTES_MIN)),
+            compaction_memory: Some(DEV_COMPACTION_MEMORY),
+            // Measuring the disk would be most of the start.
+            journal_sync: Some(JournalSync::Dsync),
+            group_initial_rebalance_delay_ms: Some(0),
+            ..RawConfig::default()
+        })
+    }
+
+    /// These settings with the defaults for a container, whose loopback no mapped port reaches.
+    pub(super) fn for_container(mut self) -> RawConfig {
+        if self.listen.is_none() && self.listeners.is_none() && self.peers.is_none() {
+            self.listen = Some("0.0.0.0:9092".into());
+            if self.advertised_listeners.is_none() {
+                self.advertise.get_or_insert_with(|| "localhost".into());
+            }
+            self.page.get_or_insert_with(|| format!("0.0.0.0:{PAGE_PORT}"));
+        }
+        self.on_one_shard()
+    }
+
+    /// One shard needs one port. It isn't pinned, since all such nodes would choose the same CPU.
+    fn on_one_shard(mut self) -> RawConfig {
+        if self.cpus.is_none() {
+            self.no_pin.get_or_insert(true);
+            self.shards.get_or_insert(1);
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Config, CpuPlacement};
+    use super::*;
+
+    fn raw(text: &str) -> RawConfig {
+        RawConfig::from_text(text).unwrap()
+    }
+
+    #[test]
+    fn a_setting_beats_dev() {
+        let config = |text| Config::new(raw(text), &[0, 1, 2]).unwrap();
+        let dev = config("dev = true");
+        assert_eq!((dev.shards, dev.groups_of_new_dir()), (1, 1));
+        assert_eq!((dev.cpus, dev.initial_rebalance_delay_ms), (CpuPlacement::Unpinned, 0));
+        let set = config("dev = true\ncpus = '1-2'\ngroup.initial.rebalance.delay.ms = 7");
+        assert_eq!(set.cpus, CpuPlacement::Pinned(vec![1, 2]));
+        assert_eq!(set.initial_rebalance_delay_ms, 7);
+    }
+
+    #[test]
+    fn a_container_opens_its_ports_unless_it_is_told_where_to_listen() {
+        let config = |text| Config::new(raw(text).for_container(), &[0, 1]).unwrap();
+        let plain = config("");
+        assert_eq!((plain.shards, &plain.listeners[0].reach.advertise_host[..]), (1, "localhost"));
+        assert!(plain.page.unwrap().address.ip().is_unspecified());
+        assert_eq!(config("no-page = true").page, None);
+        assert_eq!(config("advertise = 'b1'").listeners[0].reach.advertise_host, "b1");
+        assert!(config("listen = '127.0.0.1:1'").page.unwrap().address.ip().is_loopback());
+    }
+}
