@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::{Resumption, WantsClientCert};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, ClientConnection, ConfigBuilder, RootCertStore};
 
 use super::mistakes::{explain, is_hang_up, mistake};
 use super::pem::Pem;
 use super::server::Handshake;
 use super::session::{RECORD_BYTES, Session};
-use super::verifiers::AnyHost;
+use super::verifiers::Servers;
 use super::{NODE_ALPN, provider};
 use crate::runtime::socket::Sender;
 
@@ -34,7 +35,10 @@ pub struct ClientSettings {
 
 /// Checked settings, from which connections are made.
 #[derive(Clone, Debug)]
-pub struct ClientTls(Arc<ClientConfig>);
+pub struct ClientTls {
+    config: Arc<ClientConfig>,
+    servers: Arc<Servers>,
+}
 
 impl ClientTls {
     /// Checks the settings.
@@ -43,43 +47,65 @@ impl ClientTls {
     /// A sentence that names the file with the mistake.
     pub fn new(settings: &ClientSettings) -> Result<ClientTls> {
         let roots = settings.ca.as_ref().map_or_else(system_roots, Pem::roots)?;
-        let verifier =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build()?;
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?;
-        let builder = match settings.skips_host_check {
-            true => {
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHost(verifier)))
-            }
-            false => builder.with_webpki_verifier(verifier),
-        };
-        let mut config = match &settings.identity {
+        let servers = Servers::new(roots, settings.skips_host_check)?;
+        ClientTls::trusting(servers, settings.identity.as_ref(), settings.resumes)
+    }
+
+    pub(super) fn trusting(servers: Servers, identity: Option<&(Pem, Pem)>, resumes: bool) -> Result<ClientTls> {
+        let servers = Arc::new(servers);
+        let builder = builder(provider(), servers.clone())?;
+        let mut config = match identity {
             Some((chain, key)) => {
                 let identity = SingleCertAndKey::from(chain.with_key(key)?);
                 builder.with_client_cert_resolver(Arc::new(identity))
             }
             None => builder.with_no_client_auth(),
         };
-        if !settings.resumes {
+        if !resumes {
             config.resumption = Resumption::disabled();
         }
-        Ok(ClientTls(Arc::new(config)))
+        Ok(ClientTls { config: Arc::new(config), servers })
+    }
+
+    /// A client that offers only the key exchange of this name, and resumes no sessions.
+    ///
+    /// # Errors
+    /// A sentence with the names that there are.
+    pub fn with_key_exchange(&self, name: &str) -> Result<ClientTls> {
+        let mut provider = Arc::unwrap_or_clone(provider());
+        let names: Vec<_> = provider.kx_groups.iter().map(|it| format!("{:?}", it.name())).collect();
+        let chosen = names.iter().position(|it| it.eq_ignore_ascii_case(name)).with_context(|| {
+            format!("there is no key exchange {name:?}: choose one of {}", names.join(", "))
+        })?;
+        provider.kx_groups = vec![provider.kx_groups[chosen]];
+        let mut config = builder(Arc::new(provider), self.servers.clone())?
+            .with_client_cert_resolver(self.config.client_auth_cert_resolver.clone());
+        config.resumption = Resumption::disabled();
+        Ok(ClientTls { config: Arc::new(config), ..self.clone() })
     }
 
     /// The same settings, for connections that ask to be taken as those of a node.
     pub fn as_node(&self) -> ClientTls {
-        let mut config = ClientConfig::clone(&self.0);
+        let mut config = ClientConfig::clone(&self.config);
         config.alpn_protocols = vec![NODE_ALPN.to_vec()];
-        ClientTls(Arc::new(config))
+        ClientTls { config: Arc::new(config), ..self.clone() }
     }
 
     /// Begins a handshake with a host, whose name must be in its certificate.
     pub fn begin(&self, host: &str) -> io::Result<Session> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|_| mistake(format!("no certificate can be for the host {host:?}")))?;
-        let tls = ClientConnection::new(self.0.clone(), name);
+        let tls = ClientConnection::new(self.config.clone(), name);
         tls.map(Session::new).map_err(|error| mistake(explain(&error)))
     }
+}
+
+fn builder(
+    provider: Arc<CryptoProvider>,
+    servers: Arc<Servers>,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(servers))
 }
 
 fn system_roots() -> Result<RootCertStore> {

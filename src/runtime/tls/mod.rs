@@ -8,6 +8,7 @@ pub mod client;
 pub mod https;
 pub mod mistakes;
 mod node;
+mod own_cluster;
 pub mod pem;
 mod reload;
 pub mod server;

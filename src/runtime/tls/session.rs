@@ -50,6 +50,12 @@ impl Session {
         self.tls.handshake_kind() == Some(HandshakeKind::Resumed)
     }
 
+    /// The names of the cipher suite and the key exchange, once they are agreed.
+    pub fn algorithms(&self) -> Option<String> {
+        let suite = self.tls.negotiated_cipher_suite()?.suite();
+        Some(format!("{suite:?} with {:?}", self.tls.negotiated_key_exchange_group()?.name()))
+    }
+
     /// Whether sealed bytes wait for [`Session::send`].
     pub fn wants_write(&self) -> bool {
         self.tls.wants_write()

@@ -1,24 +1,47 @@
-//! Two changes to how rustls checks certificates. Chains and signatures are always left to rustls.
+//! Changes to how rustls checks certificates. Chains and signatures are always left to rustls.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
 
+use super::provider;
 use crate::security::mapping::MappingRules;
 use crate::security::subject::subject_of;
 
-/// Checks everything about a server's certificate except the host that it is for.
+/// Checks a server's certificate. For a burst of connections, the chain is checked only once. That
+/// the server has the certificate's key is still checked in each handshake.
 #[derive(Debug)]
-pub struct AnyHost(pub Arc<WebPkiServerVerifier>);
+pub struct Servers {
+    chains: Arc<WebPkiServerVerifier>,
+    skips_host_check: bool,
+    known: Option<Vec<u8>>,
+    last_passed: Mutex<Option<Shown>>,
+}
 
-impl ServerCertVerifier for AnyHost {
+/// All that the check of a chain depends on. The time is in whole seconds.
+type Shown = (Vec<Vec<u8>>, ServerName<'static>, UnixTime);
+
+impl Servers {
+    /// With `skips_host_check`, a certificate for another host will do.
+    pub fn new(roots: RootCertStore, skips_host_check: bool) -> anyhow::Result<Servers> {
+        let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build()?;
+        Ok(Servers { chains, skips_host_check, known: None, last_passed: Mutex::default() })
+    }
+
+    /// Also trusts this very certificate, whoever has signed it and whichever host it is for.
+    pub fn and_exactly(self, certificate: Vec<u8>) -> Servers {
+        Servers { known: Some(certificate), ..self }
+    }
+}
+
+impl ServerCertVerifier for Servers {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -27,13 +50,21 @@ impl ServerCertVerifier for AnyHost {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.0.verify_server_cert(certificate, chain, host, ocsp, now) {
-            // rustls looks at the host last, so everything else was right.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            result => result,
+        let whole_chain = std::iter::once(certificate).chain(chain).map(|it| it.to_vec());
+        let shown = Some((whole_chain.collect(), host.to_owned(), now));
+        let last_passed = || self.last_passed.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.known.as_deref() != Some(&certificate[..]) && *last_passed() != shown {
+            match self.chains.verify_server_cert(certificate, chain, host, ocsp, now) {
+                // rustls looks at the host last, so everything else was right.
+                Err(Error::InvalidCertificate(
+                    CertificateError::NotValidForName
+                    | CertificateError::NotValidForNameContext { .. },
+                )) if self.skips_host_check => {}
+                result => _ = result?,
+            }
+            *last_passed() = shown;
         }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -42,7 +73,7 @@ impl ServerCertVerifier for AnyHost {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signed)
+        self.chains.verify_tls12_signature(message, certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -51,11 +82,11 @@ impl ServerCertVerifier for AnyHost {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signed)
+        self.chains.verify_tls13_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.chains.supported_verify_schemes()
     }
 }
 
@@ -129,5 +160,29 @@ impl ClientCertVerifier for Stricter {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.chains.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_passed_check_counts_for_no_other_certificate_host_or_time() {
+        let make = || rcgen::generate_simple_self_signed(["here".into()]).unwrap().cert;
+        let (trusted, foreign, mut roots) = (make(), make(), RootCertStore::empty());
+        roots.add(trusted.der().clone()).unwrap();
+        let servers = Servers::new(roots, false).unwrap();
+        let passes = |(certificate, host, at): (&rcgen::Certificate, &str, UnixTime)| {
+            let host = host.try_into().unwrap();
+            servers.verify_server_cert(certificate.der(), &[], &host, &[], at).is_ok()
+        };
+        let (now, late) = (UnixTime::now(), UnixTime::since_unix_epoch(Duration::MAX));
+        let right = (&trusted, "here", now);
+        for wrong in [(&foreign, "here", now), (&trusted, "there", now), (&trusted, "here", late)] {
+            assert_eq!([right, right, wrong, wrong].map(passes), [true, true, false, false]);
+        }
     }
 }
