@@ -77,7 +77,7 @@ impl Keys {
         let (keys, wishes) = Keys::new(rules, set);
         let reader = Reader { source, shared: keys.shared.clone(), last: None };
         let thread = std::thread::Builder::new().name("oauth-keys".into());
-        thread.spawn(move || reader.run(&wishes)).context("can't start the thread for keys")?;
+        thread.spawn(move || reader.run(|period| wishes.recv_timeout(period))).context("can't start the thread for keys")?;
         Ok(keys)
     }
 
@@ -133,7 +133,8 @@ struct Reader {
 }
 
 impl Reader {
-    fn run(mut self, wishes: &flume::Receiver<Option<Waiting>>) {
+    /// `next_wish` waits for a wish, but no longer than it is told.
+    fn run(mut self, mut next_wish: impl FnMut(Duration) -> Result<Option<Waiting>, RecvTimeoutError>) {
         let mut pause_ends = Instant::now();
         self.renew();
         loop {
@@ -141,7 +142,7 @@ impl Reader {
                 (KeySource::Url { .. }, Some(_)) => URL_PERIOD,
                 _ => SHORT_PERIOD,
             };
-            match wishes.recv_timeout(period) {
+            match next_wish(period) {
                 Ok(Some(waiting)) => {
                     std::thread::sleep(pause_ends.saturating_duration_since(Instant::now()));
                     self.renew();

@@ -1,6 +1,7 @@
 //! The work for security that a shard can't do in a turn, each on a thread of its own: [`logins`]
 //! checks passwords and tokens, [`keys`] reads the identity provider's keys, and [`audit_log`]
-//! writes the audit log. [`exposure`] warns of open listeners. A shard never waits for any of them.
+//! writes the audit log. `acl_mark` notes that ACLs are on, and [`exposure`] warns of open
+//! listeners. A shard never waits for any of them.
 
 use anyhow::Result;
 
@@ -9,6 +10,7 @@ use crate::config::security::exposure::Exposure;
 use crate::config::security::{BootstrapUser, Security};
 use crate::model::ids::ConnectionId;
 use crate::runtime::data_dir::random;
+use crate::runtime::journal_page::JournalPage;
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::tls::NodeTls;
 use crate::security::audit::AuditEvent;
@@ -16,13 +18,16 @@ use crate::security::check::{LoginCheck, Verdict};
 use crate::security::names::Mechanism;
 use crate::security::scram::{Credential, Hash, ITERATIONS_DEFAULT, SALT_BYTES};
 use crate::security::secret::Secret;
+use crate::shard::Shard;
 use crate::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess};
 
+mod acl_mark;
 pub mod audit_log;
 pub mod exposure;
 pub mod keys;
 pub mod logins;
 
+use acl_mark::AclMark;
 use audit_log::AuditLog;
 use keys::Keys;
 use logins::{Asker, Logins};
@@ -62,16 +67,18 @@ pub struct AccessHelpers {
     logins: Option<Logins>,
     keys: Option<Keys>,
     audit_log: Option<AuditLog>,
+    acl_mark: Option<AclMark>,
 }
 
 impl AccessHelpers {
     fn start(config: &Config) -> Result<AccessHelpers> {
         let Security { listeners, oauth, audit_log, .. } = &config.security;
+        let acl_mark = AclMark::start(config)?;
         let keys = oauth.clone().map(Keys::start).transpose()?;
         let has_plain = listeners.iter().any(|it| it.mechanisms.contains(&Mechanism::Plain));
         let logins = (has_plain || keys.is_some()).then(|| Logins::start(keys.clone()));
         let audit_log = audit_log.clone().map(|target| AuditLog::start(target, config.node_id));
-        Ok(AccessHelpers { logins: logins.transpose()?, keys, audit_log: audit_log.transpose()? })
+        Ok(AccessHelpers { logins: logins.transpose()?, keys, audit_log: audit_log.transpose()?, acl_mark })
     }
 
     /// Begins a check. The mailbox gets exactly one verdict for it.
@@ -85,6 +92,16 @@ impl AccessHelpers {
         match &self.logins {
             Some(logins) => logins.check(asker, check),
             None => asker.answer(Verdict::Refused("no listener has this mechanism".into())),
+        }
+    }
+
+    /// Keeps what the next start must know of a shard's catalog. It is called after each turn.
+    #[inline]
+    pub fn follow(&mut self, shard: &Shard<JournalPage>) {
+        if let Some(mark) = &mut self.acl_mark
+            && let Some(wanted) = shard.has_acls_and_other_nodes()
+        {
+            mark.keep(wanted);
         }
     }
 

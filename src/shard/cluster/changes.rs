@@ -33,6 +33,12 @@ impl Changes {
         self.done.extend(self.event(action));
     }
 
+    /// Whether finished changes wait for the audit log.
+    #[inline]
+    pub fn has_done(&self) -> bool {
+        !self.done.is_empty()
+    }
+
     /// Sends the finished changes to the audit log.
     pub fn give_out<P>(&mut self, outputs: &mut VecDeque<Output<P>>) {
         outputs.extend(self.done.drain(..).map(|event| Output::Audit(Box::new(event))));

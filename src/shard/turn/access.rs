@@ -120,11 +120,12 @@ impl<P: Page> Shard<P> {
         now: Now,
         work: impl FnOnce(&mut Self),
     ) {
-        if self.config.access.audit
-            && let Some(client) = self.sessions.client(connection).cloned()
-        {
-            self.control.changes.author = Some(self.login(now).audit.event("change", &client, ""));
-        }
+        let client = self.config.access.audit.then(|| self.sessions.client(connection).cloned());
+        self.with_author(client.flatten().as_deref(), now, work);
+    }
+
+    fn with_author(&mut self, author: Option<&Client>, now: Now, work: impl FnOnce(&mut Self)) {
+        self.control.changes.author = author.map(|it| self.login(now).audit.event("change", it, ""));
         work(self);
         self.control.changes.author = None;
     }
@@ -141,13 +142,22 @@ impl<P: Page> Shard<P> {
     pub(crate) fn tend_access(&mut self, now: Now) {
         let is_idle = self.access.followed == Some(self.control.catalog.access().version)
             && self.config.access.first_user.is_none()
-            && !self.config.access.audit
-            && self.access.deadline.is_none()
-            && self.quotas.next_deadline().is_none()
-            && self.sessions.is_idle();
-        if !is_idle {
+            && !self.sessions.has_denials()
+            && !self.control.changes.has_done();
+        self.access.deadline = self.next_access_deadline();
+        let is_due = |at: Time| at <= now.time || self.state == State::Stopping;
+        if !is_idle || self.access.deadline.is_some_and(is_due) {
             self.do_access_work(now);
         }
+    }
+
+    #[inline]
+    fn next_access_deadline(&self) -> Option<Time> {
+        let at = |deadline: Option<Time>| deadline.unwrap_or(Time::NEVER);
+        let first = at(self.sessions.next_deadline())
+            .min(at(self.quotas.next_deadline()))
+            .min(at(self.reported.next_deadline()));
+        (first != Time::NEVER).then_some(first)
     }
 
     #[inline(never)]
@@ -173,12 +183,7 @@ impl<P: Page> Shard<P> {
                 self.outputs.push_back(Output::SendShard { to, message });
             }
         }
-        let deadlines = [
-            self.sessions.next_deadline(),
-            self.quotas.next_deadline(),
-            self.reported.next_deadline(),
-        ];
-        self.access.deadline = deadlines.into_iter().flatten().min();
+        self.access.deadline = self.next_access_deadline();
     }
 
     /// Applies changed users, ACLs and quotas to the connections that are open.
@@ -207,18 +212,26 @@ impl<P: Page> Shard<P> {
         }
     }
 
+    /// Whether ACLs are on in a cluster of several nodes. Only the catalog's shard tells, once its
+    /// catalog is complete.
+    pub fn has_acls_and_other_nodes(&self) -> Option<bool> {
+        let catalog = &self.control.catalog;
+        (self.config.shard == CATALOG_SHARD && self.control.has_catalog())
+            .then(|| catalog.access().authorizer && catalog.layout().nodes.len() > 1)
+    }
+
     /// What an operator should know about the way in which the catalog and the options combine.
     fn access_warning(&self) -> Option<&'static str> {
         let (catalog, config) = (&self.control.catalog, &self.config.access);
         let access = catalog.access();
-        let has_others = catalog.layout().nodes.len() > 1;
+        let needs_certificates = self.has_acls_and_other_nodes() == Some(true);
         let has_users = !access.users.is_empty() || !config.super_users.is_empty();
         if config.first_user.is_some() && catalog.level() < ACCESS_LEVEL {
             Some(
                 "--bootstrap-user waits for cluster level 2: run 'hutong cluster upgrade' over a \
                  listener without a login",
             )
-        } else if access.authorizer && has_others && config.peers != PeerSecurity::Required {
+        } else if needs_certificates && config.peers != PeerSecurity::Required {
             Some(
                 "ACLs are on, so nodes without a certificate are refused: start this node with \
                  --peer-security required",
@@ -261,11 +274,10 @@ impl<P: Page> Shard<P> {
         }
         let (principal, host) = ("--bootstrap-user".into(), String::new());
         let operator = Client { principal, host, listener: ListenerId(0) };
-        let author = self.login(now).audit.event("change", &operator, "");
-        self.control.changes.author = self.config.access.audit.then_some(author);
-        let (waiter, groups) = (CommandWaiter::FirstUser { at: now.time }, &mut self.groups);
-        self.control.propose(command, waiter, &self.cluster, groups, &mut self.outputs);
-        self.control.changes.author = None;
+        self.with_author(self.config.access.audit.then_some(&operator), now, |shard| {
+            let (waiter, groups) = (CommandWaiter::FirstUser { at: now.time }, &mut shard.groups);
+            shard.control.propose(command, waiter, &shard.cluster, groups, &mut shard.outputs);
+        });
         self.again = true;
     }
 

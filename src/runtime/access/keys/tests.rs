@@ -53,6 +53,32 @@ fn one_login_waits_for_new_keys_and_old_keys_outlive_a_failure() {
     assert!(start().unwrap_err().is::<ConfigError>());
 }
 
+fn answer_once(server: &TcpListener, answer: &str) {
+    let (mut stream, _) = server.accept().unwrap();
+    BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+    let _ = write!(stream, "HTTP/1.1 {answer}");
+}
+
+#[test]
+fn keys_are_read_at_intervals_and_sooner_after_a_failure() {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/keys", server.local_addr().unwrap());
+    let (old, new) = (Signer::new("old"), Signer::new("new"));
+    let only = |signer: &Signer| format!("200 OK\r\n\r\n{}", json!({ "keys": [signer.public] }));
+    let answers = [only(&old), "503 Unavailable\r\n\r\n".into(), only(&new)];
+    std::thread::spawn(move || answers.iter().for_each(|answer| answer_once(&server, answer)));
+
+    let shared = Keys::new(rules(), KeySet::default()).0.shared;
+    let source = KeySource::Url { url, is_loopback: true };
+    let is_known = |signer: &Signer| shared.check(&signer.token(json!({})), NOW).is_ok();
+    let mut waits = Vec::new();
+    Reader { source, shared: shared.clone(), last: None }.run(|period| {
+        waits.push((period.as_secs(), is_known(&old), is_known(&new)));
+        Err(if waits.len() < 3 { RecvTimeoutError::Timeout } else { RecvTimeoutError::Disconnected })
+    });
+    assert_eq!(waits, [(300, true, false), (10, true, false), (300, false, true)]);
+}
+
 #[test]
 fn a_provider_can_not_redirect_or_send_too_much_or_stay_silent() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -60,11 +86,7 @@ fn a_provider_can_not_redirect_or_send_too_much_or_stay_silent() {
     let large = format!("200 OK\r\n\r\n{}", " ".repeat(SECURITY_FILE_BYTES_MAX + 1));
     for (answer, part) in [("302 Found\r\nLocation: /other\r\n\r\n", "302"), (&large, "limit")] {
         let said = std::thread::scope(|scope| {
-            scope.spawn(|| {
-                let (mut stream, _) = server.accept().unwrap();
-                BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-                let _ = write!(stream, "HTTP/1.1 {answer}");
-            });
+            scope.spawn(|| answer_once(&server, answer));
             https::get(&url, true, Duration::from_secs(60)).unwrap_err()
         });
         assert!(said.contains(part), "{said}");

@@ -123,10 +123,12 @@ impl<P> Login<'_, P> {
         let connection = token.ticket.connection;
         let Some(exchange) = self.exchange(connection) else { return };
         exchange.proof = proof;
-        if self.check_of(connection).is_some() {
-            self.connections.hold(token.ticket);
+        let Some(check) = self.check_of(connection) else { return };
+        self.connections.hold(token.ticket);
+        if self.checks.under_way < LOGIN_CHECKS_MAX && self.checks.waiting.is_empty() {
+            self.start_check(connection, check);
+        } else {
             self.checks.waiting.push_back(connection);
-            self.start_checks();
         }
     }
 
@@ -154,11 +156,16 @@ impl<P> Login<'_, P> {
         while self.checks.under_way < LOGIN_CHECKS_MAX
             && let Some(connection) = self.checks.waiting.pop_front()
         {
-            if let Some(check) = self.check_of(connection).map(Box::new) {
-                self.checks.under_way += 1;
-                self.audit.outputs.push_back(Output::CheckLogin { connection, check });
+            // Another connection may have proved the same password meanwhile.
+            if let Some(check) = self.check_of(connection) {
+                self.start_check(connection, check);
             }
         }
+    }
+
+    fn start_check(&mut self, connection: ConnectionId, check: LoginCheck) {
+        self.checks.under_way += 1;
+        self.audit.outputs.push_back(Output::CheckLogin { connection, check: Box::new(check) });
     }
 
     /// Forgets a closed connection. A client that doesn't wait for its check has failed: the wait

@@ -54,7 +54,7 @@ impl Sessions {
         match (is_open, control.catalog.access().authorizer) {
             (true, false) => Trust::FULL,
             // This is the catalog of a checkpoint. ACLs may have been turned off since, and only
-            // other nodes can tell.
+            // other nodes can tell. If they were on at the last stop, the node hasn't started.
             (true, true) if !control.has_catalog() => Trust { as_node: true, operations: 0 },
             _ => Trust::NONE,
         }

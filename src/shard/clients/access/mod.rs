@@ -208,10 +208,10 @@ impl Sessions {
         self.get(connection).filter(is_known).map(|session| &session.client)
     }
 
-    /// Whether there are no deadlines, and no denials to report.
+    /// Whether there are denials to report.
     #[inline]
-    pub fn is_idle(&mut self) -> bool {
-        self.deadlines.is_empty() && self.denials.get_mut().is_empty()
+    pub fn has_denials(&mut self) -> bool {
+        !self.denials.get_mut().is_empty()
     }
 
     /// Takes the denials since the last call.

@@ -236,3 +236,36 @@ impl Quotas {
         self.meters.get(&connection)?.budgets[key as usize]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::access::quota::{Entity, Rate};
+
+    #[test]
+    fn beyond_the_limit_of_budgets_all_client_ids_of_a_user_share_one() {
+        let (mut access, key) = (Access::default(), QuotaKey::ProducedBytes);
+        let each_client = Entity([Name::Default, Name::Default, Name::Absent]);
+        access.quotas.insert(each_client, [(key, Rate(1.0))].into());
+        // Spends three seconds, and returns the seconds of debt. One second is free.
+        let spend = |quotas: &mut Quotas, user, client_id, now| {
+            let budget = Budget::of(&access, key, [user, client_id, ""]).unwrap();
+            quotas.spend_here(budget, budget.cost(3), now);
+            quotas.debt_of(budget, now).as_secs()
+        };
+        let (quotas, now) = (&mut Quotas::default(), Time(0));
+        assert_eq!(spend(quotas, "eve", "early", now), 2);
+        for other in 1..QUOTA_BUDGETS_MAX as u64 {
+            quotas.note_spent(other * (OWNER_BITS + 1), BURST, now);
+        }
+        assert_eq!(["a", "b", "c"].map(|id| spend(quotas, "eve", id, now)), [2, 5, 8]);
+        assert_eq!(spend(quotas, "ann", "a", now), 2, "another user doesn't pay for them");
+        assert_eq!(spend(quotas, "eve", "early", now), 5, "an older budget stays apart");
+        assert_eq!(quotas.spent_until.len(), QUOTA_BUDGETS_MAX + 2);
+        assert_eq!(quotas.take_untold(now).unwrap().len(), 3);
+
+        let later = now + PAUSE_MAX;
+        assert_eq!(["a", "b"].map(|id| spend(quotas, "eve", id, later)), [2, 2]);
+        assert_eq!(quotas.spent_until.len(), 2);
+    }
+}
