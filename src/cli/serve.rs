@@ -1,7 +1,7 @@
 //! The `hutong serve` command: runs a node until a signal stops it.
 
 use crate::config::{Config, ServeArgs};
-use crate::runtime::{logging, node};
+use crate::runtime::{ephemeral, logging, node};
 
 /// Runs a node.
 ///
@@ -16,5 +16,5 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
             "--io-memory has no effect: disk buffers take what they need. Remove the option"
         );
     }
-    node::run(&config)
+    ephemeral::around(config, node::run)
 }

@@ -112,6 +112,7 @@ pub async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Mi
         // report.
         if let Some(shard) = core.shard() {
             io.answer(shard);
+            io.access.borrow_mut().follow(shard);
         }
         io.end_outputs(now.time, core.released() - released);
         if io.inbox.take_more_to_read() {

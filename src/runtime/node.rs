@@ -38,6 +38,7 @@ use crate::runtime::segment_files::FileHelper;
 use crate::runtime::segment_source::DirSource;
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::sync_probe;
+use crate::runtime::systemd::tell_started;
 use crate::security::names::Protocol;
 use crate::shard::boundary::access::AccessConfig;
 use crate::shard::{Endpoint, Endpoints, NodeAddress, Shard, ShardConfig};
@@ -89,7 +90,10 @@ pub fn run(config: &Config) -> Result<()> {
     let security = NodeSecurity::start(config)?;
     let (news, inbox) = flume::unbounded();
     start_signals(signals, news.clone(), security.clone())?;
-    let ask = |config: &Config| join::ask_to_join(config, &security.tls, || !inbox.is_empty());
+    let ask = |config: &Config| {
+        tell_started();
+        join::ask_to_join(config, &security.tls, || !inbox.is_empty())
+    };
     // This is never dropped. Its lock must outlive every thread that writes, and those end with the
     // process.
     let opened = DataDir::open(config, ask)?;
@@ -160,6 +164,8 @@ fn tell_of_peers(config: &Config, dir: &DataDir) {
     if nodes.len() < 2 {
         return;
     }
+    // `systemctl start` must not wait for other machines.
+    tell_started();
     tracing::info!(
         "node {} of the cluster {}: {}; it serves once a majority of them runs",
         config.node_id,
@@ -353,6 +359,7 @@ fn wait(
                 ready += 1;
                 if ready == mailboxes.len() {
                     eprintln!("{}", ready_line(config, first));
+                    tell_started();
                 }
             }
             News::Shard(_, Milestone::Stopped) => running -= 1,
