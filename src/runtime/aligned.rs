@@ -1,38 +1,75 @@
 //! Aligned memory and O_DIRECT files, for ordinary threads that create and probe files.
 
+use std::ffi::c_void;
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::num::NonZero;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::ptr::NonNull;
 
 use nix::libc;
+use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap_anonymous, munmap};
 
 use crate::limits::ENTRY_ALIGN_BYTES;
 
+const HUGE_PAGE_BYTES: usize = 2 << 20;
+
 /// Zeroed memory that is aligned for O_DIRECT.
 pub struct AlignedMemory {
-    memory: Vec<u8>,
-    start: usize,
+    mapping: NonNull<c_void>,
+    mapped: NonZero<usize>,
+    start: *mut u8,
     bytes: usize,
 }
+
+// SAFETY: the mapping belongs to this value alone, and only changes through `&mut self`.
+unsafe impl Send for AlignedMemory {}
+unsafe impl Sync for AlignedMemory {}
 
 impl AlignedMemory {
     /// This many zero bytes, which must be a multiple of the alignment.
     pub fn zeroed(bytes: usize) -> AlignedMemory {
+        AlignedMemory::map(bytes, ENTRY_ALIGN_BYTES)
+    }
+
+    /// The same in huge pages, if the system has them. It takes at least 2 MiB once it is used, but
+    /// a disk may move it several times as fast (`kernel-notes/011-*`).
+    pub fn huge(bytes: usize) -> AlignedMemory {
+        let memory = AlignedMemory::map(bytes, HUGE_PAGE_BYTES);
+        // SAFETY: the advice changes no content. A system without huge pages refuses it.
+        let _ = unsafe { madvise(memory.mapping, memory.mapped.get(), MmapAdvise::MADV_HUGEPAGE) };
+        memory
+    }
+
+    fn map(bytes: usize, page: usize) -> AlignedMemory {
         assert!(bytes.is_multiple_of(ENTRY_ALIGN_BYTES), "O_DIRECT moves whole blocks");
-        let memory = vec![0; bytes + ENTRY_ALIGN_BYTES];
-        let start = memory.as_ptr().align_offset(ENTRY_ALIGN_BYTES);
-        AlignedMemory { memory, start, bytes }
+        let mapped = NonZero::new(bytes.next_multiple_of(page) + page).expect("a page has bytes");
+        let (access, flags) = (ProtFlags::PROT_READ | ProtFlags::PROT_WRITE, MapFlags::MAP_PRIVATE);
+        // SAFETY: a new mapping at an address of the kernel's choice touches nothing that is there.
+        let mapping = unsafe { mmap_anonymous(None, mapped, access, flags) };
+        let mapping = mapping.expect("the system has no memory");
+        let start = mapping.as_ptr().cast::<u8>().map_addr(|at| at.next_multiple_of(page));
+        AlignedMemory { mapping, mapped, start, bytes }
     }
 
     /// The content.
     pub fn bytes(&self) -> &[u8] {
-        &self.memory[self.start..self.start + self.bytes]
+        // SAFETY: these bytes lie within the mapping, and anonymous memory begins as zeros.
+        unsafe { std::slice::from_raw_parts(self.start, self.bytes) }
     }
 
     /// The content, to be changed.
     pub fn bytes_mut(&mut self) -> &mut [u8] {
-        &mut self.memory[self.start..self.start + self.bytes]
+        // SAFETY: as in `bytes`, and it is borrowed for as long.
+        unsafe { std::slice::from_raw_parts_mut(self.start, self.bytes) }
+    }
+}
+
+impl Drop for AlignedMemory {
+    fn drop(&mut self) {
+        // SAFETY: it was mapped with this length, and nothing borrows it any more.
+        let _ = unsafe { munmap(self.mapping, self.mapped.get()) };
     }
 }
 
