@@ -65,6 +65,8 @@ pub struct Cluster {
     seed: Connection,
     connections: BTreeMap<i32, Connection>,
     brokers: BTreeMap<i32, Endpoint>,
+    /// Addresses that count instead of those in the metadata.
+    detours: BTreeMap<i32, Endpoint>,
     controller: Option<i32>,
 }
 
@@ -83,16 +85,34 @@ impl Cluster {
         let seed = Connection::open_first_as(bootstrap, timeout, login)?;
         let (connections, brokers) = (BTreeMap::new(), BTreeMap::new());
         let (login, bootstrap) = (login.clone(), bootstrap.to_vec());
-        Ok(Cluster { timeout, login, bootstrap, seed, connections, brokers, controller: None })
+        Ok(Cluster {
+            timeout,
+            login,
+            bootstrap,
+            seed,
+            connections,
+            brokers,
+            detours: BTreeMap::new(),
+            controller: None,
+        })
     }
 
     /// Asks for these topics, or for all, and remembers the brokers that the answer names.
     pub fn metadata(&mut self, topics: Option<&[String]>) -> anyhow::Result<MetadataResponse> {
+        // Looking at a topic must not create it.
+        self.ask_metadata(topics, false)
+    }
+
+    /// Like [`metadata`](Cluster::metadata). With `create`, the cluster may make missing topics.
+    pub fn ask_metadata(
+        &mut self,
+        topics: Option<&[String]>,
+        create: bool,
+    ) -> anyhow::Result<MetadataResponse> {
         let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
         let request = MetadataRequest::default()
             .with_topics(topics.map(|names| names.iter().map(named).collect()))
-            // Looking at a topic must not create it.
-            .with_allow_auto_topic_creation(false);
+            .with_allow_auto_topic_creation(create);
         self.replace_broken_seed()?;
         let answer = self.seed.send(&request)?;
         if answer.error_code != 0 {
@@ -114,7 +134,8 @@ impl Cluster {
     /// Turns to another broker if the one that tells the metadata has failed.
     fn replace_broken_seed(&mut self) -> anyhow::Result<()> {
         let Some(failed) = self.seed.broken_at() else { return Ok(()) };
-        let mut known: Vec<_> = self.brokers.values().chain(&self.bootstrap).cloned().collect();
+        let brokers = self.brokers.iter().map(|(id, at)| self.detours.get(id).unwrap_or(at));
+        let mut known: Vec<_> = brokers.chain(&self.bootstrap).cloned().collect();
         known.sort_by_key(|at| (at.host == failed.host, at == failed));
         self.seed = Connection::open_first_as(&known, self.timeout, &self.login)?;
         Ok(())
@@ -123,15 +144,22 @@ impl Cluster {
     /// The connection to a broker that the metadata named.
     pub fn broker(&mut self, id: i32) -> anyhow::Result<&mut Connection> {
         if !self.connections.contains_key(&id) {
-            let at = self
-                .brokers
-                .get(&id)
-                .ok_or_else(|| anyhow!("the cluster names broker {id} but not its address"))?;
-            let connection = Connection::open_as(at, self.timeout, &self.login)
-                .with_context(|| format!("the cluster says that broker {id} is at {at}"))?;
+            let connection = self.dialer(id)?.open()?;
             self.connections.insert(id, connection);
         }
         self.connections.get_mut(&id).ok_or_else(|| anyhow!("broker {id} is gone"))
+    }
+
+    /// Makes new connections to a broker go to this address, whichever it advertises.
+    pub fn reach_at(&mut self, broker: i32, at: Endpoint) {
+        self.detours.insert(broker, at);
+    }
+
+    /// What it takes to make further connections to a broker that the metadata named.
+    pub fn dialer(&self, id: i32) -> anyhow::Result<Dialer> {
+        let at = self.detours.get(&id).or(self.brokers.get(&id)).cloned();
+        let at = at.ok_or_else(|| anyhow!("the cluster names broker {id} but not its address"))?;
+        Ok(Dialer { id, at, timeout: self.timeout, login: self.login.clone() })
     }
 
     /// The connection to the controller that the cluster last named. If there is none, as during an
@@ -184,6 +212,22 @@ impl Cluster {
     /// A connection to any broker.
     pub fn any(&mut self) -> &mut Connection {
         &mut self.seed
+    }
+}
+
+/// Connects to one broker, from any thread.
+pub struct Dialer {
+    id: i32,
+    at: Endpoint,
+    timeout: Duration,
+    login: Login,
+}
+
+impl Dialer {
+    /// Connects and logs in.
+    pub fn open(&self) -> anyhow::Result<Connection> {
+        Connection::open_as(&self.at, self.timeout, &self.login)
+            .with_context(|| format!("the cluster says that broker {} is at {}", self.id, self.at))
     }
 }
 

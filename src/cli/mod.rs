@@ -15,6 +15,7 @@ pub mod client;
 mod client_tests;
 pub mod cluster;
 mod cluster_cmd;
+mod consume;
 mod doctor;
 mod group;
 mod journal;
@@ -22,9 +23,11 @@ pub mod login;
 mod man;
 mod output;
 mod page;
+mod produce;
 mod quota;
 mod records;
 mod serve;
+pub mod signals;
 mod top;
 mod topic;
 mod user;
@@ -56,11 +59,12 @@ struct FoundBad;
     about = "A message broker for Linux that speaks Kafka",
     long_about = "A message broker for Linux: one shard per core, durable on a majority, and it \
                   speaks Kafka, so every Kafka client and tool works with it.\n\n\
-                  Find out what this host can do, start a broker, and in another terminal make a \
-                  topic:\n\n  \
+                  Find out what this host can do, start a broker, and in another terminal send a \
+                  record through it:\n\n  \
                   hutong doctor\n  \
                   hutong serve\n  \
-                  hutong topic create orders --partitions 8",
+                  echo hello | hutong produce orders\n  \
+                  hutong consume orders --until-end",
     after_long_help = "HUTONG_BOOTSTRAP=HOST:PORT in the environment stands for --bootstrap. \
                        HUTONG_USER, HUTONG_PASSWORD and HUTONG_SSL_CA hold a login, or \
                        HUTONG_COMMAND_CONFIG names a file with one.\n\n\
@@ -76,6 +80,8 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     Serve(Box<ServeArgs>),
+    Produce(produce::ProduceArgs),
+    Consume(consume::ConsumeArgs),
     Topic(topic::TopicArgs),
     Group(group::GroupArgs),
     Cluster(cluster_cmd::ClusterArgs),
@@ -127,6 +133,8 @@ pub fn main() -> ExitCode {
 fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Serve(args) => serve::run(*args),
+        Command::Produce(args) => produce::run(args),
+        Command::Consume(args) => consume::run(&args),
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
         Command::Cluster(args) => cluster_cmd::run(&args),

@@ -12,10 +12,14 @@ pub struct StdoutClosed;
 /// Writes `text` to standard output as it is.
 pub fn print(text: &str) -> anyhow::Result<()> {
     let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Ok(()) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(StdoutClosed.into()),
-        Err(error) => Err(anyhow::Error::new(error).context("can't write to standard output")),
+    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).map_err(write_failure)
+}
+
+/// The error for a write to standard output that has failed.
+pub fn write_failure(error: io::Error) -> anyhow::Error {
+    match error.kind() {
+        ErrorKind::BrokenPipe => StdoutClosed.into(),
+        _ => anyhow::Error::new(error).context("can't write to standard output"),
     }
 }
 

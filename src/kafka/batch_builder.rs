@@ -1,7 +1,12 @@
-//! Builds uncompressed record batches, for tests, tools and the broker's own records.
+//! Builds record batches, for tests, tools and the broker's own records.
 
+use std::io;
+
+use super::compression::compress;
 use super::crc::crc32c;
-use super::record_batch::{ATTRIBUTES_AT, BATCH_HEADER_BYTES, CRC_AT, LENGTH_PREFIX_BYTES};
+use super::record_batch::{
+    ATTRIBUTES_AT, BATCH_HEADER_BYTES, CODEC_NONE, CRC_AT, LENGTH_PREFIX_BYTES,
+};
 
 /// The producer of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +35,9 @@ pub struct NewRecord<'a> {
     pub timestamp_delta_ms: i64,
 }
 
+/// The name of a header, and its value or null.
+pub type NewHeader = (Vec<u8>, Option<Vec<u8>>);
+
 /// Builds a valid uncompressed batch of (key, value) records. All of them have the timestamp
 /// `base_timestamp`. The base offset is 0, and the leader epoch is -1.
 pub fn build_batch(
@@ -42,7 +50,7 @@ pub fn build_batch(
         value: Some(value),
         timestamp_delta_ms: 0,
     });
-    build(records, base_timestamp, producer)
+    build(records.map(|record| (record, &[][..])), base_timestamp, producer)
 }
 
 /// The same for records with their own timestamps, which may also have null values.
@@ -51,11 +59,28 @@ pub fn build_timed_batch(
     base_timestamp: i64,
     producer: Producer,
 ) -> Vec<u8> {
-    build(records.iter().copied(), base_timestamp, producer)
+    build(records.iter().map(|record| (*record, &[][..])), base_timestamp, producer)
+}
+
+/// The same for records with headers, compressed with `codec`.
+pub fn build_full_batch<'a>(
+    records: impl Iterator<Item = (NewRecord<'a>, &'a [NewHeader])>,
+    base_timestamp: i64,
+    producer: Producer,
+    codec: u8,
+) -> io::Result<Vec<u8>> {
+    let plain = build(records, base_timestamp, producer);
+    if codec == CODEC_NONE {
+        return Ok(plain);
+    }
+    let mut batch = plain[..BATCH_HEADER_BYTES].to_vec();
+    batch[ATTRIBUTES_AT + 1] = codec;
+    compress(codec, &plain[BATCH_HEADER_BYTES..], &mut batch)?;
+    Ok(with_length_and_crc(batch))
 }
 
 fn build<'a>(
-    records: impl Iterator<Item = NewRecord<'a>>,
+    records: impl Iterator<Item = (NewRecord<'a>, &'a [NewHeader])>,
     base_timestamp: i64,
     producer: Producer,
 ) -> Vec<u8> {
@@ -63,16 +88,14 @@ fn build<'a>(
     let mut record_bytes = Vec::new();
     let mut count = 0i32;
     let mut max_timestamp = base_timestamp;
-    for record in records {
+    for (record, headers) in records {
         record_bytes.clear();
-        put_record(&mut record_bytes, &record, count);
+        put_record(&mut record_bytes, &record, headers, count);
         put_varint(&mut batch, record_bytes.len() as i64);
         batch.extend_from_slice(&record_bytes);
         max_timestamp = max_timestamp.max(base_timestamp + record.timestamp_delta_ms);
         count += 1;
     }
-    let length = (batch.len() - LENGTH_PREFIX_BYTES) as i32;
-    batch[8..12].copy_from_slice(&length.to_be_bytes());
     batch[12..16].copy_from_slice(&(-1i32).to_be_bytes());
     batch[16] = 2;
     batch[23..27].copy_from_slice(&(count - 1).to_be_bytes());
@@ -82,22 +105,34 @@ fn build<'a>(
     batch[51..53].copy_from_slice(&producer.epoch.to_be_bytes());
     batch[53..57].copy_from_slice(&producer.base_sequence.to_be_bytes());
     batch[57..61].copy_from_slice(&count.to_be_bytes());
+    with_length_and_crc(batch)
+}
+
+fn with_length_and_crc(mut batch: Vec<u8>) -> Vec<u8> {
+    let length = (batch.len() - LENGTH_PREFIX_BYTES) as i32;
+    batch[8..12].copy_from_slice(&length.to_be_bytes());
     let crc = crc32c(&batch[ATTRIBUTES_AT..]);
     batch[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
     batch
 }
 
-fn put_record(out: &mut Vec<u8>, record: &NewRecord<'_>, offset_delta: i32) {
+fn put_record(out: &mut Vec<u8>, record: &NewRecord<'_>, headers: &[NewHeader], offset_delta: i32) {
     // The attributes of a single record have no meaning yet.
     out.push(0);
     put_varint(out, record.timestamp_delta_ms);
     put_varint(out, i64::from(offset_delta));
-    for field in [record.key, record.value] {
-        put_varint(out, field.map_or(-1, |bytes| bytes.len() as i64));
-        out.extend_from_slice(field.unwrap_or_default());
+    put_field(out, record.key);
+    put_field(out, record.value);
+    put_varint(out, headers.len() as i64);
+    for (name, value) in headers {
+        put_field(out, Some(name));
+        put_field(out, value.as_deref());
     }
-    // The record has no headers.
-    put_varint(out, 0);
+}
+
+fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
+    put_varint(out, field.map_or(-1, |bytes| bytes.len() as i64));
+    out.extend_from_slice(field.unwrap_or_default());
 }
 
 /// Appends a signed varint. It uses zigzag encoding, so that small negative numbers are short as

@@ -20,6 +20,7 @@ pub mod fetch;
 pub mod frame;
 pub mod header;
 pub mod leader_hint;
+pub mod partitioner;
 pub mod produce;
 mod produce_response;
 pub mod record_batch;

@@ -1,1 +1,101 @@
-//! Tests.
+//! Tests `hutong produce` and `hutong consume` against real nodes. This file runs the commands.
+
+mod faults;
+mod forms;
+mod groups;
+
+use std::fs::File;
+use std::io::Write;
+use std::ops::Range;
+use std::process::{Child, Command, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::broker::{Scratch, kill_with_test, wait_until};
+use crate::group_members::PATIENCE;
+
+/// A command that runs, with its output in files.
+struct Tool {
+    child: Child,
+    dir: Scratch,
+}
+
+impl Tool {
+    /// `line` is split at spaces.
+    fn start(bootstrap: &str, line: &str) -> Tool {
+        Tool::start_into(bootstrap, line, None)
+    }
+
+    fn start_into(bootstrap: &str, line: &str, output: Option<Stdio>) -> Tool {
+        let dir = Scratch::new();
+        let file = |name| File::create(dir.path.join(name)).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+        command.args(line.split_whitespace()).args(["--bootstrap", bootstrap]);
+        command.stdin(Stdio::piped()).stdout(output.unwrap_or(file("out").into()));
+        kill_with_test(command.stderr(file("err")));
+        Tool { child: command.spawn().unwrap(), dir }
+    }
+
+    fn feed(&mut self, input: impl AsRef<[u8]>) -> &mut Tool {
+        // A command that refuses its input doesn't read the rest.
+        let _ = self.child.stdin.as_mut().unwrap().write_all(input.as_ref());
+        self
+    }
+
+    fn printed(&self) -> String {
+        std::fs::read_to_string(self.dir.path.join("out")).unwrap()
+    }
+
+    fn said(&self) -> String {
+        std::fs::read_to_string(self.dir.path.join("err")).unwrap()
+    }
+
+    fn wait_for_lines(&self, count: usize) {
+        wait_until("the lines are printed", PATIENCE, || self.printed().lines().count() >= count);
+    }
+
+    /// Ends the input, expects this exit code, and returns the output.
+    fn ends_with(&mut self, code: i32) -> String {
+        drop(self.child.stdin.take());
+        wait_until("the command ends", PATIENCE, || self.child.try_wait().unwrap().is_some());
+        assert_eq!(self.child.wait().unwrap().code(), Some(code), "{}", self.said());
+        self.printed()
+    }
+
+    fn interrupt(&mut self) -> String {
+        kill(Pid::from_raw(self.child.id() as i32), Signal::SIGINT).unwrap();
+        self.ends_with(0)
+    }
+}
+
+impl Drop for Tool {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// The output of a command that must succeed.
+fn run(bootstrap: &str, line: &str) -> String {
+    Tool::start(bootstrap, line).ends_with(0)
+}
+
+fn produce(bootstrap: &str, line: &str, input: impl AsRef<[u8]>) -> String {
+    Tool::start(bootstrap, &format!("produce {line}")).feed(input).ends_with(0)
+}
+
+fn consume(bootstrap: &str, line: &str) -> String {
+    run(bootstrap, &format!("consume {line} --until-end"))
+}
+
+/// Lines such as `7:7`, which `-K :` spreads over the partitions.
+fn keyed(numbers: Range<usize>) -> String {
+    numbers.map(|number| format!("{number}:{number}\n")).collect()
+}
+
+fn sorted_numbers(lines: &str) -> Vec<usize> {
+    let mut numbers: Vec<_> = lines.lines().map(|line| line.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    numbers
+}

@@ -4,6 +4,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::cli::output::printable;
+use crate::kafka::error_code::ErrorCode;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{said}")]
+struct ServerError {
+    code: i16,
+    said: String,
+}
 
 /// Kafka's name of an error code, as its documentation spells it.
 pub fn error_name(code: i16) -> String {
@@ -44,8 +52,13 @@ pub fn server_error(code: i16, message: Option<&StrBytes>) -> String {
 
 /// Turns the error code of a response into a result.
 pub(in crate::cli) fn check(code: i16, message: Option<&StrBytes>) -> anyhow::Result<()> {
-    anyhow::ensure!(code == 0, "{}", server_error(code, message));
+    anyhow::ensure!(code == 0, ServerError { code, said: server_error(code, message) });
     Ok(())
+}
+
+/// The code behind an error of [`check`].
+pub(in crate::cli) fn code_of(error: &anyhow::Error) -> Option<ErrorCode> {
+    error.downcast_ref::<ServerError>().map(|error| ErrorCode(error.code))
 }
 
 fn cure(code: i16) -> Option<String> {

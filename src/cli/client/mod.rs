@@ -22,7 +22,7 @@ use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Message, Request, StrBytes, VersionRange,
 };
 
-pub(super) use codes::check;
+pub(super) use codes::{check, code_of};
 pub use codes::{error_name, explained, server_error};
 
 use super::login::Login;
@@ -210,6 +210,11 @@ impl Connection {
     /// The broker's address, if the last request got no response. The next one connects anew.
     pub fn broken_at(&self) -> Option<&Endpoint> {
         self.is_broken.then_some(&self.at)
+    }
+
+    /// Gives later responses this much time.
+    pub fn with_timeout(self, timeout: Duration) -> Connection {
+        Connection { timeout, ..self }
     }
 
     /// The stream, for a caller that writes its own frames.

@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
-use bytes::{Buf, Bytes};
 use kafka_protocol::messages::consumer_group_describe_response as modern;
 use kafka_protocol::messages::describe_groups_response as classic;
-use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, TopicName,
-};
-use kafka_protocol::protocol::{Decodable, Message};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, TopicName};
 
 use super::super::client::explained;
 use super::super::cluster::Cluster;
 use super::coordinator::{ask, coordinator, group_id};
+use super::member_data::assigned;
 
 /// The protocol type of consumers. Other clients may use any other word.
 const CONSUMER: &str = "consumer";
@@ -144,35 +141,5 @@ fn of_classic(group: classic::DescribedGroup) -> ConsumerGroup {
         protocol_type: group.protocol_type.to_string(),
         assignor: group.protocol_data.to_string(),
         epoch: None,
-    }
-}
-
-/// The partitions in an assignment. There are none if it can't be decoded.
-pub fn assigned(assignment: &Bytes) -> Vec<(TopicName, i32)> {
-    let mut bytes = assignment.clone();
-    if bytes.remaining() < 2 {
-        return Vec::new();
-    }
-    // Later versions only add fields at the end.
-    let version = bytes.get_i16().min(ConsumerProtocolAssignment::VERSIONS.max);
-    let Ok(assignment) = ConsumerProtocolAssignment::decode(&mut bytes, version) else {
-        return Vec::new();
-    };
-    let topics = assignment.assigned_partitions.into_iter();
-    topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.topic.clone(), p))).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_assignment_is_read_and_rubbish_is_none() {
-        let bytes = b"\0\x01\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x03\xff\xff\xff\xff";
-        let keys = assigned(&Bytes::from_static(bytes));
-        let keys: Vec<(&str, i32)> = keys.iter().map(|(t, p)| (t.0.as_str(), *p)).collect();
-        assert_eq!(keys, [("t", 0), ("t", 3)]);
-        assert!(assigned(&Bytes::from_static(b"\0")).is_empty());
-        assert!(assigned(&Bytes::from_static(b"\xff\xffabc")).is_empty());
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::super::client::explained;
+use super::super::client::check;
 use super::super::cluster::Cluster;
 use super::super::output::printable;
 
@@ -56,12 +56,10 @@ pub fn coordinator(cluster: &mut Cluster, id: &str) -> anyhow::Result<i32> {
     // This gets the brokers' addresses.
     cluster.metadata(Some(&[]))?;
     let is_early = |(_, code): &(i32, i16)| matches!(*code, LOADING | NOT_AVAILABLE);
-    match patiently(|| find(cluster, id), is_early)? {
-        (broker, 0) => Ok(broker),
-        (_, code) => {
-            bail!("can't find the coordinator of group {}: {}", printable(id), explained(code))
-        }
-    }
+    let (broker, code) = patiently(|| find(cluster, id), is_early)?;
+    check(code, None)
+        .with_context(|| format!("can't find the coordinator of group {}", printable(id)))?;
+    Ok(broker)
 }
 
 fn find(cluster: &mut Cluster, id: &str) -> anyhow::Result<(i32, i16)> {
@@ -105,10 +103,8 @@ pub fn committed(cluster: &mut Cluster, id: &str) -> anyhow::Result<Committed> {
         OffsetFetchRequest::default().with_group_id(group_id(id)).with_topics(None)
     };
     let answer = ask(cluster, id, &request, |answer| vec![code_of(answer)])?;
-    if code_of(&answer) != 0 {
-        let why = explained(code_of(&answer));
-        bail!("can't read the offsets of group {}: {why}", printable(id));
-    }
+    check(code_of(&answer), None)
+        .with_context(|| format!("can't read the offsets of group {}", printable(id)))?;
     let mut offsets = Committed::new();
     for topic in answer.topics {
         for partition in topic.partitions {

@@ -8,6 +8,7 @@ pub(super) mod coordinator;
 mod delete;
 pub(super) mod describe;
 pub(super) mod list;
+pub(super) mod member_data;
 mod plan;
 mod reset;
 pub(super) mod target;

@@ -1,4 +1,13 @@
 //! Fetches records from any Kafka broker, and hands out those that a consumer may see.
+//!
+//! The modules below have what `hutong produce` and `hutong consume` share.
+
+pub mod escapes;
+pub mod leaders;
+pub mod limits;
+pub mod retry;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -40,10 +49,15 @@ pub struct Fetched {
     /// The offset after the last one that can be read now.
     pub end: i64,
     /// The offset that was asked for. The first batch may begin before it.
-    from: i64,
+    pub from: i64,
     batches: Bytes,
     /// The first offset and the producer of each aborted transaction, by offset.
     aborted: Vec<(i64, i64)>,
+}
+
+/// The present as the timestamp of a record.
+pub fn now_ms() -> i64 {
+    (time::OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000) as i64
 }
 
 /// Fetches from the leader of some partitions. `from` has the number and the offset of each.

@@ -197,7 +197,8 @@ fn ids(brokers: &[BrokerId]) -> String {
     brokers.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
-fn value(setting: &DescribeConfigsResourceResult) -> String {
+/// A setting's value as it is shown.
+pub fn value(setting: &DescribeConfigsResourceResult) -> String {
     match &setting.value {
         Some(value) => value.to_string(),
         None if setting.is_sensitive => "(hidden)".to_owned(),
@@ -206,7 +207,7 @@ fn value(setting: &DescribeConfigsResourceResult) -> String {
 }
 
 /// Where the setting was made. The numbers are those of Kafka's `ConfigSource`.
-fn source(setting: &DescribeConfigsResourceResult) -> &'static str {
+pub fn source(setting: &DescribeConfigsResourceResult) -> &'static str {
     match setting.config_source {
         1 => "topic",
         2 => "broker, at run time",
@@ -216,8 +217,7 @@ fn source(setting: &DescribeConfigsResourceResult) -> &'static str {
     }
 }
 
-/// A topic as `--json` shows it.
-pub fn to_json(
+fn to_json(
     topic: &MetadataResponseTopic,
     offsets: &Offsets,
     sizes: &Sizes,

@@ -10,9 +10,10 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use super::super::client::error_name;
 use super::super::cluster::Cluster;
 
-/// Timestamps with a special meaning: they stand for the two ends of a partition.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+/// The timestamp that stands for the end of a partition.
+pub const LATEST: i64 = -1;
+/// The timestamp that stands for its beginning.
+pub const EARLIEST: i64 = -2;
 
 /// The replica id that clients send.
 const NO_REPLICA: BrokerId = BrokerId(-1);
@@ -82,6 +83,17 @@ pub(super) fn by_leader(topics: &[MetadataResponseTopic]) -> BTreeMap<i32, Keys>
 }
 
 fn ask(cluster: &mut Cluster, leader: i32, partitions: &Keys, time: i64) -> Answers {
+    list_offsets(cluster, leader, partitions, time, false).map_err(|error| format!("{error:#}"))
+}
+
+/// Asks one leader for the offsets at a time. `committed_only` leaves out open transactions.
+pub fn list_offsets(
+    cluster: &mut Cluster,
+    leader: i32,
+    partitions: &[(TopicName, i32)],
+    time: i64,
+    committed_only: bool,
+) -> anyhow::Result<BTreeMap<(TopicName, i32), ListOffsetsPartitionResponse>> {
     let mut topics: BTreeMap<&TopicName, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (name, partition) in partitions {
         let asked = ListOffsetsPartition::default()
@@ -95,10 +107,10 @@ fn ask(cluster: &mut Cluster, leader: i32, partitions: &Keys, time: i64) -> Answ
     };
     let request = ListOffsetsRequest::default()
         .with_replica_id(NO_REPLICA)
+        .with_isolation_level(i8::from(committed_only))
         .with_timeout_ms(cluster.timeout_ms())
         .with_topics(topics.into_iter().map(topic).collect());
-    let connection = cluster.broker(leader).map_err(|error| format!("{error:#}"))?;
-    let answer = connection.send(&request).map_err(|error| error.to_string())?;
+    let answer = cluster.broker(leader)?.send(&request)?;
     let answers = answer.topics.into_iter().flat_map(|topic| {
         let name = topic.name;
         topic.partitions.into_iter().map(move |p| ((name.clone(), p.partition_index), p))

@@ -1,0 +1,158 @@
+//! The language of `--format`.
+
+use std::io::{self, Write};
+use std::str::{Chars, FromStr};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use time::{Duration, OffsetDateTime};
+
+use crate::cli::records::Record;
+use crate::cli::records::escapes::{put_harmless, put_unescaped};
+
+/// What is printed of each record.
+#[derive(Clone, Debug)]
+pub struct Format(Vec<Part>);
+
+#[derive(Clone, Debug)]
+enum Part {
+    Text(Vec<u8>),
+    Key(Encoding),
+    Value(Encoding),
+    KeySize,
+    ValueSize,
+    Headers,
+    Header(String),
+    Topic,
+    Partition,
+    Offset,
+    Milliseconds,
+    Time,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Encoding {
+    Plain,
+    Hex,
+    Base64,
+}
+
+/// What is the same for all records.
+pub struct Style {
+    pub topic: String,
+    /// What stands for null.
+    pub null: String,
+    /// Whether the output is a terminal, which records must not control.
+    pub is_terminal: bool,
+}
+
+impl FromStr for Format {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Format, String> {
+        if text == "json" {
+            return Err("JSON is printed with --json".into());
+        }
+        let (mut rest, mut parts) = (text.chars(), Vec::new());
+        while let Some(first) = rest.next() {
+            if first == '%' {
+                parts.push(field(&mut rest)?);
+            } else {
+                let mut bytes = Vec::new();
+                put_unescaped(&mut bytes, first, &mut rest)?;
+                parts.push(Part::Text(bytes));
+            }
+        }
+        Ok(Format(parts))
+    }
+}
+
+fn field(rest: &mut Chars<'_>) -> Result<Part, &'static str> {
+    Ok(match rest.next() {
+        // kcat calls the value %s, and its size %S.
+        Some('v' | 's') => Part::Value(encoding(rest)?),
+        Some('V' | 'S') => Part::ValueSize,
+        Some('k') => Part::Key(encoding(rest)?),
+        Some('K') => Part::KeySize,
+        Some('h') => braced(rest)?.map_or(Part::Headers, |name| Part::Header(name.into())),
+        Some('t') => Part::Topic,
+        Some('p') => Part::Partition,
+        Some('o') => Part::Offset,
+        Some('T') => Part::Milliseconds,
+        Some('d') => Part::Time,
+        Some('%') => Part::Text(b"%".into()),
+        _ => return Err("the fields are %v, %k, %V, %K, %h, %t, %p, %o, %d, %T and %%"),
+    })
+}
+
+fn encoding(rest: &mut Chars<'_>) -> Result<Encoding, &'static str> {
+    match braced(rest)? {
+        None => Ok(Encoding::Plain),
+        Some("hex") => Ok(Encoding::Hex),
+        Some("base64") => Ok(Encoding::Base64),
+        Some(_) => Err(r"the encodings are {hex} and {base64}; \x7b prints a brace"),
+    }
+}
+
+fn braced<'a>(rest: &mut Chars<'a>) -> Result<Option<&'a str>, &'static str> {
+    let Some(opened) = rest.as_str().strip_prefix('{') else { return Ok(None) };
+    let (inside, behind) = opened.split_once('}').ok_or("a closing brace is missing")?;
+    *rest = behind.chars();
+    Ok(Some(inside))
+}
+
+impl Format {
+    /// Appends one record.
+    pub fn put(
+        &self,
+        out: &mut Vec<u8>,
+        style: &Style,
+        partition: i32,
+        record: &Record<'_>,
+    ) -> io::Result<()> {
+        let size = |field: Option<&[u8]>| field.map_or(-1, |bytes| bytes.len() as i64);
+        self.0.iter().try_for_each(|part| match part {
+            Part::Text(text) => out.write_all(text),
+            Part::Key(encoding) => style.put(out, record.key, *encoding),
+            Part::Value(encoding) => style.put(out, record.value, *encoding),
+            Part::KeySize => write!(out, "{}", size(record.key)),
+            Part::ValueSize => write!(out, "{}", size(record.value)),
+            Part::Headers => record.headers.enumerate().try_for_each(|(at, (name, value))| {
+                out.extend((at > 0).then_some(b','));
+                style.put(out, Some(name), Encoding::Plain)?;
+                out.push(b'=');
+                style.put(out, value, Encoding::Plain)
+            }),
+            Part::Header(wanted) => {
+                let last = record.headers.filter(|(name, _)| *name == wanted.as_bytes()).last();
+                style.put(out, last.and_then(|(_, value)| value), Encoding::Plain)
+            }
+            Part::Topic => style.put(out, Some(style.topic.as_bytes()), Encoding::Plain),
+            Part::Partition => write!(out, "{partition}"),
+            Part::Offset => write!(out, "{}", record.offset),
+            Part::Milliseconds => write!(out, "{}", record.timestamp),
+            Part::Time => put_time(out, record.timestamp),
+        })
+    }
+}
+
+impl Style {
+    fn put(&self, out: &mut Vec<u8>, field: Option<&[u8]>, encoding: Encoding) -> io::Result<()> {
+        let Some(bytes) = field else { return out.write_all(self.null.as_bytes()) };
+        match encoding {
+            Encoding::Plain if self.is_terminal => put_harmless(out, bytes),
+            Encoding::Plain => out.extend_from_slice(bytes),
+            Encoding::Hex => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}"))?,
+            Encoding::Base64 => out.extend_from_slice(STANDARD.encode(bytes).as_bytes()),
+        }
+        Ok(())
+    }
+}
+
+/// Appends a time as in RFC 3339. A timestamp that is no date stays a number.
+fn put_time(out: &mut Vec<u8>, ms: i64) -> io::Result<()> {
+    let at = OffsetDateTime::UNIX_EPOCH.checked_add(Duration::milliseconds(ms));
+    let Some(at) = at.filter(|_| ms >= 0) else { return write!(out, "{ms}") };
+    let (hour, minute, second, milli) = at.to_hms_milli();
+    write!(out, "{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", at.date())
+}

@@ -1,0 +1,61 @@
+//! Writes a record as a line of JSON, from which `hutong produce --json` makes the same record.
+
+use std::io::{self, Write};
+
+use base64::display::Base64Display;
+use base64::engine::general_purpose::STANDARD;
+
+use super::format::Style;
+use crate::cli::records::Record;
+
+/// Appends one record.
+pub fn put(
+    out: &mut Vec<u8>,
+    style: &Style,
+    partition: i32,
+    record: &Record<'_>,
+) -> io::Result<()> {
+    let Record { offset, timestamp, key, value, headers } = *record;
+    out.push(b'{');
+    put_field(out, style, "topic", Some(style.topic.as_bytes()))?;
+    write!(out, r#","partition":{partition},"offset":{offset},"timestamp":{timestamp},"#)?;
+    put_pair(out, style, key, value)?;
+    out.extend_from_slice(br#","headers":["#);
+    for (at, (name, value)) in headers.enumerate() {
+        out.extend_from_slice(if at == 0 { b"{" } else { b",{" });
+        put_pair(out, style, Some(name), value)?;
+        out.push(b'}');
+    }
+    out.write_all(b"]}\n")
+}
+
+fn put_pair(
+    out: &mut Vec<u8>,
+    style: &Style,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+) -> io::Result<()> {
+    put_field(out, style, "key", key)?;
+    out.push(b',');
+    put_field(out, style, "value", value)
+}
+
+fn put_field(out: &mut Vec<u8>, style: &Style, name: &str, field: Option<&[u8]>) -> io::Result<()> {
+    let Some(bytes) = field else { return write!(out, r#""{name}":null"#) };
+    // Binary numbers are often valid UTF-8, but their zero bytes give them away.
+    let Some(text) = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')) else {
+        return write!(out, r#""{name}_base64":"{}""#, Base64Display::new(bytes, &STANDARD));
+    };
+    write!(out, r#""{name}":"#)?;
+    if !style.is_terminal {
+        return Ok(serde_json::to_writer(out, text)?);
+    }
+    // JSON allows the control characters from 0x7f on, and some terminals obey them.
+    serde_json::to_string(text)?.chars().try_for_each(|letter| {
+        if letter.is_control() {
+            write!(out, "\\u{:04x}", u32::from(letter))
+        } else {
+            write!(out, "{letter}")
+        }
+    })
+}

@@ -1,0 +1,309 @@
+//! A member of a consumer group in the classic protocol: joins, sends heartbeats, commits, leaves.
+
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, anyhow, bail};
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::leave_group_request::MemberIdentity;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
+    SyncGroupRequest,
+};
+use kafka_protocol::protocol::{Request, StrBytes};
+
+use super::assignor::{ASSIGNORS, Counts, assign};
+use super::position::Offsets;
+use super::progress::Progress;
+use super::session::TICK;
+use crate::cli::client::{check, code_of};
+use crate::cli::cluster::{Cluster, text, topic};
+use crate::cli::complain;
+use crate::cli::group::coordinator::{committed, coordinator, group_id};
+use crate::cli::group::member_data::{
+    Subscription, assigned, assignment_bytes, subscription_bytes,
+};
+use crate::cli::records::leaders::REFRESH;
+use crate::cli::records::retry::Patience;
+use crate::kafka::error_code::ErrorCode;
+
+const PROTOCOL_TYPE: &str = "consumer";
+/// As in Kafka's own clients, so that every cluster accepts it.
+const SESSION_TIMEOUT_MS: i32 = 45_000;
+const REBALANCE_TIMEOUT_MS: i32 = 60_000;
+/// A rebalance waits for the slowest member, and other clients may take five minutes.
+const REBALANCE_WAIT: Duration = Duration::from_secs(310);
+/// The time between heartbeats, and between commits.
+const BEAT: Duration = Duration::from_secs(1);
+/// Cooperative members hand over partitions in a second round, after a heartbeat of theirs.
+const HANDOVER: Duration = Duration::from_secs(7);
+/// The first version of LeaveGroup that names many members.
+const MANY_MEMBERS_FROM: i16 = 3;
+
+/// Partitions with their committed offsets.
+type Assigned = Vec<(i32, Option<i64>)>;
+
+/// This process in its group.
+pub struct Member<'a> {
+    group: &'a str,
+    topic: &'a str,
+    patience: Patience,
+    coordinator: Option<i32>,
+    id: StrBytes,
+    generation: i32,
+    /// When it got its assignment. `None` while it has none.
+    joined: Option<Instant>,
+    last_beat: Instant,
+    committed: Offsets,
+    /// As the group's leader: the topics that it has shared out, and when it last looked at them.
+    shared_out: Option<(Counts, Instant)>,
+}
+
+impl<'a> Member<'a> {
+    /// A member that hasn't joined yet.
+    pub fn new(group: &'a str, topic: &'a str, patience: Patience) -> Member<'a> {
+        Member {
+            group,
+            topic,
+            patience,
+            coordinator: None,
+            id: StrBytes::default(),
+            generation: -1,
+            joined: None,
+            last_beat: Instant::now(),
+            committed: Offsets::new(),
+            shared_out: None,
+        }
+    }
+
+    /// Whether other members may still be handing partitions over to this one.
+    pub fn is_new(&self) -> bool {
+        self.joined.is_none_or(|joined| joined.elapsed() < HANDOVER)
+    }
+
+    /// Does what is due. In a rebalance it releases all partitions, and returns the new ones.
+    pub fn keep_up(&mut self, cluster: &mut Cluster, progress: &Progress) -> Result<Assigned> {
+        let group = self.group;
+        if self.joined.is_some() {
+            let stays = self.last_beat.elapsed() < BEAT
+                || self
+                    .retry(|member| member.beat(cluster, &progress.offsets()))
+                    .with_context(|| format!("can't stay in group {group}"))?;
+            if stays {
+                return Ok(Assigned::new());
+            }
+            if let Err(error) = self.commit_last(cluster, &progress.release()) {
+                complain(&format!("{error:#}"));
+            }
+            self.joined = None;
+        }
+        // Without its code, such an error no longer counts as final.
+        let passing = |error| if asks_to_join(&error) { anyhow!("{error:#}") } else { error };
+        self.retry(|member| member.join(cluster).map_err(passing))
+            .with_context(|| format!("can't join group {group}"))
+    }
+
+    /// Commits these offsets and leaves, so that the others needn't wait for the session's end.
+    pub fn leave(mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
+        let committed = self.commit_last(cluster, offsets);
+        if !self.id.is_empty() {
+            // If this fails, the session runs out, which has the same effect.
+            let _ = self.send_leave(cluster);
+        }
+        committed
+    }
+
+    fn send_leave(&mut self, cluster: &mut Cluster) -> Result<()> {
+        let broker = self.coordinator(cluster)?;
+        let connection = cluster.broker(broker)?;
+        let mut request = LeaveGroupRequest::default().with_group_id(group_id(self.group));
+        if connection.version::<LeaveGroupRequest>()? < MANY_MEMBERS_FROM {
+            request.member_id = self.id.clone();
+        } else {
+            request.members = vec![MemberIdentity::default().with_member_id(self.id.clone())];
+        }
+        check(connection.send(&request)?.error_code, None)
+    }
+
+    /// Commits and sends a heartbeat. False if the member must join again.
+    fn beat(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<bool> {
+        self.last_beat = Instant::now();
+        let request = HeartbeatRequest::default()
+            .with_group_id(group_id(self.group))
+            .with_generation_id(self.generation)
+            .with_member_id(self.id.clone());
+        let beaten = self.commit(cluster, offsets).and_then(|()| self.send(cluster, &request));
+        match beaten.and_then(|answer| check(answer.error_code, None)) {
+            Err(error) if asks_to_join(&error) => return Ok(false),
+            outcome => outcome?,
+        }
+        // It is the leader's duty to notice new partitions.
+        let Some((counts, looked)) =
+            self.shared_out.as_mut().filter(|it| it.1.elapsed() >= REFRESH)
+        else {
+            return Ok(true);
+        };
+        *looked = Instant::now();
+        Ok(count_partitions(cluster, counts.keys().cloned().collect())? == *counts)
+    }
+
+    /// Commits before the partitions go to others.
+    fn commit_last(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
+        self.retry(|member| member.commit(cluster, offsets)).map_err(|error| {
+            anyhow!("the commit failed, so group {} gets some records again: {error:#}", self.group)
+        })
+    }
+
+    fn commit(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
+        let moved = offsets.iter().filter(|(it, offset)| self.committed.get(it) != Some(offset));
+        let partitions = moved.map(|(partition, offset)| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(*partition)
+                .with_committed_offset(*offset)
+        });
+        let of_topic = OffsetCommitRequestTopic::default()
+            .with_name(topic(self.topic))
+            .with_partitions(partitions.collect());
+        if of_topic.partitions.is_empty() {
+            return Ok(());
+        }
+        let request = OffsetCommitRequest::default()
+            .with_group_id(group_id(self.group))
+            .with_generation_id_or_member_epoch(self.generation)
+            .with_member_id(self.id.clone())
+            .with_topics(vec![of_topic]);
+        for answer in self.send(cluster, &request)?.topics.iter().flat_map(|it| &it.partitions) {
+            check(answer.error_code, None)?;
+        }
+        self.committed.clone_from(offsets);
+        Ok(())
+    }
+
+    fn join(&mut self, cluster: &mut Cluster) -> Result<Assigned> {
+        let joined = self.send_join(cluster)?;
+        (self.generation, self.shared_out) = (joined.generation_id, None);
+        let shares =
+            if joined.leader == self.id { self.share_out(cluster, &joined)? } else { Vec::new() };
+        let request = SyncGroupRequest::default()
+            .with_group_id(group_id(self.group))
+            .with_generation_id(self.generation)
+            .with_member_id(self.id.clone())
+            .with_protocol_type(Some(text(PROTOCOL_TYPE)))
+            .with_protocol_name(joined.protocol_name)
+            .with_assignments(shares);
+        let synced = self.send_and_wait(cluster, request)?;
+        check(synced.error_code, None)?;
+        let offsets = committed(cluster, self.group)?;
+        let own = assigned(&synced.assignment).into_iter().filter(|it| it.0.as_str() == self.topic);
+        let own: Assigned = own.map(|key| (key.1, offsets.get(&key).copied())).collect();
+        self.committed = own.iter().filter_map(|&(it, offset)| Some((it, offset?))).collect();
+        self.joined = Some(Instant::now());
+        Ok(own)
+    }
+
+    fn send_join(&mut self, cluster: &mut Cluster) -> Result<JoinGroupResponse> {
+        let offer =
+            JoinGroupRequestProtocol::default().with_metadata(subscription_bytes(self.topic)?);
+        let request = JoinGroupRequest::default()
+            .with_group_id(group_id(self.group))
+            .with_session_timeout_ms(SESSION_TIMEOUT_MS)
+            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
+            .with_member_id(self.id.clone())
+            .with_protocol_type(text(PROTOCOL_TYPE))
+            .with_protocols(ASSIGNORS.map(|name| offer.clone().with_name(text(name))).into());
+        let mut answer = self.send_and_wait(cluster, request.clone())?;
+        if ErrorCode(answer.error_code) == ErrorCode::MEMBER_ID_REQUIRED {
+            self.id = answer.member_id.clone();
+            answer = self.send_and_wait(cluster, request.with_member_id(answer.member_id))?;
+        }
+        let mut outcome = check(answer.error_code, None);
+        match ErrorCode(answer.error_code) {
+            ErrorCode::NONE => self.id = answer.member_id.clone(),
+            ErrorCode::UNKNOWN_MEMBER_ID => self.id = StrBytes::default(),
+            ErrorCode::INCONSISTENT_GROUP_PROTOCOL => {
+                let ours = ASSIGNORS.join(", ");
+                outcome = outcome.context(format!("its members must offer one of {ours}"));
+            }
+            _ => {}
+        }
+        outcome.map(|()| answer)
+    }
+
+    /// Assigns the partitions of all members' topics, as the leader of a group must.
+    fn share_out(
+        &mut self,
+        cluster: &mut Cluster,
+        joined: &JoinGroupResponse,
+    ) -> Result<Vec<SyncGroupRequestAssignment>> {
+        let mut members: Vec<_> = joined.members.iter().collect();
+        members.sort_by_key(|member| (&member.group_instance_id, &member.member_id));
+        let wishes: Vec<_> = members.iter().map(|it| Subscription::read(&it.metadata)).collect();
+        let topics = wishes.iter().flat_map(|wish| wish.topics.iter().cloned());
+        let counts = count_partitions(cluster, topics.collect())?;
+        let shares = assign(joined.protocol_name.as_deref().unwrap_or_default(), &wishes, &counts);
+        self.shared_out = Some((counts, Instant::now()));
+        let shares = members.iter().zip(shares).map(|(member, share)| {
+            Ok(SyncGroupRequestAssignment::default()
+                .with_member_id(member.member_id.clone())
+                .with_assignment(assignment_bytes(share)?))
+        });
+        shares.collect()
+    }
+
+    /// Tries until it works, and looks for the coordinator again after each failure.
+    fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
+        self.patience.clone().retry(|| attempt(self).inspect_err(|_| self.coordinator = None))
+    }
+
+    fn coordinator(&mut self, cluster: &mut Cluster) -> Result<i32> {
+        let broker = self.coordinator.map_or_else(|| coordinator(cluster, self.group), Ok)?;
+        Ok(*self.coordinator.insert(broker))
+    }
+
+    fn send<R: Request>(&mut self, cluster: &mut Cluster, request: &R) -> Result<R::Response> {
+        let broker = self.coordinator(cluster)?;
+        Ok(cluster.broker(broker)?.send(request)?)
+    }
+
+    /// Sends a request whose response waits for the other members. It has a thread and a connection
+    /// of its own, so that Ctrl-C can leave the group meanwhile.
+    fn send_and_wait<R>(&mut self, cluster: &mut Cluster, request: R) -> Result<R::Response>
+    where
+        R: Request<Response: Send> + Send + 'static,
+    {
+        let broker = self.coordinator(cluster)?;
+        let mut connection = cluster.dialer(broker)?.open()?.with_timeout(REBALANCE_WAIT);
+        let (done, answer) = sync_channel(1);
+        std::thread::Builder::new().spawn(move || _ = done.send(connection.send(&request)))?;
+        loop {
+            match answer.recv_timeout(TICK) {
+                Ok(answer) => return Ok(answer?),
+                Err(RecvTimeoutError::Timeout) => self.patience.check_stop()?,
+                Err(RecvTimeoutError::Disconnected) => bail!("the coordinator's answer was lost"),
+            }
+        }
+    }
+}
+
+fn asks_to_join(error: &Error) -> bool {
+    matches!(
+        code_of(error),
+        Some(
+            ErrorCode::REBALANCE_IN_PROGRESS
+                | ErrorCode::ILLEGAL_GENERATION
+                | ErrorCode::UNKNOWN_MEMBER_ID
+        )
+    )
+}
+
+/// A topic that doesn't exist has no partitions.
+fn count_partitions(cluster: &mut Cluster, mut topics: Vec<String>) -> Result<Counts> {
+    topics.sort_unstable();
+    topics.dedup();
+    let found = cluster.metadata(Some(&topics))?.topics.into_iter();
+    Ok(found.filter_map(|it| Some((it.name?.to_string(), it.partitions.len()))).collect())
+}

@@ -1,0 +1,101 @@
+//! The `hutong consume` command: prints the records of a topic of any Kafka.
+//!
+//! A thread for each leader fetches and prints (`reader`). The main thread decides what is read
+//! (`session`) and talks to the group (`member`). It never writes records, so a slow pipe delays
+//! neither heartbeats nor Ctrl-C. The threads meet in `progress`.
+
+mod assignor;
+mod format;
+mod json;
+mod member;
+mod position;
+mod printer;
+mod progress;
+mod reader;
+mod session;
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+
+use super::cluster::ConnectArgs;
+use super::records::retry::{Interrupted, Patience, RetryArgs};
+use super::signals::stop_on_signal;
+use format::Format;
+use position::Position;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Print the records of a topic",
+    long_about = "Print the records of a topic, here or in any Kafka cluster.\n\n\
+                  Each value becomes a line. The command waits for new records until Ctrl-C, \
+                  unless --until-end, --until or --count ends it.\n\n\
+                  Examples:\n\n  \
+                  hutong consume orders --from beginning --until-end\n  \
+                  hutong consume orders --from 15m --format '%d %k %v\\n'\n  \
+                  hutong consume orders --partition 3 --from 1200 --count 1 --json\n  \
+                  hutong consume orders --group billing"
+)]
+pub struct ConsumeArgs {
+    /// The topic's name
+    topic: String,
+    /// Where to begin in each partition: beginning, end, an offset, -N for N before the end, a time
+    /// (2026-11-22T08:30Z, 2026-11-22, @MILLISECONDS), or an age (30s, 15m, 2h, 7d)
+    #[arg(long, value_name = "POSITION", default_value = "beginning", allow_hyphen_values = true)]
+    from: Position,
+    /// Stop where the partitions end now
+    #[arg(short = 'e', long, conflicts_with = "until")]
+    until_end: bool,
+    /// Stop before this position, and at the latest where the partitions end now
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    until: Option<Position>,
+    /// Stop after this many records
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Read only these partitions
+    #[arg(short, long = "partition", value_name = "NUMBER,...", value_delimiter = ',',
+          value_parser = clap::value_parser!(i32).range(0..))]
+    partitions: Vec<i32>,
+    /// Join this consumer group and commit what is printed; --from counts only for partitions in
+    /// which the group has no offset
+    #[arg(short, long, conflicts_with = "partitions", value_parser = NonEmptyStringValueParser::new())]
+    group: Option<String>,
+    /// Print each record as a line of JSON, which 'hutong produce --json' reads
+    #[arg(long, conflicts_with_all = ["format", "null"])]
+    json: bool,
+    /// What to print: %v value, %k key (both also with {hex} or {base64}), %V and %K their sizes,
+    /// %h headers, %h{NAME} one header, %t topic, %p partition, %o offset, %d time, %T time in
+    /// milliseconds, %% and escapes such as \n
+    #[arg(short, long, value_name = "TEXT", default_value = r"%v\n")]
+    format: Format,
+    /// What to print for a key or a value that is null [default: nothing]
+    #[arg(long, value_name = "TEXT")]
+    null: Option<String>,
+    /// Also print the records of open and aborted transactions
+    #[arg(long)]
+    uncommitted: bool,
+    #[command(flatten)]
+    retry: RetryArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+impl ConsumeArgs {
+    /// Where to stop. `None` if new records are waited for.
+    fn stop(&self) -> Option<Position> {
+        self.until.or(self.until_end.then_some(Position::END))
+    }
+}
+
+/// Prints records until the options or a signal end it.
+pub fn run(args: &ConsumeArgs) -> Result<()> {
+    let cluster = args.connect.connect()?;
+    let stop = Arc::default();
+    stop_on_signal(Arc::clone(&stop))?;
+    match session::run(args, cluster, Patience::new(&args.retry, stop)) {
+        Err(error) if error.is::<Interrupted>() => Ok(()),
+        outcome => outcome.with_context(|| format!("can't consume topic {}", args.topic)),
+    }
+}

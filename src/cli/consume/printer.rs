@@ -1,0 +1,75 @@
+//! Writes records to standard output, and counts them.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+
+use anyhow::Result;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use super::format::{Format, Style};
+use super::{ConsumeArgs, json};
+use crate::cli::output::{StdoutClosed, write_failure};
+use crate::cli::records::Record;
+
+/// How much is gathered for one write.
+const WRITE_BYTES: usize = 32 << 10;
+
+/// Standard output, with the records that are not yet written to it.
+pub struct Printer {
+    /// It has no buffer of its own, so what is written has left this process.
+    output: File,
+    gathered: Vec<u8>,
+    /// `None` for JSON.
+    format: Option<Format>,
+    style: Style,
+    records_left: u64,
+}
+
+impl Printer {
+    /// Prints as the options say.
+    pub fn new(args: &ConsumeArgs) -> Result<Printer> {
+        let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
+        let (topic, null) = (args.topic.clone(), args.null.clone().unwrap_or_default());
+        Ok(Printer {
+            style: Style { topic, null, is_terminal: output.is_terminal() },
+            output,
+            gathered: Vec::new(),
+            format: (!args.json).then(|| args.format.clone()),
+            records_left: args.count.unwrap_or(u64::MAX),
+        })
+    }
+
+    /// Whether `--count` is reached.
+    pub fn has_enough(&self) -> bool {
+        self.records_left == 0
+    }
+
+    /// Adds a record. Returns whether it is written out already, with all before it.
+    pub fn print(&mut self, partition: i32, record: &Record<'_>) -> Result<bool> {
+        match &self.format {
+            Some(format) => format.put(&mut self.gathered, &self.style, partition, record)?,
+            None => json::put(&mut self.gathered, &self.style, partition, record)?,
+        }
+        self.records_left -= 1;
+        if self.gathered.len() < WRITE_BYTES {
+            return Ok(false);
+        }
+        self.flush().map(|()| true)
+    }
+
+    /// Writes out all records that were added.
+    pub fn flush(&mut self) -> Result<()> {
+        let written = self.output.write_all(&self.gathered);
+        self.gathered.clear();
+        written.map_err(write_failure)
+    }
+}
+
+/// Fails if the reader of standard output has gone. On a quiet topic, no write would find that out.
+pub fn check_reader() -> Result<()> {
+    let stdout = io::stdout();
+    // Errors and hang-ups are reported without being asked for.
+    let events = poll(&mut [PollFd::new(stdout.as_fd(), PollFlags::empty())], PollTimeout::ZERO);
+    if events == Ok(1) { Err(StdoutClosed.into()) } else { Ok(()) }
+}

@@ -1,0 +1,112 @@
+//! The thread that fetches from one broker and prints what it gets.
+
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
+use std::thread::Thread;
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result};
+
+use super::ConsumeArgs;
+use super::progress::Progress;
+use crate::cli::client::{Connection, check};
+use crate::cli::cluster::Dialer;
+use crate::cli::records::limits::CONSOLE_FETCH_BYTES;
+use crate::cli::records::retry::is_final;
+use crate::cli::records::{FetchOptions, Fetched, fetch};
+use crate::kafka::error_code::ErrorCode;
+
+/// How long a broker waits for records. It is less than the least `--timeout`.
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+
+/// What a reader tells the main thread.
+pub enum Event {
+    /// It has nothing more to read, so the command may be done.
+    Idle,
+    /// These partitions lack the offsets at which they were fetched.
+    OutOfRange(Vec<i32>),
+    /// This broker's reader has ended, so the leaders of its partitions must be found again.
+    Lost(i32, Error),
+    /// The command can't go on.
+    Failed(Error),
+}
+
+struct Reader {
+    broker: i32,
+    topic: String,
+    options: FetchOptions,
+    progress: Arc<Progress>,
+    events: SyncSender<Event>,
+}
+
+/// Starts the reader of a broker. It must be unparked whenever it is given partitions.
+pub fn start(
+    args: &ConsumeArgs,
+    broker: i32,
+    dialer: Dialer,
+    progress: Arc<Progress>,
+    events: SyncSender<Event>,
+) -> Result<Thread> {
+    let committed_only = !args.uncommitted;
+    let options = FetchOptions { wait: FETCH_WAIT, bytes: CONSOLE_FETCH_BYTES, committed_only };
+    let reader = Reader { broker, topic: args.topic.clone(), options, progress, events };
+    let thread = std::thread::Builder::new().spawn(move || {
+        let outcome = dialer.open().and_then(|connection| reader.run(connection));
+        match outcome {
+            Ok(()) => {}
+            Err(error) if is_final(&error) => reader.tell(Event::Failed(error)),
+            Err(error) => reader.tell(Event::Lost(broker, error)),
+        }
+    });
+    Ok(thread.context("can't start a thread")?.thread().clone())
+}
+
+impl Reader {
+    /// Reads until the broker or the output fails. Only the broker's error is returned.
+    fn run(&self, mut connection: Connection) -> Result<()> {
+        // A broker fills its response from the first partition on, so they take turns at that.
+        let mut last_served = -1;
+        loop {
+            let mut wanted = self.wanted();
+            if wanted.is_empty() || self.progress.has_enough() {
+                self.tell(Event::Idle);
+                std::thread::park();
+                continue;
+            }
+            wanted.sort_by_key(|(partition, _)| *partition <= last_served);
+            let answers = fetch(&mut connection, &self.topic, &wanted, self.options)?;
+            let (good, bad): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.code.is_none());
+            if let Some(first) = good.iter().find(|fetched| fetched.end > fetched.from) {
+                last_served = first.partition;
+            }
+            if let Err(error) = good.into_iter().try_for_each(|it| self.progress.print(it)) {
+                self.tell(Event::Failed(error));
+                return Ok(());
+            }
+            self.take_refusals(&bad)?;
+        }
+    }
+
+    fn wanted(&self) -> Vec<(i32, i64)> {
+        let places = self.progress.places();
+        let own = places.iter().filter(|(_, it)| it.leader == Some(self.broker) && !it.is_done());
+        own.map(|(partition, place)| (*partition, place.next)).collect()
+    }
+
+    fn take_refusals(&self, refused: &[&Fetched]) -> Result<()> {
+        for other in refused.iter().filter(|it| it.code != ErrorCode::OFFSET_OUT_OF_RANGE) {
+            check(other.code.0, None).with_context(|| format!("partition {}", other.partition))?;
+        }
+        if !refused.is_empty() {
+            self.tell(Event::OutOfRange(refused.iter().map(|it| it.partition).collect()));
+            // The main thread moves the offsets meanwhile.
+            std::thread::sleep(FETCH_WAIT);
+        }
+        Ok(())
+    }
+
+    fn tell(&self, event: Event) {
+        // If the main thread doesn't listen any more, the process is about to end.
+        let _ = self.events.send(event);
+    }
+}

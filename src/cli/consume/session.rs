@@ -1,0 +1,242 @@
+//! The main thread of a consumer: decides which partitions are read, from where and by whom.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::Thread;
+use std::time::Duration;
+
+use anyhow::{Error, Result, ensure};
+
+use super::ConsumeArgs;
+use super::member::Member;
+use super::position::{Offsets, Position};
+use super::printer::{Printer, check_reader};
+use super::progress::{Place, Progress};
+use super::reader::{self, Event};
+use crate::cli::cluster::Cluster;
+use crate::cli::complain;
+use crate::cli::output::StdoutClosed;
+use crate::cli::records::leaders::Leaders;
+use crate::cli::records::retry::{Interrupted, Patience};
+
+/// How often the main thread looks for signals and for work that is due.
+pub const TICK: Duration = Duration::from_millis(50);
+/// How often a topic that doesn't exist yet is asked for.
+const TOPIC_PAUSE: Duration = Duration::from_millis(300);
+
+struct Session<'a> {
+    args: &'a ConsumeArgs,
+    cluster: Cluster,
+    patience: Patience,
+    leaders: Leaders,
+    /// Where `--from` and `--until` were when the command began. Partitions that came later are
+    /// missing, and all their records are behind both.
+    starts: Offsets,
+    stops: Offsets,
+    member: Option<Member<'a>>,
+    progress: Arc<Progress>,
+    readers: BTreeMap<i32, Thread>,
+    events: SyncSender<Event>,
+}
+
+/// Reads the topic. However that ends, a member of a group commits and leaves.
+pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Result<()> {
+    let (leaders, is_new) = wait_for_topic(args, &mut cluster, &patience)?;
+    args.partitions.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
+    let (events, inbox) = sync_channel(0);
+    let mut session = Session {
+        member: args.group.as_ref().map(|group| Member::new(group, &args.topic, patience.clone())),
+        progress: Arc::new(Progress::new(Printer::new(args)?)),
+        starts: Offsets::new(),
+        stops: Offsets::new(),
+        readers: BTreeMap::new(),
+        args,
+        cluster,
+        patience,
+        leaders,
+        events,
+    };
+    if !is_new {
+        session.find_range()?;
+    }
+    let outcome = match session.follow(&inbox) {
+        Err(error) if error.is::<Interrupted>() || error.is::<StdoutClosed>() => Ok(()),
+        outcome => outcome,
+    };
+    let offsets = session.progress.release();
+    outcome
+        .and(session.member.map_or(Ok(()), |member| member.leave(&mut session.cluster, &offsets)))
+}
+
+/// Finds the topic, and says whether it had to be waited for.
+fn wait_for_topic(
+    args: &ConsumeArgs,
+    cluster: &mut Cluster,
+    patience: &Patience,
+) -> Result<(Leaders, bool)> {
+    let mut has_waited = false;
+    loop {
+        if let Some(leaders) = patience.retry(|| Leaders::find(cluster, &args.topic, false))? {
+            return Ok((leaders, has_waited));
+        }
+        ensure!(args.stop().is_none(), "it doesn't exist; 'hutong topic list' shows those that do");
+        if !std::mem::replace(&mut has_waited, true) {
+            complain(&format!("topic {} doesn't exist yet; waiting for it", args.topic));
+        }
+        std::thread::sleep(TOPIC_PAUSE);
+        patience.check_stop()?;
+    }
+}
+
+impl Session<'_> {
+    /// The partitions that the options ask for.
+    fn chosen(&self) -> Vec<i32> {
+        let named = &self.args.partitions;
+        (0..self.leaders.count()).filter(|it| named.is_empty() || named.contains(it)).collect()
+    }
+
+    fn find(
+        &mut self,
+        position: Position,
+        partitions: &[i32],
+        committed_only: bool,
+    ) -> Result<Offsets> {
+        let topic = &self.args.topic;
+        self.patience.retry(|| position.find(&mut self.cluster, topic, partitions, committed_only))
+    }
+
+    fn find_range(&mut self) -> Result<()> {
+        let (partitions, committed_only) = (self.chosen(), !self.args.uncommitted);
+        self.starts = self.find(self.args.from, &partitions, committed_only)?;
+        if let Some(stop) = self.args.stop() {
+            self.stops = self.find(stop, &partitions, committed_only)?;
+        }
+        if let Position::Offset(wanted @ 1..) = self.args.from
+            && let Some((partition, start)) = self.starts.iter().find(|(_, at)| **at != wanted)
+        {
+            complain(&format!(
+                "partition {partition} has no offset {wanted}; beginning at {start}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn follow(&mut self, inbox: &Receiver<Event>) -> Result<()> {
+        while !self.progress.has_enough() {
+            self.patience.check_stop()?;
+            check_reader()?;
+            self.take_partitions()?;
+            if self.is_done() {
+                break;
+            }
+            let mut trouble = self.find_leaders().err();
+            for event in inbox.recv_timeout(TICK).into_iter().chain(inbox.try_iter()) {
+                trouble = self.take_event(event)?.or(trouble);
+            }
+            match trouble {
+                Some(error) => self.patience.bear(error)?,
+                None if self.progress.places().values().any(|place| place.is_failing) => {}
+                None => self.patience.reset(),
+            }
+        }
+        Ok(())
+    }
+
+    fn is_done(&self) -> bool {
+        let places = self.progress.places();
+        let may_get_more =
+            places.len() < self.stops.len() && self.member.as_ref().is_some_and(Member::is_new);
+        self.args.stop().is_some() && places.values().all(Place::is_done) && !may_get_more
+    }
+
+    /// Takes up the partitions that are new in the topic, or that the group assigns.
+    fn take_partitions(&mut self) -> Result<()> {
+        let taken = match &mut self.member {
+            None => self.chosen().into_iter().map(|partition| (partition, None)).collect(),
+            Some(member) => member.keep_up(&mut self.cluster, &self.progress)?,
+        };
+        let late_stop = if self.args.stop().is_some() { 0 } else { i64::MAX };
+        let mut places = self.progress.places();
+        for (partition, committed) in taken {
+            places.entry(partition).or_insert_with(|| Place {
+                next: committed.or(self.starts.get(&partition).copied()).unwrap_or(0),
+                stop: self.stops.get(&partition).copied().unwrap_or(late_stop),
+                leader: None,
+                is_failing: false,
+            });
+        }
+        Ok(())
+    }
+
+    /// Hands each partition to the reader of its leader. One without a leader holds up no other.
+    fn find_leaders(&mut self) -> Result<()> {
+        let is_unread = |place: &Place| place.leader.is_none() && !place.is_done();
+        if !self.leaders.is_old() && !self.progress.places().values().any(is_unread) {
+            return Ok(());
+        }
+        self.leaders = Leaders::ask(&mut self.cluster, &self.args.topic, false)?;
+        let (progress, mut outcome) = (Arc::clone(&self.progress), Ok(()));
+        for (partition, place) in progress.places().iter_mut().filter(|(_, it)| !it.is_done()) {
+            match self.wake_reader(*partition) {
+                Ok(broker) => place.leader = Some(broker),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+
+    /// Starts or wakes the reader for a partition, and returns its broker.
+    fn wake_reader(&mut self, partition: i32) -> Result<i32> {
+        let broker = self.leaders.of(partition)?;
+        match self.readers.entry(broker) {
+            Entry::Occupied(reader) => reader.get().unpark(),
+            Entry::Vacant(room) => {
+                let (dialer, progress) = (self.cluster.dialer(broker)?, Arc::clone(&self.progress));
+                room.insert(reader::start(
+                    self.args,
+                    broker,
+                    dialer,
+                    progress,
+                    self.events.clone(),
+                )?);
+            }
+        }
+        Ok(broker)
+    }
+
+    /// Returns trouble that may pass as `Some`.
+    fn take_event(&mut self, event: Event) -> Result<Option<Error>> {
+        match event {
+            Event::Idle => Ok(None),
+            Event::OutOfRange(partitions) => self.move_inside(&partitions).map(|()| None),
+            Event::Lost(broker, error) => {
+                self.readers.remove(&broker);
+                for place in self.progress.places().values_mut() {
+                    if place.leader == Some(broker) && !place.is_done() {
+                        (place.leader, place.is_failing) = (None, true);
+                    }
+                }
+                Ok(Some(error))
+            }
+            Event::Failed(error) => Err(error),
+        }
+    }
+
+    /// Goes on at the beginning where records were deleted, or where the topic was made anew.
+    fn move_inside(&mut self, partitions: &[i32]) -> Result<()> {
+        let offsets = self.progress.offsets();
+        let firsts = self.find(Position::BEGINNING, partitions, false)?;
+        let ends = self.find(Position::END, partitions, false)?;
+        for ((partition, first), end) in firsts.into_iter().zip(ends.into_values()) {
+            if let Some(next) = offsets.get(&partition).filter(|it| !(first..=end).contains(it)) {
+                complain(&format!(
+                    "partition {partition} has no offset {next}; going on at {first}"
+                ));
+                self.progress.places().entry(partition).and_modify(|place| place.next = first);
+            }
+        }
+        Ok(())
+    }
+}

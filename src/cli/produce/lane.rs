@@ -1,0 +1,97 @@
+//! The records that wait for one partition, and their sequence numbers.
+
+use std::collections::VecDeque;
+use std::io;
+
+use bytes::Bytes;
+
+use super::input::{Entry, Origin};
+use crate::cli::records::limits::CONSOLE_BATCH_BYTES_MAX;
+use crate::cli::records::now_ms;
+use crate::kafka::record_batch::{NewRecord, Producer, build_full_batch};
+
+/// One batch of a partition is under way at a time, so retries can't change the order.
+pub struct Lane {
+    waiting: VecDeque<Entry>,
+    producer: Producer,
+    batch_bytes_max: usize,
+    /// The batch under way. A retry must send the same records, or the broker can't recognize it.
+    sealed: Option<Sealed>,
+}
+
+struct Sealed {
+    batch: Bytes,
+    records: usize,
+    /// The size of the records before compression.
+    bytes: usize,
+}
+
+impl Lane {
+    /// A partition to which `producer` hasn't written yet.
+    pub fn new(producer: Producer) -> Lane {
+        let batch_bytes_max = CONSOLE_BATCH_BYTES_MAX;
+        Lane { waiting: VecDeque::new(), producer, batch_bytes_max, sealed: None }
+    }
+
+    /// Adds a record behind the others.
+    pub fn push(&mut self, entry: Entry) {
+        self.waiting.push_back(entry);
+    }
+
+    /// The first record that isn't acknowledged.
+    pub fn first(&self) -> Option<&Entry> {
+        self.waiting.front()
+    }
+
+    /// The batch to send now. A record must be waiting.
+    pub fn batch(&mut self, codec: u8) -> io::Result<Bytes> {
+        if let Some(sealed) = &self.sealed {
+            return Ok(sealed.batch.clone());
+        }
+        let (mut records, mut bytes) = (0, 0);
+        for size in self.waiting.iter().map(Entry::bytes) {
+            if records > 0 && bytes + size > self.batch_bytes_max {
+                break;
+            }
+            (records, bytes) = (records + 1, bytes + size);
+        }
+        let now = now_ms();
+        let base = self.first().and_then(|first| first.timestamp).unwrap_or(now);
+        let taken = self.waiting.iter().take(records).map(|entry| {
+            let (key, value) = (entry.key.as_deref(), entry.value.as_deref());
+            let timestamp_delta_ms = entry.timestamp.unwrap_or(now) - base;
+            (NewRecord { key, value, timestamp_delta_ms }, &entry.headers[..])
+        });
+        let batch = Bytes::from(build_full_batch(taken, base, self.producer, codec)?);
+        self.sealed = Some(Sealed { batch: batch.clone(), records, bytes });
+        Ok(batch)
+    }
+
+    /// Drops the batch that the broker has taken, and says where its records came from.
+    pub fn acknowledge(&mut self) -> Vec<Origin> {
+        let records = self.sealed.take().map_or(0, |sealed| sealed.records);
+        if self.producer != Producer::NONE {
+            // After the largest number, a sequence goes on with 0.
+            let next = self.producer.base_sequence.wrapping_add(records as i32);
+            self.producer.base_sequence = next & i32::MAX;
+        }
+        let origins = self.waiting.drain(..records).map(|entry| entry.origin).collect();
+        if self.waiting.is_empty() {
+            // Otherwise each of many partitions would keep the room of its busiest moment.
+            self.waiting.shrink_to_fit();
+        }
+        origins
+    }
+
+    /// Makes batches half as large as the one that was refused. False if that had only one record.
+    pub fn halve(&mut self) -> bool {
+        let Some(refused) = self.sealed.take_if(|sealed| sealed.records > 1) else { return false };
+        self.batch_bytes_max = refused.bytes / 2;
+        true
+    }
+
+    /// Goes on as another producer, after the broker has refused the old one.
+    pub fn restart(&mut self, producer: Producer) {
+        (self.producer, self.sealed) = (producer, None);
+    }
+}

@@ -1,0 +1,90 @@
+//! Cuts a stream into the pieces that become records, without waiting for bytes behind a piece.
+
+use std::io::{self, BufRead, BufReader, Read};
+
+use anyhow::{Result, ensure};
+
+use super::utf16;
+use crate::cli::output::human_bytes;
+
+const READ_BYTES: usize = 64 << 10;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Where a piece ends.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Cut<'a> {
+    /// At the line ends of a text as editors save it.
+    Lines,
+    /// At these bytes.
+    At(&'a [u8]),
+    /// The whole stream is one piece, even if it is empty.
+    Nowhere,
+}
+
+/// The pieces of a stream.
+pub struct Pieces<'a> {
+    input: BufReader<Box<dyn Read>>,
+    cut: Cut<'a>,
+    bytes_max: usize,
+    /// A terminal would wait for more if it were read again after its end.
+    has_ended: bool,
+}
+
+impl<'a> Pieces<'a> {
+    /// A piece of more than `bytes_max` will be an error.
+    pub fn new(input: Box<dyn Read>, cut: Cut<'a>, bytes_max: usize) -> io::Result<Pieces<'a>> {
+        let input = if cut == Cut::Lines { utf16::decoded_if_marked(input)? } else { input };
+        let input = BufReader::with_capacity(READ_BYTES, input);
+        Ok(Pieces { input, cut, bytes_max, has_ended: false })
+    }
+
+    /// The next piece, without what ends it.
+    pub fn take(&mut self) -> Result<Option<Vec<u8>>> {
+        if self.has_ended {
+            return Ok(None);
+        }
+        let piece = match self.cut {
+            Cut::Lines => plain_line(self.until(b"\n")?)?,
+            Cut::At(delimiter) => self.until(delimiter)?,
+            Cut::Nowhere => return self.until(b"").map(Some),
+        };
+        Ok(Some(piece).filter(|piece| !(self.has_ended && piece.is_empty())))
+    }
+
+    fn until(&mut self, delimiter: &[u8]) -> Result<Vec<u8>> {
+        let mut piece = Vec::new();
+        let mut input = self.input.by_ref().take(self.bytes_max as u64 + 1);
+        if let Some(&last) = delimiter.last() {
+            while input.read_until(last, &mut piece)? > 0 && piece.ends_with(&[last]) {
+                if piece.ends_with(delimiter) {
+                    piece.truncate(piece.len() - delimiter.len());
+                    return Ok(piece);
+                }
+            }
+        } else {
+            input.read_to_end(&mut piece)?;
+        }
+        self.has_ended = true;
+        ensure!(
+            input.limit() > 0,
+            "it has more than {}: split it",
+            human_bytes(self.bytes_max as u64)
+        );
+        Ok(piece)
+    }
+}
+
+/// Takes off what editors add to a line. Files that were joined have marks in their middle.
+fn plain_line(mut line: Vec<u8>) -> Result<Vec<u8>> {
+    ensure!(
+        !line.contains(&0),
+        "it has a zero byte: save text as UTF-8, or send binary data with --whole or --delimiter"
+    );
+    while line.ends_with(b"\r") {
+        line.pop();
+    }
+    if line.starts_with(BYTE_ORDER_MARK) {
+        line.drain(..BYTE_ORDER_MARK.len());
+    }
+    Ok(line)
+}

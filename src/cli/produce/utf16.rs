@@ -1,0 +1,60 @@
+//! Reads a stream of UTF-16, as Windows saves and pipes text, as UTF-8.
+
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+use encoding_rs::{Decoder, DecoderResult, Encoding};
+
+const DECODED_BYTES: usize = 16 << 10;
+
+/// Decodes a stream that begins with a byte-order mark of UTF-16. Any other stays as it is.
+pub fn decoded_if_marked(mut input: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
+    // A typed line may have one byte, so a second one is only waited for inside a mark.
+    let mut front = Vec::new();
+    input.by_ref().take(1).read_to_end(&mut front)?;
+    match front[..] {
+        [] => return Ok(Box::new(io::empty())),
+        [0xfe | 0xff] => _ = input.by_ref().take(1).read_to_end(&mut front)?,
+        _ => {}
+    }
+    let Some((encoding, _)) = Encoding::for_bom(&front) else {
+        return Ok(Box::new(Cursor::new(front).chain(input)));
+    };
+    Ok(Box::new(Decoded {
+        input: BufReader::new(input),
+        decoder: encoding.new_decoder_without_bom_handling(),
+        ready: Cursor::default(),
+        has_ended: false,
+        is_malformed: false,
+    }))
+}
+
+struct Decoded {
+    input: BufReader<Box<dyn Read>>,
+    decoder: Decoder,
+    ready: Cursor<Vec<u8>>,
+    has_ended: bool,
+    /// The error waits until the text before it is read, so that it names the right line.
+    is_malformed: bool,
+}
+
+impl Read for Decoded {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        while self.ready.fill_buf()?.is_empty() {
+            if self.is_malformed {
+                return Err(io::Error::other("its UTF-16 is broken: save the text as UTF-8"));
+            }
+            if self.has_ended {
+                break;
+            }
+            let (bytes, mut text) = (self.input.fill_buf()?, vec![0; DECODED_BYTES]);
+            self.has_ended = bytes.is_empty();
+            let (outcome, read, written) =
+                self.decoder.decode_to_utf8_without_replacement(bytes, &mut text, self.has_ended);
+            self.is_malformed = matches!(outcome, DecoderResult::Malformed(..));
+            self.input.consume(read);
+            text.truncate(written);
+            self.ready = Cursor::new(text);
+        }
+        self.ready.read(into)
+    }
+}

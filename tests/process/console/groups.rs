@@ -1,0 +1,69 @@
+//! `hutong consume` as a member of a group.
+
+use std::io::Read;
+
+use serde_json::Value;
+
+use super::*;
+use crate::broker::Broker;
+use crate::group_members::{GROUP, Member, PARTITIONS, Protocol, Seen, TOPIC};
+
+fn described(at: &str) -> Value {
+    let printed = run(at, &format!("group describe {GROUP} --json"));
+    serde_json::from_str::<Value>(&printed).unwrap()[0].take()
+}
+
+fn sum(group: &Value, field: &str) -> usize {
+    let partitions = group["partitions"].as_array().unwrap().iter();
+    partitions.filter_map(|partition| partition[field].as_u64()).sum::<u64>() as usize
+}
+
+#[test]
+fn only_what_is_written_out_is_committed() {
+    let broker = Broker::start(1, &[]);
+    let (at, line) = (&broker.address(), format!("consume t -g {GROUP}"));
+    produce(at, "t -p 0", keyed(0..50_000));
+    // Nobody empties this pipe, so the command is stuck in a write when it is interrupted.
+    let mut stuck = Tool::start_into(at, &line, Some(Stdio::piped()));
+    let (mut pipe, mut printed) = (stuck.child.stdout.take().unwrap(), String::new());
+    (&mut pipe).take(100_000).read_to_string(&mut printed).unwrap();
+    stuck.interrupt();
+    pipe.read_to_string(&mut printed).unwrap();
+    let group = described(at);
+    let committed = sum(&group, "committed");
+    assert_eq!(group["state"], "Empty");
+    assert!(committed > 0 && printed.starts_with(&keyed(0..committed)), "{group}");
+    assert_eq!(run(at, &format!("{line} -n 3")), keyed(committed..committed + 3));
+    assert_eq!(sum(&described(at), "committed"), committed + 3);
+}
+
+#[test]
+#[ignore = "it waits for many rebalances: tests/full runs it"]
+fn a_group_is_shared_with_librdkafka() {
+    for protocol in [Protocol::Classic, Protocol::Consumer] {
+        let broker = Broker::start(2, &[]);
+        let at = &broker.address();
+        let send = |numbers| produce(at, &format!("{TOPIC} -K :"), keyed(numbers));
+        run(at, &format!("topic create {TOPIC} --partitions 2"));
+        let mut ours = Tool::start(at, &format!("consume {TOPIC} -g {GROUP}"));
+        send(0..50);
+        ours.wait_for_lines(50);
+        run(at, &format!("topic alter {TOPIC} --partitions {PARTITIONS}"));
+        send(50..100);
+        ours.wait_for_lines(100);
+
+        let theirs = Member::start(at, protocol, &Seen::default());
+        wait_until("each has half", PATIENCE, || theirs.owns().len() == 3);
+        let placed = produce(at, &format!("{TOPIC} -K : --print-offsets"), keyed(100..200));
+        let mut expected: Vec<usize> = (0..100).collect();
+        for line in placed.lines() {
+            let fields: Vec<i32> = line.split(' ').map(|field| field.parse().unwrap()).collect();
+            expected
+                .extend((!theirs.owns().contains(&fields[1])).then_some(99 + fields[0] as usize));
+        }
+        expected.sort_unstable();
+        wait_until("all is read", PATIENCE, || sum(&described(at), "committed") == 200);
+        assert_eq!(sorted_numbers(&ours.interrupt()), expected);
+        assert_eq!(described(at)["members"].as_array().unwrap().len(), 1);
+    }
+}
