@@ -1,19 +1,17 @@
-//! A file that is read and written with io_uring, bypassing the page cache.
+//! A file that tasks read and write through their executor, bypassing the page cache.
 
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd};
+use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::Rc;
 
-use io_uring::opcode;
-use io_uring::types::{Fd, FsyncFlags};
 use nix::libc;
 
 use crate::runtime::disk_memory::DiskBuffer;
-use crate::runtime::executor::begin;
+use crate::runtime::executor::{DiskRequest, begin};
 
 /// An open file.
 pub struct DirectFile(File);
@@ -40,12 +38,11 @@ impl DirectFile {
     /// # Errors
     /// The system's error. It is then unknown what was written.
     pub async fn write_at(self: &Rc<Self>, buffer: Rc<DiskBuffer>, at: u64) -> io::Result<usize> {
-        let (fd, len) = (self.fd(), buffer.bytes().len() as u32);
-        let memory = buffer.bytes().as_ptr();
-        let entry = opcode::Write::new(fd, memory, len).offset(at).build();
+        let (from, bytes) = (buffer.bytes().as_ptr(), buffer.bytes().len() as u32);
+        let request = DiskRequest::Write { fd: self.fd(), from, bytes, at };
         // SAFETY: the buffer's memory stays where it is while the buffer is held, and so is the
         // descriptor open.
-        let (written, _) = unsafe { begin(entry, (buffer, self.clone())) }.await;
+        let (written, _) = unsafe { begin(request, (buffer, self.clone())) }.await;
         written.map(|written| written as usize)
     }
 
@@ -55,10 +52,10 @@ impl DirectFile {
     /// The system's error.
     pub async fn read_at(self: &Rc<Self>, at: u64, bytes: usize) -> io::Result<DiskBuffer> {
         let mut buffer = DiskBuffer::take(bytes);
-        let (fd, memory) = (self.fd(), buffer.bytes_mut().as_mut_ptr());
-        let entry = opcode::Read::new(fd, memory, bytes as u32).offset(at).build();
+        let into = buffer.bytes_mut().as_mut_ptr();
+        let request = DiskRequest::Read { fd: self.fd(), into, bytes: bytes as u32, at };
         // SAFETY: as in `write_at`; nobody else has this buffer yet.
-        let (read, (mut buffer, _)) = unsafe { begin(entry, (buffer, self.clone())) }.await;
+        let (read, (mut buffer, _)) = unsafe { begin(request, (buffer, self.clone())) }.await;
         buffer.truncate(read? as usize);
         Ok(buffer)
     }
@@ -68,21 +65,21 @@ impl DirectFile {
     /// # Errors
     /// The system's error. Data that wasn't on disk before may then be lost for good.
     pub async fn fdatasync(self: &Rc<Self>) -> io::Result<()> {
-        let entry = opcode::Fsync::new(self.fd()).flags(FsyncFlags::DATASYNC).build();
+        let request = DiskRequest::Fdatasync { fd: self.fd() };
         // SAFETY: it points to nothing; the descriptor stays open.
-        let (synced, _) = unsafe { begin(entry, self.clone()) }.await;
+        let (synced, _) = unsafe { begin(request, self.clone()) }.await;
         synced.map(|_| ())
     }
 
-    fn fd(&self) -> Fd {
-        Fd(self.0.as_raw_fd())
+    fn fd(&self) -> RawFd {
+        self.0.as_raw_fd()
     }
 }
 
 async fn open(name: CString, flags: i32) -> io::Result<File> {
-    let entry = opcode::OpenAt::new(Fd(libc::AT_FDCWD), name.as_ptr()).flags(flags).build();
+    let request = DiskRequest::Open { path: name.as_ptr(), flags };
     // SAFETY: the name's memory stays where it is while it is held.
-    let (opened, _) = unsafe { begin(entry, name) }.await;
+    let (opened, _) = unsafe { begin(request, name) }.await;
     // SAFETY: the kernel has just given us this descriptor.
     opened.map(|fd| unsafe { File::from_raw_fd(fd as i32) })
 }

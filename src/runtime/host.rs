@@ -1,11 +1,10 @@
-//! Checks what the machine must provide before a node can start: io_uring, locked memory, open
-//! files and CPUs.
+//! What a node asks of its machine: open files, CPUs and memory.
 
+use std::fs;
 use std::io;
 use std::os::fd::RawFd;
+use std::sync::Once;
 
-use anyhow::{Result, anyhow, bail};
-use nix::errno::Errno;
 use nix::libc;
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -55,6 +54,26 @@ pub fn pin_thread(cpu: usize) -> io::Result<()> {
     Ok(sched_setaffinity(Pid::from_raw(0), &set)?)
 }
 
+/// Like [`pin_thread`], but only warns in a sandbox that forbids all pinning.
+///
+/// # Errors
+/// The system's error, if there is no such CPU or this process may not use it.
+pub fn pin_thread_if_permitted(cpu: usize) -> io::Result<()> {
+    static WARNING: Once = Once::new();
+    match pin_thread(cpu) {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EPERM | libc::ENOSYS)) => {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "shards can't be pinned to CPUs here, so latency varies more: allow \
+                     sched_setaffinity, or say --no-pin"
+                );
+            });
+            Ok(())
+        }
+        pinned => pinned,
+    }
+}
+
 /// Leaves the calling thread about a tenth of a CPU that a shard wants too.
 pub fn lower_thread_priority() {
     // SAFETY: no memory is passed. On Linux, the nice value belongs to the calling thread alone.
@@ -71,52 +90,11 @@ pub fn keep_large_blocks() {
     }
 }
 
-/// Tests whether io_uring works. If not, finds out why.
-///
-/// # Errors
-/// A message that says what to do.
-pub fn check_io_uring() -> Result<()> {
-    let mut parameters = [0u64; 15];
-    // SAFETY: `io_uring_params` is 120 bytes, zeros ask for nothing, and the kernel fills it in.
-    let fd = unsafe { libc::syscall(libc::SYS_io_uring_setup, 2, parameters.as_mut_ptr()) };
-    if fd >= 0 {
-        // SAFETY: the descriptor was just given to us and is used nowhere else.
-        unsafe { libc::close(fd as i32) };
-        return Ok(());
-    }
-    match Errno::last() {
-        Errno::ENOSYS => bail!(
-            "this kernel has no io_uring, or a seccomp filter hides it: use Linux 5.11 or later, \
-             and in a container allow io_uring_setup (docker run --security-opt seccomp=...)"
-        ),
-        Errno::EPERM | Errno::EACCES => {
-            let disabled = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled");
-            match disabled.as_deref().map(str::trim) {
-                Ok("1" | "2") => bail!(
-                    "io_uring is switched off on this machine: run 'sysctl \
-                     kernel.io_uring_disabled=0' as root"
-                ),
-                _ => bail!(
-                    "io_uring is not permitted here, as in containers with the usual seccomp \
-                     filter: allow io_uring_setup, io_uring_enter and io_uring_register (docker \
-                     run --security-opt seccomp=unconfined)"
-                ),
-            }
-        }
-        error @ Errno::ENOMEM => Err(no_ring(&error.into())),
-        error => bail!("io_uring can't be used: {error}; hutong needs Linux 5.11 or later with it"),
-    }
-}
-
-/// Explains why a ring can't be made.
-pub fn no_ring(error: &io::Error) -> anyhow::Error {
-    match error.raw_os_error() {
-        Some(libc::ENOMEM) => anyhow!(
-            "the kernel has no locked memory left for io_uring: raise the limit (ulimit -l, or \
-             LimitMEMLOCK=infinity in a systemd unit)"
-        ),
-        _ => anyhow!("can't set up io_uring: {error}"),
-    }
+/// What the kernel says of this process under a name such as `Seccomp`.
+pub fn status_field(name: &str) -> Option<String> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    Some(line.trim().to_owned())
 }
 
 #[cfg(test)]
@@ -129,10 +107,5 @@ mod tests {
         assert_eq!(leave_descriptors(1024, 1), 608);
         assert_eq!(leave_descriptors(1024, 64), 512);
         assert_eq!(leave_descriptors(u64::MAX, 1), RawFd::MAX);
-    }
-
-    #[test]
-    fn this_machine_has_io_uring() {
-        check_io_uring().unwrap();
     }
 }

@@ -24,7 +24,7 @@ use crate::runtime::backup::first_start::check_first_start;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::{DataDir, random};
 use crate::runtime::driver::{Milestone, drive};
-use crate::runtime::executor::{spawn_local, start_executor};
+use crate::runtime::executor::{choose_io, spawn_local, start_executor};
 use crate::runtime::host;
 use crate::runtime::join;
 use crate::runtime::journal_files::{Durability, JournalFiles};
@@ -84,7 +84,7 @@ pub fn run(config: &Config) -> Result<()> {
     end_process_on_panic();
     host::keep_large_blocks();
     host::raise_open_files();
-    host::check_io_uring()?;
+    choose_io(config.io)?;
 
     // A mistake in these files must not leave a new data directory behind.
     let security = NodeSecurity::start(config)?;

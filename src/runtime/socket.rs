@@ -1,5 +1,5 @@
-//! Sockets for tasks. They are read and written with ordinary system calls. The ring is only used
-//! to wait for them.
+//! Sockets for tasks. They are read and written with ordinary system calls. The executor is only
+//! used to wait for them.
 
 use std::io::{self, IoSlice, Write};
 use std::net::{SocketAddr, TcpStream};

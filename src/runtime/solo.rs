@@ -6,10 +6,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
+use crate::config::Io;
 use crate::model::ids::{ListenerId, ShardId};
 use crate::runtime::clock::Clock;
 use crate::runtime::driver::{Core, Milestone, drive};
-use crate::runtime::executor::{spawn_local, start_executor};
+use crate::runtime::executor::{Refusal, chosen_io, spawn_local, start_executor, try_io_uring};
 use crate::runtime::host;
 use crate::runtime::journal_files::{Durability, JournalFiles};
 use crate::runtime::listener::{Doors, accept_clients, bind_all};
@@ -30,7 +31,12 @@ pub fn serve_alone<C: Core>(
     make: impl FnOnce(SocketAddr) -> C + Send + 'static,
 ) -> Result<()> {
     host::raise_open_files();
-    host::check_io_uring()?;
+    // Tools have no log for the executor's warning, and their figures depend on this.
+    if chosen_io()? == Io::Auto
+        && let Err(Refusal { cause, cure, .. }) = try_io_uring()
+    {
+        eprintln!("{cause}, so this tool runs on epoll; for io_uring, {cure}");
+    }
     let Doors { addresses, sockets } = bind_all(&[listen], 1)?;
     let address = addresses[0];
     // Neither of these uses the path unless the core asks for files.

@@ -1,12 +1,9 @@
 //! Tests how a broker stops, and when it refuses to start.
 
 use std::net::TcpListener;
-use std::os::unix::process::CommandExt;
 use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
-
-use nix::libc;
 
 use crate::broker::{Broker, Scratch, free_ports, serve, wait_until};
 use crate::raw::{RawClient, batch_of};
@@ -126,6 +123,7 @@ fn settings_that_cannot_be_meant_are_one_sentence_and_code_2() {
         ("", &["--listen", "0.0.0.0:9092"], &["--advertise"]),
         ("", &["--groups", "0"], &["--groups"]),
         ("", &["--journal-sync", "maybe"], &["maybe"]),
+        ("", &["--io", "kqueue"], &["kqueue"]),
         ("", &["--peers", "1@a"], &["1@a", "1@host:9092"]),
         ("", &["--peers", "1@127.0.0.1:9092,2@127.0.0.1:9099"], &["1, 2", "--node-id"]),
         ("", &["--peers", "0@127.0.0.1:1024,2@127.0.0.1:9099"], &["--cluster-id"]),
@@ -164,40 +162,8 @@ fn a_directory_of_another_node_is_refused_and_its_sizes_stay_what_they_were() {
     }
 }
 
-#[test]
-fn without_io_uring_it_says_what_to_allow() {
-    let scratch = Scratch::new();
-    let mut command = serve(&scratch.path.join("data"), free_ports(1), 1);
-    command.arg("--no-pin");
-    // SAFETY: between fork and exec only system calls are made.
-    unsafe {
-        command.pre_exec(forbid_io_uring);
-    }
-    let said = refusal(&mut command, 1);
-    assert!(said.contains("io_uring") && said.contains("seccomp"), "{said}");
-}
-
-/// Forbids io_uring, as a container's seccomp filter does.
-fn forbid_io_uring() -> std::io::Result<()> {
-    const LOAD_NUMBER: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
-    const JUMP_IF_EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
-    const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
-    let step = |code, jt, k| libc::sock_filter { code, jt, jf: 0, k };
-    let mut filter = [
-        step(LOAD_NUMBER, 0, 0),
-        step(JUMP_IF_EQUAL, 1, libc::SYS_io_uring_setup as u32),
-        step(RETURN, 0, libc::SECCOMP_RET_ALLOW),
-        step(RETURN, 0, libc::SECCOMP_RET_ERRNO | libc::EPERM as u32),
-    ];
-    let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
-    nix::sys::prctl::set_no_new_privs()?;
-    // SAFETY: the program and its filter outlive the call, which copies them.
-    let set = unsafe { libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER, &program) };
-    if set == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
-}
-
 /// Runs a broker that must refuse to start. Returns its message.
-fn refusal(command: &mut Command, code: i32) -> String {
+pub fn refusal(command: &mut Command, code: i32) -> String {
     let output = run(command);
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(code), "{said}");

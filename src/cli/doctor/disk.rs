@@ -1,5 +1,5 @@
-//! How fast the disk does durable writes. They are measured as the broker writes: by io_uring and
-//! O_DIRECT, over blocks that were written before.
+//! How fast the disk does durable writes. They are measured as the broker writes: by an executor,
+//! with O_DIRECT, over blocks that were written before.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,17 +1,14 @@
 //! The kernel, io_uring, and the limits of this process.
 
-use std::fs;
-use std::os::fd::{FromRawFd, OwnedFd};
-
-use nix::errno::Errno;
-use nix::libc;
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use nix::sys::utsname::uname;
 use serde_json::json;
 
 use super::super::output::{human_bytes, human_count};
 use super::report::Check;
-use crate::runtime::executor::RING_BYTES;
+use crate::config::Io;
+use crate::runtime::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
+use crate::runtime::host::status_field;
 
 /// The first kernel version whose io_uring has all that the broker uses.
 const KERNEL_MIN: (u32, u32) = (5, 11);
@@ -44,7 +41,7 @@ pub fn version() -> Vec<Check> {
     let (major, minor) = KERNEL_MIN;
     let check = match parse_version(&release) {
         Some(version) if version < KERNEL_MIN => {
-            Check::bad(name, release, format!("Hutong needs Linux {major}.{minor} or later"))
+            Check::warn(name, release, format!("io_uring needs Linux {major}.{minor} or later"))
         }
         _ => Check::ok(name, release),
     };
@@ -52,74 +49,20 @@ pub fn version() -> Vec<Check> {
 }
 
 /// Whether a ring can be set up and, if not, what forbids it.
-pub fn io_uring() -> Check {
+pub fn io_uring(io: Io) -> Check {
     let name = "kernel.io_uring";
-    match set_up_ring() {
-        Ok(()) => Check::ok(name, "works").with(json!({ "works": true })),
-        Err(error) => {
-            let advice = ring_advice(error, sysctl("kernel/io_uring_disabled"), filtered());
-            let value = format!("no ring can be set up: {}", error.desc());
-            Check::bad(name, value, advice).with(json!({ "works": false, "errno": error as i32 }))
-        }
+    // Some seccomp filters kill a process that tries.
+    if io == Io::Epoll {
+        return Check::ok(name, "not tried: epoll and disk threads are asked for");
     }
-}
-
-/// Sets up a small ring and closes it again.
-fn set_up_ring() -> Result<(), Errno> {
-    // `struct io_uring_params` is 120 bytes; all zeros ask for the defaults.
-    let mut params = [0u32; 30];
-    // SAFETY: the kernel reads and writes the 120 bytes of `params`, which outlive the call.
-    let fd = unsafe { libc::syscall(libc::SYS_io_uring_setup, 8, params.as_mut_ptr()) };
-    let fd = Errno::result(fd)? as i32;
-    // SAFETY: the call gave us this descriptor, and nobody else has it.
-    drop(unsafe { OwnedFd::from_raw_fd(fd) });
-    Ok(())
-}
-
-fn ring_advice(error: Errno, disabled: Option<u64>, filtered: bool) -> String {
-    let sysctl = "`sysctl -w kernel.io_uring_disabled=0`, and the same in /etc/sysctl.d to keep it";
-    match (error, disabled) {
-        (Errno::EPERM, Some(2)) => {
-            format!("the sysctl kernel.io_uring_disabled is 2, which forbids it to all: {sysctl}")
-        }
-        (Errno::EPERM, Some(1)) => format!(
-            "the sysctl kernel.io_uring_disabled is 1, which allows it only to root and to the \
-             group in kernel.io_uring_group: {sysctl}, or run as a member of that group"
-        ),
-        (Errno::EPERM | Errno::ENOSYS, _) if filtered => {
-            "a seccomp filter forbids it, as containers have by default: allow io_uring_setup, \
-             io_uring_enter and io_uring_register in the profile, or start the container with \
-             `--security-opt seccomp=unconfined` (in Kubernetes `seccompProfile: Unconfined`)"
-                .to_owned()
-        }
-        (Errno::ENOSYS, _) => {
-            "this kernel was built without io_uring (CONFIG_IO_URING): use another".to_owned()
-        }
-        (Errno::ENOMEM, _) => {
-            "raise the limit of locked memory: `ulimit -l unlimited`, or LimitMEMLOCK=infinity \
-             in the systemd unit"
-                .to_owned()
-        }
-        (Errno::EMFILE | Errno::ENFILE, _) => {
-            "raise the limit of open files: `ulimit -n 65536`".to_owned()
-        }
-        _ => "ask the administrator of this host what keeps a process from io_uring".to_owned(),
-    }
-}
-
-fn sysctl(path: &str) -> Option<u64> {
-    fs::read_to_string(format!("/proc/sys/{path}")).ok()?.trim().parse().ok()
-}
-
-/// Whether this process runs under a seccomp filter.
-fn filtered() -> bool {
-    status_field("Seccomp").is_some_and(|mode| mode == "2")
-}
-
-fn status_field(name: &str) -> Option<String> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    Some(line.trim().to_owned())
+    let Err(Refusal { errno, cause, cure }) = try_io_uring() else {
+        return Check::ok(name, "works").with(json!({ "works": true }));
+    };
+    let check = match io {
+        Io::IoUring => Check::bad(name, cause, cure),
+        _ => Check::warn(name, cause, format!("the node {ON_EPOLL}; for io_uring, {cure}")),
+    };
+    check.with(json!({ "works": false, "errno": errno }))
 }
 
 fn may_lock_all() -> bool {
@@ -129,7 +72,7 @@ fn may_lock_all() -> bool {
 }
 
 /// Whether the shards can lock the memory of their rings.
-pub fn memlock(shards: usize) -> Check {
+pub fn memlock(shards: usize, io: Io) -> Check {
     let name = "limit.memlock";
     let soft = match getrlimit(Resource::RLIMIT_MEMLOCK) {
         Ok((soft, _)) => soft,
@@ -137,14 +80,14 @@ pub fn memlock(shards: usize) -> Check {
     };
     // Kernels in between don't count rings as locked memory.
     let is_free = kernel_version().is_some_and(|version| ((5, 12)..(6, 14)).contains(&version));
-    let counted = if is_free { 0 } else { shards as u64 };
-    judge_memlock(soft, may_lock_all(), counted).with(json!({
+    let counted = if is_free || io == Io::Epoll { 0 } else { shards as u64 };
+    judge_memlock(soft, may_lock_all(), counted, io).with(json!({
         "soft_bytes": (soft != RLIM_INFINITY).then_some(soft),
         "cap_ipc_lock": may_lock_all(),
     }))
 }
 
-fn judge_memlock(soft: u64, may_lock_all: bool, shards: u64) -> Check {
+fn judge_memlock(soft: u64, may_lock_all: bool, shards: u64, io: Io) -> Check {
     let name = "limit.memlock";
     let shown = if soft == RLIM_INFINITY { "unlimited".to_owned() } else { human_bytes(soft) };
     if soft >= RING_BYTES * shards {
@@ -158,7 +101,10 @@ fn judge_memlock(soft: u64, may_lock_all: bool, shards: u64) -> Check {
          LimitMEMLOCK=infinity in the systemd unit",
         human_bytes(RING_BYTES * shards),
     );
-    Check::bad(name, shown, advice)
+    match io {
+        Io::IoUring => Check::bad(name, shown, advice),
+        _ => Check::warn(name, shown, format!("{advice}; a shard without a ring runs on epoll")),
+    }
 }
 
 /// Whether there are enough descriptors for the clients.
@@ -204,18 +150,9 @@ mod tests {
     }
 
     #[test]
-    fn the_sysctl_and_a_container_are_told_apart() {
-        assert!(ring_advice(Errno::EPERM, Some(2), true).contains("is 2"));
-        assert!(ring_advice(Errno::EPERM, Some(1), true).contains("is 1"));
-        assert!(ring_advice(Errno::EPERM, Some(0), true).contains("seccomp"));
-        assert!(ring_advice(Errno::ENOSYS, None, true).contains("seccomp"));
-        assert!(ring_advice(Errno::ENOSYS, None, false).contains("CONFIG_IO_URING"));
-        assert!(ring_advice(Errno::ENOMEM, None, false).contains("locked memory"));
-    }
-
-    #[test]
     fn locked_memory_is_judged_by_what_the_shards_need() {
-        let level = |soft, lifted, shards| judge_memlock(soft, lifted, shards).level;
+        let level = |soft, lifted, shards| judge_memlock(soft, lifted, shards, Io::IoUring).level;
+        assert_eq!(judge_memlock(64 << 10, false, 1, Io::Auto).level, Level::Warn);
         assert_eq!(level(64 << 10, true, 1), Level::Ok);
         assert_eq!(level(64 << 10, false, 1), Level::Bad);
         assert_eq!(level(8 << 20, false, 2), Level::Ok);

@@ -23,8 +23,9 @@ use clap::Args;
 
 use super::output::{print, print_json};
 use super::{FoundBad, UsageError};
-use crate::config::ByteSize;
+use crate::config::{ByteSize, Io};
 use crate::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
+use crate::runtime::executor::choose_io;
 use paced::Pace;
 use report::{Check, Level};
 
@@ -41,9 +42,9 @@ const WRITE_BYTES_MAX: u64 = ENTRY_BYTES_TARGET as u64;
     long_about = "Tell what this host gives a broker, and what to do where that is too little.\n\n\
                   Looks at the kernel, its limits, the CPUs and the file system, and measures for \
                   about six seconds how fast the disk takes durable writes and how fast the \
-                  loopback answers. The disk is measured as the broker uses it: io_uring, \
-                  O_DIRECT, over blocks that were written before. Changes nothing and leaves \
-                  nothing behind. Warns if the node was open to other machines at its last \
+                  loopback answers. The disk is measured as the broker uses it: io_uring or \
+                  threads, O_DIRECT, over blocks that were written before. Changes nothing and \
+                  leaves nothing behind. Warns if the node was open to other machines at its last \
                   start. Exits with 1 if anything is bad.\n\n\
                   Examples:\n\n  \
                   hutong doctor\n  \
@@ -65,6 +66,9 @@ pub struct DoctorArgs {
     #[arg(long, value_name = "SECONDS", requires = "writes", default_value = "10",
           value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
+    /// Check and measure for a node that is started with this --io
+    #[arg(long, value_name = "HOW", env = "HUTONG_IO", default_value = "auto")]
+    io: Io,
     /// Print JSON: one object, with an array of checks
     #[arg(long)]
     json: bool,
@@ -73,9 +77,11 @@ pub struct DoctorArgs {
 /// Checks everything and prints the results. Fails if a result is bad.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
     let Place { directory, there } = place(args.directory.as_deref())?;
+    // A refusal is reported by the checks.
+    let _ = choose_io(args.io);
     let checks = match args.pace()? {
         Some(pace) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
-        None => examine(&there).into_iter().chain(security::checks(&directory)).collect(),
+        None => examine(&there, args.io).into_iter().chain(security::checks(&directory)).collect(),
     };
     if args.json {
         print_json(&report::to_json(&directory, &checks))?;
@@ -135,11 +141,11 @@ fn place(named: Option<&Path>) -> anyhow::Result<Place> {
     }
 }
 
-fn examine(directory: &Path) -> Vec<Check> {
+fn examine(directory: &Path, io: Io) -> Vec<Check> {
     let cpus = cpu::allowed();
     let mut checks = kernel::version();
-    checks.push(kernel::io_uring());
-    checks.push(kernel::memlock(cpus.len()));
+    checks.push(kernel::io_uring(io));
+    checks.push(kernel::memlock(cpus.len(), io));
     checks.push(kernel::open_files());
     checks.extend(cpu::checks(&cpus));
     checks.extend(storage::checks(directory, cpus.len()));

@@ -105,7 +105,7 @@ fn judge_space(free: u64, all: u64, shards: u64) -> Check {
     let needed = (SEGMENTS_AHEAD + 1) * SEGMENT_BYTES_DEFAULT * shards;
     if free < needed {
         let advice = format!(
-            "a broker with {shards} shards lays out {} before the first record: free some, or \
+            "a broker with {shards} shards needs {} once its journals are busy: free some, or \
              make the segments smaller than {segment}",
             human_bytes(needed)
         );
@@ -146,6 +146,13 @@ fn direct(directory: &Path) -> Check {
             });
             Check::ok(name, format!("works in units of {unit} bytes{kernel}"))
         }
+        Err(_)
+            if open_direct(&scratch).is_err_and(|it| it.raw_os_error() == Some(libc::EINVAL)) =>
+        {
+            let advice = "the node writes through the page cache, which costs CPU and memory: put \
+                          the data on ext4 or XFS, in a container as a volume";
+            Check::warn(name, "this file system has none", advice)
+        }
         Err(error) => {
             let advice = "Hutong writes past the page cache in units of 4096 bytes: use ext4 or \
                           XFS on a disk whose blocks are not larger";
@@ -155,12 +162,13 @@ fn direct(directory: &Path) -> Check {
     check.with(data)
 }
 
+fn open_direct(scratch: &ScratchFile) -> io::Result<File> {
+    OpenOptions::new().write(true).custom_flags(libc::O_DIRECT | libc::O_DSYNC).open(scratch.path())
+}
+
 /// Writes one block that is aligned to its own size, in memory and in the file.
 fn write_direct(scratch: &ScratchFile, block: usize) -> io::Result<()> {
-    let file = OpenOptions::new()
-        .write(true)
-        .custom_flags(libc::O_DIRECT | libc::O_DSYNC)
-        .open(scratch.path())?;
+    let file = open_direct(scratch)?;
     // The memory has two pages more than the block: one to align the start, and one to move it off
     // any larger alignment.
     let memory = vec![0u8; block + 2 * ENTRY_ALIGN_BYTES];

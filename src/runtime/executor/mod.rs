@@ -1,11 +1,16 @@
-//! An executor that runs the tasks of one thread, over io_uring.
+//! An executor that runs the tasks of one thread, over io_uring or, where that is refused, epoll.
 //!
 //! It works in rounds. First all ready tasks run once, and then it checks what the kernel has
 //! completed. If nothing is ready, it sleeps until an operation completes, another thread wakes a
-//! task, or a timer expires. The system call in which it sleeps also submits the operations that
-//! the tasks have requested. A task that becomes ready again at once doesn't hold up the others.
+//! task, or a timer expires. A task that becomes ready again at once doesn't hold up the others.
 //! Everything that arrives during a round is handled together in the next one.
 
+mod backend;
+mod choice;
+mod disk_threads;
+mod limits;
+mod operations;
+mod poller;
 mod remote;
 mod ring;
 mod timers;
@@ -24,14 +29,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use async_task::{Runnable, Task};
+use nix::sched::sched_getaffinity;
+use nix::unistd::Pid;
 use slab::Slab;
 
-use crate::runtime::host::{no_ring, pin_thread};
+use crate::config::Io;
+use crate::runtime::host::pin_thread_if_permitted;
+use operations::Operations;
 use remote::Remote;
-use ring::Ring;
 use timers::Timers;
 
-pub use ring::{Op, RING_BYTES, begin, ready};
+pub use backend::DiskRequest;
+pub use choice::{ON_EPOLL, Refusal, choose_io, chosen_io, try_io_uring};
+pub use operations::{Op, begin, ready};
+pub use ring::RING_BYTES;
 pub use timers::{Timer, sleep};
 
 /// How long tasks may keep waking each other before the kernel is checked.
@@ -51,7 +62,7 @@ struct Executor {
     /// Tasks that wait until the kernel was checked.
     lookers: RefCell<Vec<Waker>>,
     looks: Cell<u64>,
-    ring: Ring,
+    operations: Operations,
     timers: Timers,
     remote: Arc<Remote>,
     arrivals: flume::Receiver<Runnable>,
@@ -68,7 +79,7 @@ fn with_executor<T>(act: impl FnOnce(&Executor) -> T) -> T {
 /// that it has spawned are dropped.
 ///
 /// # Errors
-/// A message, if the thread, the CPU or the ring isn't available.
+/// A message, if the thread, the CPU or a ring that was demanded isn't available.
 pub fn start_executor<M, F>(
     name: &str,
     cpu: Option<usize>,
@@ -79,11 +90,20 @@ where
     F: Future + 'static,
     F::Output: Send + 'static,
 {
+    start_on(chosen_io()?, name, cpu, main)
+}
+
+fn start_on<M, F>(io: Io, name: &str, cpu: Option<usize>, main: M) -> Result<JoinHandle<F::Output>>
+where
+    M: FnOnce() -> F + Send + 'static,
+    F: Future + 'static,
+    F::Output: Send + 'static,
+{
     let (begun, beginning) = flume::bounded(1);
     let handle = std::thread::Builder::new()
         .name(name.to_string())
         .spawn(move || {
-            let running = match begin_on_this_thread(cpu) {
+            let running = match begin_on_this_thread(io, cpu) {
                 Ok(running) => running,
                 Err(error) => {
                     let _ = begun.send(Err(error));
@@ -101,18 +121,19 @@ where
     Ok(handle)
 }
 
-fn begin_on_this_thread(cpu: Option<usize>) -> Result<Running> {
+fn begin_on_this_thread(io: Io, cpu: Option<usize>) -> Result<Running> {
+    let cpus_before_pinning = cpu.and_then(|_| sched_getaffinity(Pid::from_raw(0)).ok());
     if let Some(cpu) = cpu {
-        pin_thread(cpu).with_context(|| format!("can't run on CPU {cpu}"))?;
+        pin_thread_if_permitted(cpu).with_context(|| format!("can't run on CPU {cpu}"))?;
     }
-    let ring = Ring::new().map_err(|error| no_ring(&error))?;
+    let operations = Operations::new(choice::make_backend(io, cpus_before_pinning)?);
     let (remote, arrivals) = Remote::new().context("there is no descriptor to wake it by")?;
     let executor = Rc::new(Executor {
         ready: RefCell::default(),
         tasks: RefCell::default(),
         lookers: RefCell::default(),
         looks: Cell::new(0),
-        ring,
+        operations,
         timers: Timers::default(),
         remote: Arc::new(remote),
         arrivals,
@@ -159,7 +180,7 @@ impl Drop for Running {
             let woken = self.0.ready.take();
             drop(woken);
         }
-        self.0.ring.finish();
+        self.0.operations.finish();
         CURRENT.take();
     }
 }
@@ -187,13 +208,13 @@ impl Executor {
             self.take_arrivals();
             if self.ready.borrow().is_empty() {
                 let sleep = self.timers.next().map(|at| at.saturating_duration_since(now));
-                self.ring.enter(Some(sleep.unwrap_or(SLEEP_MAX).min(SLEEP_MAX)));
+                self.operations.enter(Some(sleep.unwrap_or(SLEEP_MAX).min(SLEEP_MAX)));
             }
             self.remote.is_awake();
-        } else if self.ring.has_to_enter() {
-            self.ring.enter(None);
+        } else {
+            self.operations.enter(None);
         }
-        self.ring.wake_done();
+        self.operations.wake_done();
         self.looks.set(self.looks.get() + 1);
         let lookers = self.lookers.take();
         lookers.into_iter().for_each(Waker::wake);

@@ -58,8 +58,7 @@ impl Remote {
     pub async fn answer_bell(&self) {
         use std::os::fd::AsRawFd;
         loop {
-            let (rung, ()) =
-                super::ring::ready(self.bell.as_fd().as_raw_fd(), nix::libc::POLLIN).await;
+            let (rung, ()) = super::ready(self.bell.as_fd().as_raw_fd(), nix::libc::POLLIN).await;
             if rung.is_err() {
                 return;
             }

@@ -1,4 +1,7 @@
-//! Tests the executor through its tasks.
+//! Tests the executor through its tasks, on io_uring and on epoll.
+
+mod disk;
+mod waits;
 
 use std::cell::Cell;
 use std::io::{Read, Write};
@@ -12,23 +15,35 @@ use std::time::{Duration, Instant};
 use futures_lite::future::{or, poll_fn, yield_now};
 
 use super::*;
-use crate::runtime::direct_file::DirectFile;
-use crate::runtime::disk_memory::DiskBuffer;
 use crate::runtime::socket::Stream;
 
-/// Runs `main` on its own executor, and returns its result.
-fn run<M, F>(main: M) -> F::Output
+/// Both backends, unless this machine refuses io_uring.
+fn backends() -> Vec<Io> {
+    try_io_uring().map(|()| Io::IoUring).into_iter().chain([Io::Epoll]).collect()
+}
+
+/// Runs `main` on each backend.
+fn run<F: Future<Output = ()> + 'static>(main: impl FnOnce() -> F + Clone + Send + 'static) {
+    for io in backends() {
+        run_on(io, main.clone());
+    }
+}
+
+/// Runs `main` on its own executor, and returns its result. A panic names the backend.
+fn run_on<M, F>(io: Io, main: M) -> F::Output
 where
     M: FnOnce() -> F + Send + 'static,
     F: Future + 'static,
     F::Output: Send + 'static,
 {
-    start_executor("test", None, main).unwrap().join().unwrap()
+    start_on(io, &format!("{io:?}"), None, main).unwrap().join().unwrap()
 }
 
 #[test]
 fn what_it_runs_comes_back() {
-    assert_eq!(run(|| async { 7 }), 7);
+    for io in backends() {
+        assert_eq!(run_on(io, || async { 7 }), 7);
+    }
 }
 
 #[test]
@@ -79,6 +94,24 @@ fn timers_ring_in_order_and_never_early() {
 }
 
 #[test]
+fn a_sleep_is_neither_rounded_up_to_a_millisecond_nor_spent_spinning() {
+    run(|| async {
+        // The executor first sleeps without a timer, so a shorter sleep has to replace that one.
+        spawn_blocking("slow", || std::thread::sleep(Duration::from_millis(5))).await.unwrap();
+        // Load can make any number of sleeps late, but rounding would make all of them late.
+        for _ in 0..20_000 {
+            let (began, looks) = (Instant::now(), with_executor(|on| on.looks.get()));
+            sleep(Duration::from_micros(300)).await;
+            let looks = with_executor(|on| on.looks.get()) - looks;
+            if began.elapsed() < Duration::from_millis(1) && (1..=3).contains(&looks) {
+                return;
+            }
+        }
+        panic!("no sleep was short");
+    });
+}
+
+#[test]
 fn a_timer_that_is_dropped_keeps_nobody() {
     run(|| async {
         or(sleep(Duration::from_millis(1)), sleep(Duration::from_secs(3600))).await;
@@ -88,42 +121,46 @@ fn a_timer_that_is_dropped_keeps_nobody() {
 
 #[test]
 fn other_threads_wake_it_however_fast_it_falls_asleep() {
-    let (ask, asked) = flume::unbounded::<flume::Sender<u32>>();
-    let handle = start_executor("test", None, move || async move {
-        let mut answered = 0;
-        while let Ok(who) = asked.recv_async().await {
-            answered += 1;
-            who.send(answered).unwrap();
+    for io in backends() {
+        let (ask, asked) = flume::unbounded::<flume::Sender<u32>>();
+        let handle = start_on(io, "test", None, move || async move {
+            let mut answered = 0;
+            while let Ok(who) = asked.recv_async().await {
+                answered += 1;
+                who.send(answered).unwrap();
+            }
+            answered
+        })
+        .unwrap();
+        const ROUNDS: u32 = 20_000;
+        for round in 1..=ROUNDS {
+            let (tell, told) = flume::bounded(1);
+            ask.send(tell).unwrap();
+            assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(round));
         }
-        answered
-    })
-    .unwrap();
-    const ROUNDS: u32 = 20_000;
-    for round in 1..=ROUNDS {
-        let (tell, told) = flume::bounded(1);
-        ask.send(tell).unwrap();
-        assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(round));
+        drop(ask);
+        assert_eq!(handle.join().unwrap(), ROUNDS);
     }
-    drop(ask);
-    assert_eq!(handle.join().unwrap(), ROUNDS);
 }
 
 #[test]
 fn a_waker_outlives_the_executor_on_another_thread() {
-    let (tell, told) = flume::bounded(1);
-    run(move || async move {
-        let mut tell = Some(tell);
-        spawn_local(poll_fn(move |context| {
-            if let Some(tell) = tell.take() {
-                tell.send(context.waker().clone()).unwrap();
-            }
-            Poll::<()>::Pending
-        }))
-        .detach();
-    });
-    let waker: Waker = told.recv().unwrap();
-    waker.wake_by_ref();
-    drop(waker);
+    for io in backends() {
+        let (tell, told) = flume::bounded(1);
+        run_on(io, move || async move {
+            let mut tell = Some(tell);
+            spawn_local(poll_fn(move |context| {
+                if let Some(tell) = tell.take() {
+                    tell.send(context.waker().clone()).unwrap();
+                }
+                Poll::<()>::Pending
+            }))
+            .detach();
+        });
+        let waker: Waker = told.recv().unwrap();
+        waker.wake_by_ref();
+        drop(waker);
+    }
 }
 
 #[test]
@@ -147,7 +184,7 @@ fn tasks_that_are_not_done_are_dropped_at_its_end() {
         }
         yield_now().await;
     });
-    assert_eq!(DROPPED.load(Ordering::SeqCst), 10);
+    assert_eq!(DROPPED.load(Ordering::SeqCst), 10 * backends().len());
 }
 
 #[test]
@@ -261,65 +298,6 @@ fn to_connect_in_vain_ends_in_an_error() {
     });
 }
 
-/// A file of zeros that is deleted when this is dropped.
-struct Scratch(std::path::PathBuf);
-
-impl Scratch {
-    fn new(name: &str, bytes: usize) -> Scratch {
-        let path = std::env::current_dir().unwrap().join(format!(".{name}-{}", std::process::id()));
-        std::fs::write(&path, vec![0; bytes]).unwrap();
-        Scratch(path)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
-    }
-}
-
-#[test]
-fn files_keep_what_is_written() {
-    let scratch = Scratch::new("executor-file", 8 << 20);
-    let path = scratch.0.clone();
-    run(move || async move {
-        let file = DirectFile::open(&path, nix::libc::O_DSYNC).await.unwrap();
-        for (nth, bytes) in [4096, 2 << 20].into_iter().enumerate() {
-            let mut buffer = DiskBuffer::take(bytes);
-            buffer.bytes_mut().fill(nth as u8 + 1);
-            let written = file.write_at(Rc::new(buffer), (nth as u64) << 22).await.unwrap();
-            assert_eq!(written, bytes);
-            file.fdatasync().await.unwrap();
-            let read = file.read_at((nth as u64) << 22, bytes).await.unwrap();
-            assert!(read.bytes().iter().all(|byte| *byte == nth as u8 + 1));
-        }
-        let past_the_end = file.read_at((8 << 20) - 4096, 8192).await.unwrap();
-        assert_eq!(past_the_end.bytes().len(), 4096);
-        let missing = DirectFile::open(&path.join("none"), 0).await.err().unwrap();
-        assert_eq!(missing.raw_os_error(), Some(nix::libc::ENOTDIR));
-    });
-}
-
-#[test]
-fn a_write_goes_on_though_nobody_waits_for_it() {
-    let scratch = Scratch::new("executor-left", 1 << 20);
-    let path = scratch.0.clone();
-    run(move || async move {
-        let file = DirectFile::open(&path, 0).await.unwrap();
-        for nth in 0..64u64 {
-            let mut buffer = DiskBuffer::take(4096);
-            buffer.bytes_mut().fill(nth as u8 + 1);
-            let (file, buffer) = (file.clone(), Rc::new(buffer));
-            drop(spawn_local(async move { file.write_at(buffer, nth * 4096).await }));
-        }
-        // The last writes are still under way when the executor ends.
-    });
-    let bytes = std::fs::read(&scratch.0).unwrap();
-    for (nth, block) in bytes.chunks(4096).take(64).enumerate() {
-        assert!(block.iter().all(|byte| *byte == nth as u8 + 1), "block {nth}");
-    }
-}
-
 #[test]
 fn more_may_be_asked_for_than_a_ring_holds() {
     run(|| async {
@@ -371,15 +349,14 @@ fn what_was_done_while_more_was_asked_for_is_told_at_once() {
 
 #[test]
 fn what_takes_long_is_done_elsewhere() {
-    let here = run(|| async {
+    run(|| async {
         let there = spawn_blocking("elsewhere", || std::thread::current().id()).await.unwrap();
         assert_ne!(there, std::thread::current().id());
         let failed = spawn_blocking("elsewhere", || {
             std::panic::resume_unwind(Box::new("as a test"));
         });
-        failed.await.is_err()
+        assert!(failed.await.is_err());
     });
-    assert!(here);
 }
 
 #[test]
