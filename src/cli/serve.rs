@@ -1,5 +1,6 @@
 //! The `hutong serve` command: runs a node until a signal stops it.
 
+use super::page;
 use crate::config::{Config, ServeArgs};
 use crate::runtime::{ephemeral, logging, node};
 
@@ -16,5 +17,5 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
             "--io-memory has no effect: disk buffers take what they need. Remove the option"
         );
     }
-    ephemeral::around(config, node::run)
+    ephemeral::around(config, |config| node::run(config, |node| page::start(config, node)))
 }

@@ -74,11 +74,19 @@ struct ShardStart {
     running: flume::Receiver<Infallible>,
 }
 
-/// Runs a node until it is told to stop.
+/// A node whose shards were started. They may not serve yet.
+#[derive(Debug)]
+pub struct Started {
+    pub facts: NodeFacts,
+    /// For each listener, the addresses to which shard 0 is bound.
+    pub bound: Vec<Vec<SocketAddr>>,
+}
+
+/// Runs a node until it is told to stop. `beside` may start threads that run beside it.
 ///
 /// # Errors
 /// A message that says why it could not start or continue.
-pub fn run(config: &Config) -> Result<()> {
+pub fn run(config: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     // This must happen before any thread starts, since threads inherit it.
     let signals = block_signals()?;
     end_process_on_panic();
@@ -102,6 +110,7 @@ pub fn run(config: &Config) -> Result<()> {
     check_first_start(dir, config, &security.tls)?;
     let doors = bind_listeners(config)?;
     let first = doors[0].addresses[0];
+    let bound = doors.iter().map(|doors| doors.addresses.clone()).collect();
     let metrics = config.metrics.map(metrics::bind).transpose()?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("journal: {how}");
@@ -109,12 +118,13 @@ pub fn run(config: &Config) -> Result<()> {
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
     let mailboxes = start_shards(config, dir, doors, durability, &security, &news, &until_dropped)?;
+    let (node, data_dir) = (config.node_id.0, dir.path().to_path_buf());
+    let facts = NodeFacts { node, data_dir, shards: mailboxes.clone(), security: security.clone() };
     if let Some((listener, address)) = metrics {
-        let (node, data_dir) = (config.node_id.0, dir.path().to_path_buf());
-        let (shards, security) = (mailboxes.clone(), security.clone());
-        metrics::start(listener, NodeFacts { node, data_dir, shards, security })?;
+        metrics::start(listener, facts.clone())?;
         tracing::info!("metrics at http://{address}/metrics");
     }
+    beside(Started { facts, bound });
     let ended = wait(config, &inbox, &mailboxes, first, running);
     security.helpers.flush();
     ended

@@ -245,6 +245,12 @@ impl ShardIo {
                 Question::Ends(group, from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.ends(group, from));
                 }
+                Question::Pulse(reply) if !reply.is_disconnected() => {
+                    let _ = reply.try_send(shard.pulse());
+                }
+                Question::Surroundings(reply) => {
+                    let _ = reply.try_send(shard.surroundings());
+                }
                 Question::Topics(from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.topic_sizes(from));
                 }

@@ -21,6 +21,8 @@ pub struct AclSet {
     counts: ByResource<u32>,
     len: usize,
     bytes: usize,
+    /// How many ACLs count only for some addresses.
+    with_host: usize,
 }
 
 /// A value for each name and each prefix.
@@ -45,6 +47,11 @@ impl AclSet {
         self.bytes
     }
 
+    /// Whether any ACL counts only for some addresses.
+    pub fn names_hosts(&self) -> bool {
+        self.with_host > 0
+    }
+
     /// The ACLs of one principal or of all, in ascending order.
     pub fn of(&self, principal: Option<&str>) -> impl Iterator<Item = &Acl> {
         let bound = principal.map_or(Bound::Unbounded, Bound::Included);
@@ -62,6 +69,7 @@ impl AclSet {
             acls.insert(at, acl.clone());
             self.counts.change(acl, |count| *count += 1);
             self.len += 1;
+            self.with_host += usize::from(acl.host != WILDCARD);
             self.bytes += acl.bytes();
         });
     }
@@ -74,6 +82,7 @@ impl AclSet {
             acls.remove(at);
             self.counts.change(acl, |count| *count -= 1);
             self.len -= 1;
+            self.with_host -= usize::from(acl.host != WILDCARD);
             self.bytes -= acl.bytes();
         });
         if own.0.is_empty() {

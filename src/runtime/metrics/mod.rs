@@ -4,6 +4,7 @@
 //! between two turns. A shard that doesn't answer in time is reported as not up. [`families`] is
 //! the list of all metrics, and [`collect`] fills in their values. [`lag`] finds out about consumer
 //! groups. [`text`] and [`json`] are the two output formats, and [`http`] is the server.
+//! [`pulses`] collects a few numbers of all nodes for the page.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -16,12 +17,14 @@ use crate::runtime::access::NodeSecurity;
 use crate::runtime::counters::Counters;
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::collect::Page;
-use crate::runtime::metrics::http::Response;
+use crate::runtime::metrics::http::{Answer, Request, Response, Site};
 use crate::runtime::metrics::lag::LastSeen;
 use crate::runtime::metrics::topics::Topics;
 use crate::shard::boundary::ends::EndsPart;
+use crate::shard::peers::pulse::Pulse;
 use crate::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use crate::shard::report::numbers::ShardNumbers;
+use crate::shard::report::pulse::Surroundings;
 use crate::shard::report::topics::{TopicsFrom, TopicsPart};
 
 pub mod collect;
@@ -30,6 +33,7 @@ pub mod http;
 pub mod json;
 pub mod lag;
 pub mod process;
+pub mod pulses;
 mod security;
 pub mod text;
 mod topics;
@@ -63,13 +67,17 @@ pub enum Question {
     Ends(GroupId, u32, flume::Sender<EndsAnswer>),
     /// See [`Shard::topic_sizes`](crate::shard::Shard::topic_sizes).
     Topics(TopicsFrom, flume::Sender<TopicsPart>),
+    /// See [`Shard::pulse`](crate::shard::Shard::pulse).
+    Pulse(flume::Sender<Pulse>),
+    /// See [`Shard::surroundings`](crate::shard::Shard::surroundings).
+    Surroundings(flume::Sender<Option<Surroundings>>),
 }
 
 /// The ends of a group's partitions. Or the address of the group's leader, if it has one.
 type EndsAnswer = std::result::Result<EndsPart, Option<(String, u16)>>;
 
 /// What is known about the node besides its shards.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct NodeFacts {
     pub node: u32,
     pub data_dir: PathBuf,
@@ -95,12 +103,8 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
     let consumers = LastSeen::new(facts.security.tls.dialer());
-    let mut asked = Asked { facts, at: None, consumers, topics: Topics::default() };
-    std::thread::Builder::new()
-        .name("metrics".to_string())
-        .spawn(move || http::serve(&listener, |path| answer(path, &mut asked)))
-        .context("can't start the metrics thread")?;
-    Ok(())
+    let asked = Asked { facts, at: None, consumers, topics: Topics::default() };
+    http::start("metrics", listener, asked).context("can't start the metrics thread")
 }
 
 type Reports = Vec<Option<Box<ShardReport>>>;
@@ -135,6 +139,18 @@ impl Asked {
     }
 }
 
+impl Site for Asked {
+    const CLIENTS_MAX: usize = 16;
+    const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+    fn answer(&mut self, request: Request) -> Answer {
+        Answer::Now(match request.method.as_str() {
+            "GET" => answer(&request.path, self),
+            _ => Response::only_get(),
+        })
+    }
+}
+
 fn answer(path: &str, asked: &mut Asked) -> Response {
     match path {
         "/metrics" => Response::ok(text::CONTENT_TYPE, text::render(&asked.page())),
@@ -146,7 +162,7 @@ fn answer(path: &str, asked: &mut Asked) -> Response {
             "hutong: /metrics for Prometheus, /snapshot.json for `hutong top`, /healthz, /ready\n"
                 .to_string(),
         ),
-        _ => Response::error(404, "Not Found", "there is /metrics\n".to_string()),
+        _ => Response::error(404, "there is /metrics\n"),
     }
 }
 
@@ -158,14 +174,14 @@ fn ready(reports: &[Option<Box<ShardReport>>]) -> Response {
     let full = there().flat_map(|core| &core.groups).filter(|group| group.disk_full).count();
     match (count == reports.len(), full) {
         (true, 0) => Response::ok("text/plain", line),
-        (_, 0) => Response::error(503, "Service Unavailable", line),
+        (_, 0) => Response::error(503, line),
         _ => {
             let why = format!(
                 "{line}the disk is full: records for {full} groups are refused until there is \
                  room. Delete a topic, lower retention.bytes or retention.ms, or give the disk \
                  more space\n"
             );
-            Response::error(503, "Service Unavailable", why)
+            Response::error(503, why)
         }
     }
 }
@@ -219,6 +235,6 @@ mod tests {
         let mut asked =
             Asked { facts, at: None, consumers: LastSeen::default(), topics: Topics::default() };
         let ready = answer("/ready", &mut asked);
-        assert!(ready.head().starts_with("HTTP/1.1 503 "), "{}", ready.head());
+        assert_eq!(ready.status, 503);
     }
 }

@@ -40,6 +40,7 @@ pub mod hello;
 pub mod kinds;
 mod layouts;
 pub mod link;
+pub mod pulse;
 pub mod refusal;
 pub mod repair_wire;
 pub mod settled_wire;

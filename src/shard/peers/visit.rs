@@ -31,6 +31,7 @@ const ADD_GROUPS: u8 = 6;
 const TRANSFER: u8 = 7;
 const ENDS: u8 = 8;
 const RAISE: u8 = 9;
+const PULSE: u8 = 10;
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub enum Visit {
     Raise { to: Level },
     /// Asks where the partitions of a group end, beginning with the slot `from`.
     Ends { group: GroupId, from: u32 },
+    /// Asks for the shard's [`Pulse`](super::pulse::Pulse).
+    Pulse,
     /// A request in another version of the protocol.
     Foreign { version: u16 },
 }
@@ -125,7 +128,7 @@ impl Visit {
         match self {
             Visit::Foreign { version } => *version,
             Visit::Join { level: Level::FIRST, .. } => PEER_PROTOCOL_OLDEST,
-            Visit::Join { .. } | Visit::Raise { .. } => RANGES_FROM,
+            Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
             Visit::Change(_) | Visit::Ends { .. } => PEER_PROTOCOL_OLDEST,
         }
     }
@@ -136,6 +139,7 @@ impl Visit {
         out.extend(self.version().to_le_bytes());
         match self {
             Visit::Foreign { .. } => {}
+            Visit::Pulse => out.push(PULSE),
             Visit::Join { cluster_id, node, level } => {
                 out.push(JOIN);
                 out.extend(node.0.to_le_bytes());
@@ -202,6 +206,7 @@ impl Visit {
                 },
             },
             RAISE if version >= RANGES_FROM => Visit::Raise { to: Level(reader.u16()?) },
+            PULSE if version >= RANGES_FROM => Visit::Pulse,
             ADD => Visit::Change(Change::Add {
                 node: node()?,
                 host: reader.text()?,
@@ -386,6 +391,7 @@ mod tests {
             Visit::Change(Change::AddGroups { count: 3, copies: 0 }),
             Visit::Change(Change::Transfer { group: GroupId(3), to: node }),
             Visit::Ends { group: GroupId(3), from: 4096 },
+            Visit::Pulse,
         ] {
             let bytes = visit.encode();
             assert_eq!(Visit::decode(&bytes), Ok(visit));

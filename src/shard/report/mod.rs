@@ -2,4 +2,5 @@
 
 pub mod lag;
 pub mod numbers;
+pub mod pulse;
 pub mod topics;

@@ -29,6 +29,7 @@ impl<P: Page> Shard<P> {
                 let part = self.ends(group, from);
                 Some(part.map(|part| part.encode()).map_err(|_| format!("no group {group} here")))
             }
+            Visit::Pulse => Some(Ok(self.pulse().encode())),
             Visit::Foreign { version } => Some(Err(format!(
                 "whoever asks speaks version {version} of the peer protocol, and node {} versions \
                  {PEER_PROTOCOL_OLDEST} to {PROTOCOL_VERSION}: take the same release as the node's",

@@ -1,0 +1,55 @@
+// Remembers the last samples, and turns counters into rates. The node keeps no history.
+
+export const SAMPLES = 60;
+
+export function remember(samples, sample) {
+  if (samples.push(sample) > SAMPLES) samples.shift();
+  return samples;
+}
+
+/** The sum of the known values, or null if there is none. */
+export function sum(rows, of) {
+  const known = rows.map(of).filter((value) => value != null);
+  return known.length ? known.reduce((a, b) => a + b) : null;
+}
+
+/** The growth per second. A counter that has fallen began anew, so its rate is unknown. */
+export function rate(before, now, seconds) {
+  return before != null && now != null && now >= before && seconds > 0
+    ? (now - before) / seconds
+    : null;
+}
+
+/** Returns a function that gives each row of an answer its `rate` and `trend` of records. */
+export function recordRates(key) {
+  let last = { rows: new Map() };
+  return ({ at, rows }) => {
+    for (const row of rows) {
+      const before = last.rows.get(row[key]);
+      row.rate = rate(before?.latest, row.latest, at - last.at);
+      row.trend = remember(before?.trend ?? [], row.rate);
+    }
+    last = { at, rows: new Map(rows.map((row) => [row[key], row])) };
+  };
+}
+
+/** Returns a function that gives each node what has happened there since the last answer. */
+export function nodeRates() {
+  let last = new Map();
+  return ({ rows }) => {
+    for (const row of rows) {
+      const [before, now] = [last.get(row.node)?.pulse, row.pulse];
+      if (!before || !now) continue;
+      row.produced = rate(before.produced, now.produced, now.at - before.at);
+      row.fetched = rate(before.fetched, now.fetched, now.at - before.at);
+      if (row.produced == null) continue;
+      row.stages = {};
+      for (const [stage, counts] of Object.entries(now.stages)) {
+        row.stages[stage] = counts.map((total, at) =>
+          Math.max(0, total - before.stages[stage][at]),
+        );
+      }
+    }
+    last = new Map(rows.map((row) => [row.node, row]));
+  };
+}

@@ -1,0 +1,94 @@
+// The list of consumer groups, and one group with its members and partitions.
+
+import { get, poll } from "../api.js";
+import { sparkline } from "../charts.js";
+import { badge, h, link, muted, patch, tile } from "../dom.js";
+import { count, UNKNOWN, visible } from "../format.js";
+import { remember } from "../history.js";
+import { numbers, Table } from "../table.js";
+import { topicLink } from "./topics.js";
+
+const nameOf = (group) => visible(group) || "(no name)";
+const state = (row) => badge(row.state, { Stable: "good", Empty: "" }[row.state] ?? "warn");
+
+function topicsOf({ topics, moreTopics }) {
+  const links = topics.flatMap((topic) => [", ", topicLink(topic)]).slice(1);
+  return [...links, moreTopics > 0 && muted(` and ${count(moreTopics)} more`)];
+}
+
+export const GROUPS = {
+  title: "Consumer groups",
+  empty: "No consumer groups to show.",
+  nameOf: (row) => row.name,
+  columns: [
+    {
+      title: "Group",
+      key: "name",
+      cell: ({ name }) => link(nameOf(name), "group", { group: name }),
+      style: "name",
+    },
+    { title: "State", key: "state", cell: state },
+    { title: "Topics", cell: topicsOf, style: "name wide detail" },
+    numbers("Lag", "lag"),
+  ],
+};
+
+export function groups(_, signal) {
+  const table = new Table(GROUPS);
+  const alert = poll(signal, async () => {
+    const answer = await get("groups", { filter: table.filter }, signal);
+    table.show(answer);
+    return answer.problem;
+  });
+  return [h("h1", { class: "unseen" }, "Consumer groups"), alert, table.element];
+}
+
+/** Leads to the record that the group reads next. */
+function committed({ topic, partition, committed: offset }) {
+  return offset == null
+    ? UNKNOWN
+    : link(count(offset), "topic", { topic, partition, from: "offset", offset });
+}
+
+const PARTITIONS = {
+  title: "Partitions",
+  empty: "The group has no offsets and no partitions.",
+  nameOf: (row) => `${row.topic} ${row.partition}`,
+  columns: [
+    { title: "Topic", key: "topic", cell: (row) => topicLink(row.topic), style: "name" },
+    numbers("Partition", "partition", String),
+    { ...numbers("Committed", "committed"), cell: committed },
+    numbers("Next offset", "latest", count, "wide"),
+    numbers("Lag", "lag"),
+    { title: "Member", key: "owner", cell: (row) => visible(row.owner), style: "name wide" },
+  ],
+};
+
+const MEMBERS = {
+  title: "Members",
+  empty: "No consumer of this group runs.",
+  columns: [
+    { title: "Member", key: "id", cell: (row) => visible(row.id), style: "name" },
+    { title: "Client", key: "client", cell: (row) => visible(row.client), style: "name wide" },
+    { title: "Host", key: "host", cell: (row) => visible(row.host) },
+    numbers("Partitions", "partitions"),
+  ],
+};
+
+export function group({ group = "" }, signal) {
+  const [partitions, members] = [new Table(PARTITIONS), new Table(MEMBERS)];
+  const top = h("div", { class: "tiles" });
+  const lags = [];
+  const alert = poll(signal, async () => {
+    const answer = await get("group", { group, filter: partitions.filter }, signal);
+    for (const row of answer.rows) row.owner = answer.members.rows[row.member]?.id ?? UNKNOWN;
+    partitions.show(answer);
+    members.show(answer.members);
+    patch(top, [
+      tile("Lag in records", count(answer.lag), sparkline(remember(lags, answer.lag))),
+      tile("Members", count(answer.members.rows.length + answer.members.omitted), state(answer)),
+      tile("Protocol", answer.protocol),
+    ]);
+  });
+  return [h("h1", {}, nameOf(group)), alert, top, partitions.element, members.element];
+}

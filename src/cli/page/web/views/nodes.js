@@ -1,0 +1,48 @@
+// The list of nodes.
+
+import { get, poll } from "../api.js";
+import { badge, h } from "../dom.js";
+import { count, duration, size, speed, UNKNOWN, visible } from "../format.js";
+import { nodeRates } from "../history.js";
+import { numbers, Table } from "../table.js";
+import { percentile } from "./latency.js";
+
+function state({ up, pulse }) {
+  if (!up) return badge("down", "bad");
+  return pulse?.full ? badge("disk full", "bad") : badge("up", "good");
+}
+
+const figure = (title, cell) => ({ title, cell: (row) => cell(row) ?? UNKNOWN, style: "number" });
+
+const COLUMNS = [
+  { title: "Node", key: "node", cell: (row) => row.node },
+  { title: "State", cell: state },
+  { title: "Address", cell: (row) => visible(row.address) },
+  { title: "Release", cell: (row) => visible(row.pulse?.release ?? UNKNOWN), style: "wide" },
+  numbers("Shards", "shards", count, "wide"),
+  figure("Groups led", ({ pulse }) => pulse && `${pulse.led} of ${pulse.groups}`),
+  figure("Clients", ({ pulse }) => count(pulse?.connections)),
+  numbers("Produced", "produced", speed),
+  numbers("Consumed", "fetched", speed),
+  figure("Produce p99", ({ stages }) => stages && duration(percentile(stages.total, 0.99))),
+  figure("Disk free", ({ disk }) => disk && `${size(disk.free)} of ${size(disk.bytes)}`),
+];
+
+export function nodeProblem({ rows }) {
+  const row = rows.find(({ problem }) => problem);
+  return row && `the numbers of node ${row.node} are missing: ${row.problem}`;
+}
+
+export function nodes(_, signal) {
+  const table = new Table({ title: "Nodes", columns: COLUMNS, empty: "No node is known yet." });
+  const addRates = nodeRates();
+  const alert = poll(signal, async () => {
+    const answer = await get("nodes", { disks: true }, signal);
+    addRates(answer);
+    table.show(answer);
+    return answer.mayDescribe
+      ? nodeProblem(answer)
+      : "the numbers need the right DESCRIBE on the cluster";
+  });
+  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element];
+}

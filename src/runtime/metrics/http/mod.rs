@@ -1,0 +1,255 @@
+//! A small HTTP/1.1 server for the metrics and the page, on one thread that no client can block.
+//!
+//! It takes one request for each connection. The sizes of requests and the number of connections
+//! are limited. Each connection has a deadline, whatever its client does. When there are too many
+//! connections, the oldest one is closed, since an honest client is soon done. It is written by
+//! hand because existing small servers use a thread for each connection, or don't limit the
+//! duration of a request.
+
+mod jobs;
+mod message;
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
+
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use jobs::{Job, Jobs};
+pub use message::{Request, Response, Route};
+
+/// How long to wait for the client to close after its response, so that the response isn't cut off.
+const LINGER: Duration = Duration::from_secs(1);
+/// How long to wait if the system has no file descriptor for another client.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How often a site that keeps something gets the chance to drop it.
+const TIDY_PERIOD: Duration = Duration::from_secs(5);
+
+/// What a server offers.
+pub trait Site {
+    /// The most connections at the same time.
+    const CLIENTS_MAX: usize;
+    /// The deadline for the whole connection, up to the last byte of the response.
+    const CLIENT_TIMEOUT: Duration;
+    /// Lines for the head of every response.
+    const HEADERS: &'static str = "";
+
+    /// Answers a request. All other clients wait meanwhile.
+    fn answer(&mut self, request: Request) -> Answer;
+
+    /// Drops what nobody has used for a while. Returns whether anything is left to drop later.
+    fn tidy(&mut self) -> bool {
+        false
+    }
+}
+
+/// A response, or the work that makes one on another thread.
+pub enum Answer {
+    Now(Response),
+    Later(Job),
+}
+
+struct Client {
+    stream: TcpStream,
+    route: Route,
+    state: State,
+    deadline: Instant,
+}
+
+enum State {
+    Reading(Vec<u8>),
+    Queued(Job),
+    Working(flume::Receiver<Response>),
+    Writing {
+        bytes: Vec<u8>,
+        sent: usize,
+    },
+    /// The response was sent. Anything that still arrives is ignored until the client closes.
+    Lingering,
+    Done,
+}
+
+/// Starts a thread with this name that answers requests for ever.
+///
+/// # Errors
+/// If the system refuses a thread or a descriptor.
+pub fn start(
+    name: &str,
+    listener: TcpListener,
+    site: impl Site + Send + 'static,
+) -> io::Result<()> {
+    listener.set_nonblocking(true)?;
+    let jobs = Jobs::new()?;
+    std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(move || serve(&listener, site, jobs))?;
+    Ok(())
+}
+
+fn serve<S: Site>(listener: &TcpListener, mut site: S, mut jobs: Jobs) {
+    let mut clients: Vec<Client> = Vec::new();
+    loop {
+        let tidy_at = site.tidy().then(|| Instant::now() + TIDY_PERIOD);
+        let (accept, ready) = wait(listener, &jobs, &clients, tidy_at);
+        jobs.collect();
+        // This must come first, since `ready` only covers the clients that were there.
+        for (client, ready) in clients.iter_mut().zip(ready) {
+            if ready {
+                client.go_on(&mut site);
+            }
+            client.follow_job::<S>(&mut jobs);
+        }
+        let now = Instant::now();
+        clients.retain(|client| !matches!(client.state, State::Done) && client.deadline > now);
+        if accept {
+            take_clients::<S>(listener, &mut clients);
+        }
+    }
+}
+
+/// Waits until there is something to do. Returns whether a new client is waiting, and for each
+/// client whether it can continue.
+fn wait(
+    listener: &TcpListener,
+    jobs: &Jobs,
+    clients: &[Client],
+    until: Option<Instant>,
+) -> (bool, Vec<bool>) {
+    let own = [jobs.bell(), listener.as_fd()];
+    let mut polled = Vec::from(own.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
+    polled.extend(clients.iter().map(|client| {
+        let flags = match client.state {
+            State::Writing { .. } => PollFlags::POLLOUT,
+            State::Queued(_) | State::Working(_) => PollFlags::empty(),
+            _ => PollFlags::POLLIN,
+        };
+        PollFd::new(client.stream.as_fd(), flags)
+    }));
+    let timeout = match clients.iter().map(|client| client.deadline).chain(until).min() {
+        None => PollTimeout::NONE,
+        Some(deadline) => {
+            // One millisecond more, or it would repeatedly wake a little too early.
+            let left = deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
+            PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
+        }
+    };
+    match poll(&mut polled, timeout) {
+        Ok(_) | Err(Errno::EINTR) => {}
+        Err(error) => {
+            tracing::warn!("waiting for HTTP clients failed: {error}");
+            std::thread::sleep(ACCEPT_PAUSE);
+        }
+    }
+    let mut ready = polled.iter().skip(1).map(|fd| fd.any().unwrap_or(false));
+    (ready.next().unwrap_or(false), ready.collect())
+}
+
+fn take_clients<S: Site>(listener: &TcpListener, clients: &mut Vec<Client>) {
+    // The number is limited, so that a flood of connections can't prevent responses.
+    for _ in 0..S::CLIENTS_MAX {
+        match listener.accept() {
+            Ok((stream, from)) => {
+                let Ok(to) = stream.set_nonblocking(true).and(stream.local_addr()) else {
+                    continue;
+                };
+                let _ = stream.set_nodelay(true);
+                if clients.len() >= S::CLIENTS_MAX {
+                    // Work that has begun isn't thrown away.
+                    let idle = clients.iter().position(|it| !matches!(it.state, State::Working(_)));
+                    clients.remove(idle.unwrap_or(0));
+                }
+                clients.push(Client {
+                    stream,
+                    route: Route {
+                        client: from.ip().to_canonical(),
+                        server: to.ip().to_canonical(),
+                    },
+                    state: State::Reading(Vec::new()),
+                    deadline: Instant::now() + S::CLIENT_TIMEOUT,
+                });
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+            Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
+            Err(error) => {
+                tracing::warn!("can't take an HTTP client: {error}");
+                return std::thread::sleep(ACCEPT_PAUSE);
+            }
+        }
+    }
+}
+
+impl Client {
+    /// Does everything that is possible without waiting.
+    fn go_on<S: Site>(&mut self, site: &mut S) {
+        match &mut self.state {
+            State::Reading(received) => {
+                let mut piece = [0; 4096];
+                match self.stream.read(&mut piece) {
+                    Ok(read @ 1..) => received.extend_from_slice(&piece[..read]),
+                    Err(error) if is_later(&error) => return,
+                    Ok(_) | Err(_) => return self.close(),
+                }
+                let request = Request::parse(received, self.route);
+                match request.map(|whole| whole.map(|request| site.answer(request))) {
+                    Ok(None) => {}
+                    Ok(Some(Answer::Later(job))) => self.state = State::Queued(job),
+                    Ok(Some(Answer::Now(response))) | Err(response) => self.respond::<S>(&response),
+                }
+            }
+            // Only a broken connection is reported in these states.
+            State::Queued(_) | State::Working(_) | State::Done => self.close(),
+            State::Writing { .. } => self.write(),
+            State::Lingering => match self.stream.read(&mut [0; 4096]) {
+                Ok(1..) => {}
+                Err(error) if is_later(&error) => {}
+                Ok(_) | Err(_) => self.close(),
+            },
+        }
+    }
+
+    /// Starts the client's job if there is room, or takes its response.
+    fn follow_job<S: Site>(&mut self, jobs: &mut Jobs) {
+        match std::mem::replace(&mut self.state, State::Done) {
+            State::Queued(job) if jobs.has_room() => match jobs.start(job) {
+                Ok(told) => self.state = State::Working(told),
+                Err(error) => {
+                    self.respond::<S>(&Response::error(503, format!("no thread starts: {error}")));
+                }
+            },
+            State::Working(told) => match told.try_recv() {
+                Ok(response) => self.respond::<S>(&response),
+                Err(_) => self.state = State::Working(told),
+            },
+            state => self.state = state,
+        }
+    }
+
+    fn respond<S: Site>(&mut self, response: &Response) {
+        self.state = State::Writing { bytes: response.encode(S::HEADERS), sent: 0 };
+        self.write();
+    }
+
+    fn write(&mut self) {
+        let State::Writing { bytes, sent } = &mut self.state else { return };
+        match self.stream.write(&bytes[*sent..]) {
+            Ok(more @ 1..) => *sent += more,
+            Err(error) if is_later(&error) => return,
+            Ok(_) | Err(_) => return self.close(),
+        }
+        if *sent == bytes.len() {
+            let closed = self.stream.shutdown(Shutdown::Write);
+            self.state = if closed.is_ok() { State::Lingering } else { State::Done };
+            self.deadline = self.deadline.min(Instant::now() + LINGER);
+        }
+    }
+
+    fn close(&mut self) {
+        self.state = State::Done;
+    }
+}
+
+fn is_later(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}

@@ -1,0 +1,94 @@
+//! The few numbers of a shard that the page of any node shows, and their bytes.
+
+use crate::shard::peers::wire::{NotUnderstood, PeerFields};
+
+/// The stages of a produce request that a pulse has. The first three add up to the last.
+pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
+/// How many buckets a stage has. Bucket n ends at 2^(n/4) µs, so the last one at over a minute.
+pub const BUCKETS: usize = 105;
+
+/// The numbers of a shard, or the sums of several. Counters begin at the start of the process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pulse {
+    pub connections: u64,
+    /// The bytes of produce requests.
+    pub produced_bytes: u64,
+    /// The bytes of records in fetch responses.
+    pub fetched_bytes: u64,
+    pub groups: u64,
+    pub groups_led: u64,
+    /// How many groups refuse records because the disk is full.
+    pub groups_full: u64,
+    /// How many durations fell into each bucket of each stage.
+    pub stages: [[u64; BUCKETS]; STAGES.len()],
+}
+
+impl Pulse {
+    /// The pulse of no shard.
+    pub const ZERO: Pulse = Pulse {
+        connections: 0,
+        produced_bytes: 0,
+        fetched_bytes: 0,
+        groups: 0,
+        groups_led: 0,
+        groups_full: 0,
+        stages: [[0; BUCKETS]; STAGES.len()],
+    };
+
+    /// The bucket of a duration.
+    pub fn bucket(nanos: u64) -> usize {
+        // The cast turns the negative logarithms of short durations into 0.
+        (((nanos as f64 / 1000.0).log2() * 4.0).ceil() as usize).min(BUCKETS - 1)
+    }
+
+    /// All numbers, in the order of their bytes.
+    fn numbers(&mut self) -> impl Iterator<Item = &mut u64> {
+        let traffic = [&mut self.connections, &mut self.produced_bytes, &mut self.fetched_bytes];
+        let groups = [&mut self.groups, &mut self.groups_led, &mut self.groups_full];
+        traffic.into_iter().chain(groups).chain(self.stages.as_flattened_mut())
+    }
+
+    /// Adds another shard.
+    pub fn add(&mut self, mut other: Pulse) {
+        for (sum, more) in self.numbers().zip(other.numbers()) {
+            *sum = sum.saturating_add(*more);
+        }
+    }
+
+    /// Its bytes.
+    pub fn encode(mut self) -> Vec<u8> {
+        self.numbers().flat_map(|number| number.to_le_bytes()).collect()
+    }
+
+    /// Reads a pulse. A later release may send more numbers, which are skipped.
+    ///
+    /// # Errors
+    /// If there are too few bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Pulse, NotUnderstood> {
+        let (mut reader, mut pulse) = (PeerFields::new(bytes), Pulse::ZERO);
+        for number in pulse.numbers() {
+            *number = reader.u64()?;
+        }
+        Ok(pulse)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_includes_its_end() {
+        let nanos = [0, 1000, 1001, 2000, 1_024_000, u64::MAX];
+        assert_eq!(nanos.map(Pulse::bucket), [0, 0, 1, 4, 40, BUCKETS - 1]);
+    }
+
+    #[test]
+    fn a_pulse_comes_back_as_it_was_and_a_cut_is_an_error() {
+        let mut pulse = Pulse::ZERO;
+        pulse.numbers().zip(1..).for_each(|(number, value)| *number = value);
+        let bytes = pulse.clone().encode();
+        assert_eq!(Pulse::decode(&bytes), Ok(pulse));
+        assert_eq!(Pulse::decode(&bytes[1..]), Err(NotUnderstood));
+    }
+}

@@ -1,0 +1,196 @@
+// Uses the page in a real browser, against a real node.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { after, afterEach, before, test } from "node:test";
+import axe from "axe-core";
+import { jsonLines, launch, scratch, serve, stopAll, times } from "./rig.js";
+
+const HOSTILE = "<img/src=x/onerror=alert(1)>&a=#?";
+const BEGAN = Math.floor(Date.now() / 3_600_000 - 1) * 3_600_000;
+const LOOKS = {
+  phone: ["light", { width: 360, height: 740 }],
+  dark: ["dark", { width: 1280, height: 800 }],
+  light: ["light", { width: 1280, height: 800 }],
+};
+const mishaps = [];
+let node, browser, page;
+
+function fill() {
+  const order = (number) => ({
+    partition: number % 7 === 0 ? 0 : 1 + (number % 2),
+    timestamp: BEGAN + 1000 * number,
+    key: `order-${number}.`,
+    value: `{"id":${number},"card":12345678901234567890,"note":"a, {b}"}`,
+  });
+  node.run("topic create orders --partitions 3");
+  node.run("produce orders --json --keep-partitions -z zstd", jsonLines(times(240, order)));
+  node.run("topic create odd --partitions 1 --config max.message.bytes=16000000");
+  node.run(`produce odd -k ${HOSTILE} -H ${HOSTILE}=${HOSTILE}`, `${HOSTILE}\u202e`);
+  node.run("produce odd -K :", Buffer.from([0x01, 0xff, 0xfe, 0x3a, 0x41]));
+  node.run("produce odd --whole", "x".repeat(10_000_000));
+  node.run(`topic create ${"w".repeat(249)}`);
+  node.run(`consume orders --group ${HOSTILE} --count 200`);
+}
+
+before(async () => {
+  [node, browser] = await Promise.all([serve("--listen 127.0.0.1:0 --shards 2"), launch()]);
+  fill();
+  page = await browser.newPage({ timezoneId: "UTC" });
+  page.setDefaultTimeout(60_000);
+  page.on("pageerror", (error) => mishaps.push(error.stack));
+  page.on(
+    "console",
+    (line) => /Content Security|Trusted/.test(line.text()) && mishaps.push(line.text()),
+  );
+  page.on("request", (it) => new URL(it.url()).hostname === "127.0.0.1" || mishaps.push(it.url()));
+});
+
+afterEach(() => assert.deepEqual(mishaps.splice(0), []));
+
+after(async () => {
+  stopAll();
+  await browser?.close();
+});
+
+const see = (text, within = "main") => page.locator(within).getByText(text).first().waitFor();
+const click = (role, name) => page.getByRole(role, { name, exact: true }).last().click();
+const open = (path) => page.goto(`${node.url}#/${path}`);
+
+/** Checks that the view fits each screen, and that it is accessible there. */
+async function look(view) {
+  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
+  for (const [name, [colorScheme, size]] of Object.entries(LOOKS)) {
+    await Promise.all([page.emulateMedia({ colorScheme }), page.setViewportSize(size)]);
+    const folder = process.env.SCREENSHOTS;
+    if (folder) await page.screenshot({ path: `${folder}/${view}-${name}.png`, fullPage: true });
+    assert.equal(await page.evaluate("document.documentElement.scrollWidth"), size.width, view);
+    if (name === "phone") continue;
+    const runOnly = name === "dark" ? ["color-contrast"] : ["wcag2a", "wcag2aa"];
+    const check = async (options) => (await window.axe.run(options)).violations;
+    const found = await page.evaluate(check, {
+      runOnly,
+      preload: false,
+      resultTypes: ["violations"],
+    });
+    assert.deepEqual(
+      found.map((it) => `${view}, ${name}: ${it.help}: ${it.nodes[0].html}`),
+      [],
+    );
+  }
+}
+
+/** Fills in the search, and returns the numbers of all orders that it finds. */
+async function search(fields) {
+  for (const [name, value] of Object.entries(fields)) {
+    const field = page.locator(`[name=${name}]`);
+    await (["from", "keyAs"].includes(name) ? field.selectOption(value) : field.fill(value));
+  }
+  await click("button", "Search");
+  const status = page.locator(".bar:not(:has([aria-disabled])) > [role=status]");
+  while (/so far/.test(await status.textContent())) await page.getByText("More").click();
+  return (await page.locator("td.key").allTextContents()).map((key) => parseInt(key.slice(6), 10));
+}
+
+test("the overview moves while records are produced", async (t) => {
+  const producer = node.start("produce clicks");
+  const timer = setInterval(() => producer.stdin.write("click\n"), 50);
+  t.after(() => {
+    clearInterval(timer);
+    producer.stdin.end();
+  });
+  await open("");
+  await see(/^[1-9]\d*$/, ".tile:first-child");
+  await see(/\d (µs|ms|s)$/, ".total dl");
+  // The newest column is number 59, so this one has moved.
+  await page.locator(".total path[d*='M57 ']").first().waitFor();
+  await look("overview");
+  await click("link", "Nodes");
+  await see(/iB of .*iB/);
+  await look("nodes");
+});
+
+test("records are found by offset, time and key, each once and in order", async () => {
+  await open("topics");
+  await click("link", "orders");
+  const all = times(240, (number) => number);
+  assert.deepEqual(await search({}), all.toReversed());
+  assert.deepEqual(await search({ from: "oldest" }), all);
+  const time = new Date(BEGAN + 231_000).toISOString().slice(0, 19);
+  assert.deepEqual(await search({ from: "time", time }), all.slice(231));
+  await look("records");
+  assert.deepEqual(await search({ from: "offset", offset: "33", partition: "0" }), [231, 238]);
+  assert.deepEqual(await search({ from: "newest", partition: "", key: "-1." }), [1]);
+  await page.reload();
+  await click("button", "Open offset 0");
+  await see("card", "dialog");
+  const pretty = '{\n  "id": 1,\n  "card": 12345678901234567890,\n  "note": "a, {b}"\n}';
+  assert.equal(await page.locator("pre.json").textContent(), pretty);
+  await look("record");
+  await click("button", "Hex");
+  await see("7b 22 69 64 22", "dialog");
+});
+
+test("hostile text stays text, and large or binary records are bounded", async () => {
+  await open("topic?topic=odd");
+  await click("button", "Open offset 0");
+  await see(`${HOSTILE}\\u202e`, "dialog");
+  await see(HOSTILE, "dialog table");
+  assert.equal(await page.locator("main img").count(), 0);
+  await page.keyboard.press("Escape");
+  await look("odd");
+  await click("button", "Open offset 2");
+  await see("This is the first 64.0 KiB");
+  await click("button", "Close");
+  assert.equal((await search({ keyAs: "hex", key: "FF fe" })).length, 1);
+  await see("01 ff fe");
+  await click("link", "Settings");
+  await see("16000000");
+
+  await click("link", "Consumers");
+  await click("link", HOSTILE);
+  await see("Lag in records");
+  await look("group");
+  await open(`topic?topic=${encodeURIComponent(HOSTILE)}`);
+  await see("There is no such topic.");
+  assert.equal(await page.locator("h1").textContent(), HOSTILE);
+});
+
+test("a topic with 10,000 partitions can be paged, sorted, filtered and read", async () => {
+  node.run("topic create wide --partitions 10000");
+  const record = (number) => ({ partition: 9900 + number, key: `order-${number}.`, value: "" });
+  node.run("produce wide --json --keep-partitions", jsonLines(times(100, record)));
+  await open("topic?topic=wide");
+  assert.deepEqual(
+    (await search({})).sort((a, b) => a - b),
+    times(100, Number),
+  );
+  await click("link", "Partitions");
+  await click("button", "Next");
+  await see("51–100 of 10,000");
+  await click("button", "Next offset");
+  await see("9900", "tbody tr:first-child");
+  await page.getByRole("searchbox").fill("9999");
+  assert.equal(await page.locator("tbody tr").count(), 1);
+  await look("partitions");
+  node.kill();
+  await see("The node doesn't answer.");
+});
+
+test("a listener with SASL asks for a login", async () => {
+  writeFileSync(`${scratch}/password`, "pä ss&+");
+  const user = "--bootstrap-user ann --bootstrap-password-file password";
+  node = await serve(`--shards 1 --listeners SASL_PLAINTEXT://127.0.0.1:0 ${user}`);
+  await open("topics");
+  await page.getByLabel("User").fill("ann");
+  await page.getByLabel("Password").fill("wrong");
+  await click("button", "Log in");
+  await see("name and password");
+  await look("login");
+  await page.getByLabel("Password").fill("pä ss&+");
+  await page.keyboard.press("Enter");
+  await see("No topics to show");
+  await page.reload();
+  await click("button", "Log out");
+  await see("Log in", "form");
+});

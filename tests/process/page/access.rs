@@ -1,0 +1,146 @@
+//! Tests that the page gives a visitor what a client would get, and no more.
+
+use std::fs;
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+
+use super::PAGE;
+use super::browser::{Browser, column, hutong};
+use crate::broker::{Broker, Scratch, wait_until};
+use crate::network::Network;
+use crate::nodes::Nodes;
+use crate::tls::{Ca, PATIENCE};
+
+fn with_page(flags: &str) -> Vec<&str> {
+    flags.split_whitespace().chain(PAGE).collect()
+}
+
+/// Makes the files for a listener with SASL_SSL. Returns its flags, and the options of its admin.
+/// Every password is `pw`, in the file of that name.
+fn secured(dir: &Scratch) -> (String, String) {
+    let (ca, path) = (Ca::new(&dir.path, "clients"), dir.path.display());
+    let own = ca.issue("broker");
+    fs::write(dir.path.join("pw"), "pw").unwrap();
+    let flags = format!(
+        "--listeners SASL_SSL://127.0.0.1:{{port}} --ssl-certificate {} --ssl-key {} \
+         --bootstrap-user admin --bootstrap-password-file {path}/pw",
+        own.certificate, own.key
+    );
+    (flags, format!("--ssl-ca {} --user admin --password-file {path}/pw", ca.path()))
+}
+
+#[test]
+fn acls_decide_what_a_visitor_sees() {
+    let dir = Scratch::new();
+    let (flags, as_admin) = secured(&dir);
+    let broker = Broker::start(2, &with_page(&flags));
+    let run = |line: &str| hutong(&broker, &format!("{line} {as_admin}"));
+    let file = format!("{}/pw", dir.path.display());
+    run("acl enable");
+    run(&format!("user create bob --new-password-file {file}"));
+    run("acl allow bob read --topic open");
+    run("acl allow bob describe --topic listed");
+    ["open", "listed", "secret"].iter().for_each(|topic| run(&format!("produce {topic} {file}")));
+    run("consume secret --group hidden --count 1");
+
+    let (mut admin, mut bob) = (Browser::at(&broker), Browser::at(&broker));
+    assert_eq!(admin.log_in("admin", "pw"), 200);
+    assert_eq!(admin.get("record?topic=secret&partition=0&offset=0")["value"]["size"], 2);
+    assert_eq!(column(&admin.get("groups")["rows"], "name"), json!(["hidden"]));
+    wait_until("a pulse", PATIENCE, || admin.get("nodes")["rows"][0]["pulse"].is_object());
+
+    assert_eq!(bob.log_in("bob", "wrong"), 401);
+    assert_eq!(["topics", "nodes", "groups"].map(|path| bob.status(path)), [401; 3]);
+    assert_eq!(bob.log_in("bob", "pw"), 200);
+    let topics = &bob.get("topics")["rows"];
+    assert_eq!(column(topics, "name"), json!(["listed", "open"]));
+    assert_eq!(column(topics, "bytes"), json!([null, null]));
+    assert_eq!(bob.get("groups")["rows"], json!([]));
+    assert!(bob.send("GET", "group?group=hidden", "").1.contains("GROUP_AUTHORIZATION_FAILED"));
+    let node = &bob.get("nodes?disks=true")["rows"][0];
+    assert!(node["up"] == true && node["pulse"].is_null() && node["disk"].is_null(), "{node}");
+    assert_eq!(bob.status("settings?topic=open"), 403);
+    let reads = |topic: &str| {
+        let paths = ["record?partition=0&offset=0", "records?limit=1&ranges=[[0,0,1]]"];
+        paths.map(|path| bob.status(&format!("{path}&topic={topic}")))
+    };
+    assert_eq!(["open", "listed", "secret"].map(reads), [[200; 2], [403; 2], [403; 2]]);
+
+    run("acl deny bob read --topic open");
+    wait_until("the right is gone", PATIENCE, || reads("open") == [403; 2]);
+    run("user delete bob");
+    wait_until("the session is gone", PATIENCE, || bob.status("topics") == 401);
+    assert_eq!(admin.send("DELETE", "session", "").0, 200);
+    assert_eq!(admin.status("topics"), 401);
+}
+
+#[test]
+fn one_node_shows_all_nodes_of_a_secured_cluster() {
+    let dir = Scratch::new();
+    let (flags, as_admin) = secured(&dir);
+    let ca = Ca::new(&dir.path, "nodes");
+    let own = ca.issue("node");
+    let (ca, certificate, key) = (ca.path(), own.certificate, own.key);
+    let flags = format!("{flags} --peer-ca {ca} --peer-certificate {certificate} --peer-key {key}");
+    let mut nodes = Nodes::start(3, &with_page(&flags));
+    let run = |line: &str| hutong(&nodes.all[0], &format!("{line} {as_admin}"));
+    run("topic create t --partitions 1");
+    run(&format!("produce t {}/pw", dir.path.display()));
+    let mut browsers: Vec<_> = nodes.all.iter().map(Browser::at).collect();
+    let has_answered =
+        |pulse: &Value| pulse["stages"]["total"].as_array().unwrap().contains(&json!(1));
+    // Two of the three don't lead the partition.
+    for browser in &mut browsers {
+        wait_until("the user is known", PATIENCE, || browser.log_in("admin", "pw") == 200);
+        assert_eq!(browser.get("record?topic=t&partition=0&offset=0")["value"]["size"], 2);
+        wait_until("all pulses are there", PATIENCE, || {
+            let pulses = column(&browser.get("nodes")["rows"], "pulse");
+            let pulses = || pulses.as_array().unwrap().iter().filter(|it| it.is_object());
+            pulses().count() == 3 && pulses().any(has_answered)
+        });
+    }
+    nodes.all[2].kill();
+    wait_until("the node is shown as down", PATIENCE, || {
+        column(&browsers[0].get("nodes")["rows"], "up") == json!([true, true, false])
+    });
+}
+
+#[test]
+fn a_visitor_from_another_machine_gets_no_further_than_a_client() {
+    // `Network::new` moves its thread into another network namespace.
+    let test = || match Network::new(1) {
+        Ok(network) => visit_from_afar(&network),
+        Err(why) => println!("{why}: nothing to be tested"),
+    };
+    std::thread::spawn(test).join().unwrap();
+}
+
+fn visit_from_afar(network: &Network) {
+    let (dir, ip) = (Scratch::new(), Network::address(0));
+    let start = |flags: &str| {
+        let broker = Broker::member_at(0, &[SocketAddr::new(ip.into(), 9092)]);
+        let mut broker = broker.in_namespace(network.namespace(0));
+        let flags = format!("{flags} --no-pin --page {ip}:0");
+        broker.restart_with_flags(&flags.split_whitespace().collect::<Vec<_>>());
+        broker
+    };
+    let refuses = |broker: &Broker, words: &str| {
+        for (method, path) in [("GET", "topics"), ("GET", "session"), ("POST", "session")] {
+            let (status, why) = Browser::at(broker).insist(method, path, "");
+            assert!(status == 403 && why.contains(words), "{status} {why}");
+        }
+    };
+    refuses(&start("--listeners PLAINTEXT://127.0.0.1:9092"), "takes no clients at this address");
+    let (flags, _) = secured(&dir);
+    refuses(&start(&flags), "password would cross the network");
+    let meant = start(&format!("{flags} --insecure"));
+    wait_until("the login works", PATIENCE, || Browser::at(&meant).log_in("admin", "pw") == 200);
+    drop(meant);
+
+    let open = start("--super-users User:ANONYMOUS");
+    hutong(&open, "acl enable");
+    assert_eq!(Browser::at(&open).status("topics"), 200);
+    hutong(&open, &format!("acl allow * read --topic t --from {ip}"));
+    refuses(&open, "ACLs name hosts");
+}
