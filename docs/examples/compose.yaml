@@ -1,22 +1,19 @@
 # One node for development. Other containers find it at hutong:19092, programs on the host at
-# localhost:9092. Neither needs a login.
+# localhost:9092. The page is at http://localhost:9088. Nothing needs a login.
 services:
   hutong:
     image: localhost/hutong
     command:
       - serve
       - --insecure
-      - --shards=2
-      - --no-pin
+      - --page=0.0.0.0:9088
       - --listeners=INSIDE://0.0.0.0:19092,OUTSIDE://0.0.0.0:9092
       - --advertised-listeners=INSIDE://hutong:19092,OUTSIDE://localhost:9092
       - --listener-security-protocol-map=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT
     ports:
-      # One port for each shard, for this host only.
-      - 127.0.0.1:9092-9093:9092-9093
-    security_opt:
-      # The default profile forbids io_uring.
-      - seccomp=unconfined
+      # For this host only.
+      - 127.0.0.1:9092:9092
+      - 127.0.0.1:9088:9088
     volumes:
       - data:/var/lib/hutong
     healthcheck:

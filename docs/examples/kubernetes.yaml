@@ -63,8 +63,8 @@ spec:
         runAsNonRoot: true
         fsGroup: 9092
         fsGroupChangePolicy: OnRootMismatch
-        # RuntimeDefault forbids io_uring.
-        seccompProfile: {type: Unconfined}
+        # This profile forbids io_uring, so nodes use epoll. ../containers.md has one that allows it.
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: hutong
           # Write here the name under which you have pushed the image.
@@ -81,7 +81,6 @@ spec:
             - --cluster-id=hutong
             - --peers=0@hutong-0.nodes.hutong.svc:9092,1@hutong-1.nodes.hutong.svc:9092,2@hutong-2.nodes.hutong.svc:9092
             - --shards=2
-            - --no-pin
             - --listeners=INSIDE://0.0.0.0:9092
             - --advertised-listeners=INSIDE://hutong-$(NODE).nodes.hutong.svc:9092
             - --listener-security-protocol-map=INSIDE:SASL_SSL

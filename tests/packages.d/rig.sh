@@ -1,0 +1,101 @@
+# shellcheck shell=bash
+# For tests/packages: its checks, a fresh Debian, and a Podman that shares nothing with the host's.
+
+suite=bookworm
+included=systemd,systemd-sysv,dbus,rpm,man-db,libnss-myhostname
+cache=${HUTONG_CI_CACHE:-$HOME/.cache/hutong-ci}
+debian=$cache/debian-$suite-$(sha256sum <<<"$included" | cut -c 1-8)
+
+step() { printf '%4d s  %s\n' "$SECONDS" "$*"; }
+
+fail() {
+    echo "FAILED: $*" >&2
+    exit 1
+}
+
+# prints TEXT COMMAND...: the command succeeds, and its standard output is the text.
+prints() {
+    local found
+    found=$("${@:2}") || fail "'${*:2}' failed: $found"
+    [[ $found == "$1" ]] || fail "'${*:2}' printed '$found' instead of '$1'"
+}
+
+# says PATTERN COMMAND...: the command succeeds, and one of its lines matches.
+says() {
+    local found
+    found=$("${@:2}" 2>&1) || fail "'${*:2}' failed: $found"
+    grep -qE -- "$1" <<<"$found" || fail "'${*:2}' didn't say '$1': $found"
+}
+
+fails() { if "$@" &>/dev/null; then fail "'$*' succeeded"; fi; }
+
+eventually() {
+    local found end=$((SECONDS + 90))
+    until found=$("$@" 2>&1); do
+        ((SECONDS < end)) || fail "'$*' never succeeded: $found"
+        sleep 0.2
+    done
+}
+
+get=(curl --silent --show-error --fail --noproxy '*' --max-time 60)
+
+fetch_debian() (
+    mkdir -p "$cache"
+    exec 8>"$cache/debian.lock"
+    flock 8
+    [[ ! -d $debian ]] || exit 0
+    step "installing Debian into $debian"
+    rm -rf "$debian.new"
+    # Its mounts end with the namespace, even if it is killed.
+    unshare --mount debootstrap --variant=minbase --include="$included" "$suite" "$debian.new" |
+        tail -n 3
+    rm -f "$debian.new"/var/cache/apt/archives/*.deb "$debian.new"/var/lib/apt/lists/*_*
+    mv "$debian.new" "$debian"
+)
+
+# Only for the namespaces that tests/packages has made.
+set_up_podman() {
+    (($$ == 1)) || fail "--inside is only for tests/packages itself"
+    ip link set lo up
+    mount -t tmpfs tmpfs /dev/shm
+    mkdir -p "$work"/{containers,run} /var/lib/containers
+    # No tmpfs: what a machine writes lands here, and journals belong on a disk.
+    mount --bind "$work/run" /run
+    mount --bind "$work/containers" /var/lib/containers
+    export CONTAINERS_CONF=$work/containers.conf
+    cat >"$CONTAINERS_CONF" <<END
+[containers]
+# Podman's own defaults are above the hard limits of some hosts.
+default_ulimits = ["nofile=$(ulimit -Hn):$(ulimit -Hn)", "nproc=4096:4096"]
+log_driver = "k8s-file"
+[network]
+network_backend = "netavark"
+network_config_dir = "$work/networks"
+[engine]
+runtime = "runc"
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+END
+    trap end_containers EXIT
+    trap 'exit 130' INT TERM
+}
+
+end_containers() {
+    local status=$? name
+    set +e
+    if ((status)); then
+        for name in $(podman ps --all --format '{{.Names}}'); do
+            echo "--- the log of $name"
+            podman logs --tail 30 "$name"
+            [[ $name != machine ]] || podman exec machine journalctl --lines 40 --unit hutong
+        done
+    fi
+    podman pod rm --all --force --time 0 >/dev/null
+    podman rm --all --force --time 0 >/dev/null
+}
+
+remove_work() {
+    rm -rf "$work"
+    # Podman leaves these control groups behind. The kernel keeps any that is in use.
+    rmdir /sys/fs/cgroup/{,*/}libpod_parent{/conmon,} 2>/dev/null || true
+}
