@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use nix::sys::signal::{SigSet, Signal};
-use nix::unistd::{SysconfVar, sysconf};
+use nix::time::ClockId;
+use nix::unistd::Pid;
 
 /// Between two looks at a process.
 const LOOK: Duration = Duration::from_millis(10);
@@ -117,15 +118,8 @@ impl Process {
 
     /// CPU seconds that all its threads have used.
     pub fn cpu_seconds(&self) -> f64 {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
-        let ticks = stat.ok().and_then(|stat| {
-            // The name stands in brackets and may have spaces in it.
-            let rest = stat.rsplit_once(") ")?.1;
-            // User and system time. A field before them is -1 for a process without a terminal.
-            let times = rest.split(' ').skip(11).take(2);
-            times.map(|field| field.parse::<u64>().ok()).sum::<Option<u64>>()
-        });
-        ticks.unwrap_or(0) as f64 / ticks_per_second()
+        let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(self.child.id().cast_signed()));
+        clock.and_then(ClockId::now).map_or(0.0, |used| Duration::from(used).as_secs_f64())
     }
 }
 
@@ -135,11 +129,6 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// The kernel's unit of CPU time.
-pub fn ticks_per_second() -> f64 {
-    sysconf(SysconfVar::CLK_TCK).ok().flatten().unwrap_or(100) as f64
 }
 
 /// Runs a command to its end and gives back what it printed.

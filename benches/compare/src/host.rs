@@ -6,10 +6,11 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
+use nix::unistd::{SysconfVar, sysconf};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::child::{output_of, ticks_per_second};
+use crate::child::output_of;
 use crate::results::Probe;
 use crate::tools::Tools;
 
@@ -87,7 +88,8 @@ impl Findings {
 
 /// CPU seconds that this machine has spent on anything, since it was started.
 pub fn busy_cpu_seconds() -> f64 {
-    busy(&fs::read_to_string("/proc/stat").unwrap_or_default()) / ticks_per_second()
+    let ticks_per_second = sysconf(SysconfVar::CLK_TCK).ok().flatten().unwrap_or(100) as f64;
+    busy(&fs::read_to_string("/proc/stat").unwrap_or_default()) / ticks_per_second
 }
 
 /// User, nice, system, irq, softirq and steal of the first line; idle and iowait lie between.
