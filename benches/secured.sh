@@ -22,7 +22,7 @@ serve() {
     stop_all
     rm -rf "$data/broker"
     : >"$data/log"
-    "$hutong" serve --data-dir "$data/broker" "$@" 2>"$data/log" &
+    "$hutong" serve --no-page --data-dir "$data/broker" "$@" 2>"$data/log" &
     broker_pid=$!
     for ((i = 0; i < 600; i++)); do
         (($(ready_count "$data/log") == 0)) || return 0

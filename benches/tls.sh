@@ -1,25 +1,25 @@
 #!/usr/bin/env bash
 # What TLS costs. One shard on CPU 0 has a listener with TLS and one without, and gets its load from CPU 1. Each row is measured in pairs
-# whose order alternates. It shows the medians of both sides, and the median, lowest and highest ratio of the pairs.
-# Usage: benches/tls.sh [PAIRS [SECONDS [PART...]]]
-#   PAIRS    default 5; about 40 s each
-#   SECONDS  of each measurement, default 2
+# of short slices, whose order alternates. So a stall of the disk spoils a few pairs, and not the row. A row shows the medians of both
+# sides, the median ratio of the pairs, and the range that holds the true median with a confidence of 90 % (from 5 pairs on).
+# Usage: benches/tls.sh [SECONDS [PART...]]
+#   SECONDS  for a row of throughput, default 10; a row of latency gets 2.5 times as long. All parts take 3.5 minutes then
 #   PART     produce, fetch, handshakes or memory; default all
+# With TMPDIR=/dev/shm, the journal is in memory and no disk takes part.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-pairs=${1:-5}
-seconds=${2:-2}
-parts=${*:3}
+seconds=${1:-10}
+parts=${*:2}
 parts=${parts:-produce fetch handshakes memory}
-if [[ ! "$pairs $seconds $parts" =~ ^[1-9][0-9]*\ [0-9]+(\.[0-9]+)?(\ (produce|fetch|handshakes|memory))+$ ]]; then
-    echo "usage: benches/tls.sh [PAIRS [SECONDS [produce|fetch|handshakes|memory]...]]" >&2
+if [[ ! "$seconds $parts" =~ ^[1-9][0-9]*(\ (produce|fetch|handshakes|memory))+$ ]]; then
+    echo "usage: benches/tls.sh [SECONDS [produce|fetch|handshakes|memory]...]" >&2
     exit 2
 fi
 # shellcheck source=benches/secured.sh
 source benches/secured.sh
 handshake_rate=2000
 # Low enough to leave most of CPU 1 to the clients' side of the handshakes.
-bystander_rate=5000
+bystander_rate=1000
 backlog_bytes=1000000000
 ulimit -n "$(ulimit -H -n)"
 idle=$(($(ulimit -n) > 5200 ? 5000 : $(ulimit -n) - 200))
@@ -41,13 +41,13 @@ load() {
     taskset -c 1 "$bin/hutong-load" "${@:2}" "${to[@]}" --json >"$data/result" || grep -q 'rate was not held' "$data/result"
 }
 produce() {
-    load "$1" produce --warmup 300ms --duration "${seconds}s" "${@:2}"
+    load "$1" produce --warmup 100ms "${@:2}"
     "$hutong" topic delete load "${plain[@]}" >/dev/null
 }
 
 # The measurements. Each takes a side and options, and prints its figure and the generator's own part in it.
 requests() {
-    produce "$@"
+    produce "$@" --duration 500ms
     number 'it["produced"]["requests_per_second"], it["generator_cpu"] * 100' <"$data/result"
 }
 p99() {
@@ -58,19 +58,20 @@ fetched() {
     load "$1" consume --until-end --connections 4
     number 'it["consumed"]["megabytes_per_second"], it["generator_cpu"] * 100' <"$data/result"
 }
+# Its options are the key exchange and the CPUs of the handshakes.
 bystander() {
     local crowd=
     if [[ $1 == beside ]]; then
-        # In the idle class, the handshakes give up CPU 1 as soon as the other generator wants it.
-        chrt --idle 0 taskset -c 1 "$bin/hutong-load" handshakes "${tls[@]}" --rate "$handshake_rate" \
-            --duration "$((${seconds%.*} + 60))s" --json >"$data/crowd" &
+        # In the idle class, the handshakes give up a CPU as soon as the shard or the other generator wants it.
+        chrt --idle 0 taskset -c "$3" "$bin/hutong-load" handshakes "${tls[@]}" --rate "$handshake_rate" \
+            --key-exchange "$2" --duration 60s --json >"$data/crowd" &
         crowd=$!
     fi
-    p99 tls --connections 8 --rate "$bystander_rate"
+    p99 tls --duration 500ms --connections 8 --rate "$bystander_rate"
     if [[ -n $crowd ]]; then
         kill "$crowd"
-        wait "$crowd"
-        number 'it["connections_per_second"]' <"$data/crowd" >>"$data/reached"
+        # On a busy machine, the idle class may get no time for a single handshake.
+        if wait "$crowd"; then number 'it["connections_per_second"]' <"$data/crowd"; else echo 0; fi >>"$data/reached.$2"
     fi
 }
 
@@ -78,24 +79,33 @@ bystander() {
 median() {
     cut -d ' ' -f "${2:-1}" "$data/$1" | python3 -c 'import statistics, sys; print(statistics.median(map(float, sys.stdin)))'
 }
-# table ONE OTHER OWN: begins a table of two sides.
+# table ONE OTHER OWN SECONDS: begins a table of two sides, whose rows take so long.
 table() {
     sides=("$1" "$2")
-    printf '\n%-46s %10s %10s | %-20s | %s\n' '' "$1" "$2" "$2 to $1" "$3"
+    row_seconds=$4
+    printf '\n%-52s %9s %9s | %-30s | %s\n' '' "$1" "$2" "$2 to $1" "$3"
+}
+# The median ratio of the pairs on standard input, and its range by the sign test.
+ratio() {
+    python3 -c '
+import math, statistics, sys
+ratios = sorted(float(it[2]) / float(it[0]) if float(it[0]) else math.inf for it in map(str.split, sys.stdin))
+n = len(ratios)
+cut = max((k for k in range(n) if sum(math.comb(n, i) for i in range(k + 1)) * 20 <= 2**n), default=0)
+print(f"{statistics.median(ratios):.2f} ({ratios[cut]:.2f} to {ratios[-1 - cut]:.2f}), {n} pairs")'
 }
 # row TITLE MEASUREMENT OPTION...
 row() {
-    local pair turn side one=${sides[0]}.runs other=${sides[1]}.runs
+    local pair turn side one=${sides[0]}.runs other=${sides[1]}.runs end=$((SECONDS + row_seconds))
     rm -f "$data/$one" "$data/$other"
-    for ((pair = 0; pair < pairs; pair++)); do
+    for ((pair = 0; pair == 0 || SECONDS < end; pair++)); do
         for turn in 0 1; do
             side=${sides[(pair + turn) % 2]}
             "$2" "$side" "${@:3}" >>"$data/$side.runs"
         done
     done
-    paste "$data/$one" "$data/$other" | awk '{ print $3 / $1 }' | sort -g >"$data/ratios"
-    printf '%-46s %10.0f %10.0f | %5.2f (%.2f to %.2f) | %6.0f %6.0f\n' "$1" "$(median "$one")" "$(median "$other")" \
-        "$(median ratios)" "$(head -n 1 "$data/ratios")" "$(tail -n 1 "$data/ratios")" "$(median "$one" 2)" "$(median "$other" 2)"
+    printf '%-52s %9.0f %9.0f | %-30s | %6.0f %6.0f\n' "$1" "$(median "$one")" "$(median "$other")" \
+        "$(paste "$data/$one" "$data/$other" | ratio)" "$(median "$one" 2)" "$(median "$other" 2)"
 }
 # Half of what TLS reached in the last row. Both sides get this rate.
 half() {
@@ -105,18 +115,18 @@ half() {
 part_produce() {
     local half_small half_large large=(--connections 4 --record-bytes 1024)
     start
-    table plain tls "generator's CPU in %"
+    table plain tls "generator's CPU in %" "$seconds"
     row 'requests/s of 100 B' requests --connections 8 --in-flight 512
     half_small=$(half)
     row 'requests/s of 16 KiB' requests "${large[@]}" --batch-records 16 --in-flight 64
     half_large=$(half)
     row 'requests/s of 64 KiB' requests "${large[@]}" --batch-records 64 --in-flight 16
-    table plain tls "generator's own delay, p99 in us"
-    row "p99 in us at half load, $half_small/s of 100 B" p99 --connections 8 --rate "$half_small"
-    row "p99 in us at half load, $half_large/s of 16 KiB" p99 "${large[@]}" --batch-records 16 --rate "$half_large"
+    table plain tls "generator's own delay, p99 in us" $((seconds * 5 / 2))
+    row "p99 in us at half load, $half_small/s of 100 B" p99 --duration 200ms --connections 8 --rate "$half_small"
+    row "p99 in us at half load, $half_large/s of 16 KiB" p99 --duration 200ms "${large[@]}" --batch-records 16 --rate "$half_large"
 }
 part_fetch() {
-    table plain tls "generator's CPU in %"
+    table plain tls "generator's CPU in %" "$seconds"
     start
     fill "$backlog_bytes" "${plain[@]}" --partitions 4
     row 'MB/s of Fetch, 1 MiB each, from disk' fetched
@@ -125,16 +135,25 @@ part_fetch() {
     row 'MB/s of Fetch, 1 MiB each, from memory' fetched
 }
 part_handshakes() {
-    local pair
+    local exchange rate micros algorithms exchanges=(X25519MLKEM768 X25519)
+    local -A cpus
     start
-    table alone beside "generator's own delay, p99 in us"
-    row "p99 in us of $bystander_rate/s beside $handshake_rate handshakes/s" bystander
-    printf 'handshakes/s that were made meanwhile: %.0f\n' "$(median reached)"
-    for ((pair = 0; pair < pairs; pair++)); do
-        load tls handshakes --duration "${seconds}s" --pid "$broker_pid"
-        number 'it["connections_per_second"], it["broker_cpu_ns_each"] / 1e3' <"$data/result" >>"$data/highest"
+    echo
+    for exchange in "${exchanges[@]}"; do
+        load tls handshakes --key-exchange "$exchange" --duration "$((seconds * 300))ms" --pid "$broker_pid"
+        read -r rate micros algorithms < <(
+            number 'round(it["connections_per_second"]), round(it["broker_cpu_ns_each"] / 1e3), it["algorithms"]' <"$data/result"
+        )
+        echo "full handshakes/s, as fast as it goes: $rate, with $micros us of the broker's CPU each ($algorithms)"
+        # If CPU 1 is too little for both generators, the handshakes also get what the shard leaves of CPU 0.
+        cpus[$exchange]=1
+        ((rate * 5 >= handshake_rate * 6)) || cpus[$exchange]=0,1
     done
-    printf "\nfull handshakes/s, as fast as it goes: %.0f, with %.0f us of the broker's CPU each\n" "$(median highest)" "$(median highest 2)"
+    table alone beside "generator's own delay, p99 in us" $((seconds * 5 / 2))
+    for exchange in "${exchanges[@]}"; do
+        row "p99 in us of $bystander_rate/s, handshakes with $exchange" bystander "$exchange" "${cpus[$exchange]}"
+        printf '  handshakes/s meanwhile: %.0f of %s, from CPU %s\n' "$(median "reached.$exchange")" "$handshake_rate" "${cpus[$exchange]}"
+    done
 }
 part_memory() {
     local side
@@ -142,7 +161,7 @@ part_memory() {
     for side in plain tls; do
         # A broker that has worked would use memory again that it has already.
         start
-        load "$side" handshakes --hold "$idle" --duration "${seconds}s" --pid "$broker_pid"
+        load "$side" handshakes --hold "$idle" --duration 1s --pid "$broker_pid"
         printf 'KiB for each of %s idle connections, %s: %.1f\n' "$idle" "$side" "$(number 'it["broker_bytes_each"] / 1024' <"$data/result")"
     done
 }

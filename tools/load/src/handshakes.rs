@@ -21,7 +21,7 @@ use nix::libc::linger;
 use nix::sys::socket::{setsockopt, sockopt};
 use serde::Serialize;
 
-use crate::args::{Bootstrap, at_least_one, rate, time};
+use crate::args::{Bootstrap, UsageError, at_least_one, rate, time};
 use crate::process::{cpu_of, memory_of};
 use crate::report::histogram;
 use crate::routes::ANSWER_TIMEOUT;
@@ -50,6 +50,10 @@ pub struct HandshakesArgs {
     /// Make this many connections, and keep them open and idle for --duration
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     hold: Option<u64>,
+    /// Offer only this key exchange: X25519MLKEM768, X25519, secp256r1 or secp384r1 [default: all,
+    /// in this order]
+    #[arg(long, value_name = "NAME")]
+    key_exchange: Option<String>,
     /// How long
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
     duration: Duration,
@@ -63,10 +67,22 @@ pub struct HandshakesArgs {
     login: LoginArgs,
 }
 
+impl HandshakesArgs {
+    fn login(&self) -> Result<Login, UsageError> {
+        let login = self.login.login()?;
+        let Some(name) = &self.key_exchange else { return Ok(login) };
+        let tls = login.tls().context("--key-exchange needs TLS: name the CA with --ssl-ca");
+        let tls = tls.and_then(|tls| tls.with_key_exchange(name));
+        Ok(login.with_tls(tls.map_err(|error| UsageError(error.to_string()))?))
+    }
+}
+
 /// The result of a run.
 #[derive(Serialize)]
 struct Outcome {
     protocol: &'static str,
+    /// The cipher suite and the key exchange of TLS.
+    algorithms: Option<String>,
     connections: u64,
     connections_per_second: f64,
     latency: Percentiles,
@@ -94,10 +110,11 @@ type Made = (Histogram<u64>, Vec<Connection>);
 /// # Errors
 /// A message about the first connection that failed.
 pub fn handshakes(args: &HandshakesArgs) -> anyhow::Result<()> {
-    let (login, stop) = (args.login.login()?, Arc::<AtomicBool>::default());
+    let (login, stop) = (args.login()?, Arc::<AtomicBool>::default());
     crate::signals::stop_on_signal(stop.clone())?;
     // What either side sets up only once is not the cost of a connection.
-    Connection::open_first_as(&args.bootstrap.brokers, ANSWER_TIMEOUT, &login)?;
+    let first = Connection::open_first_as(&args.bootstrap.brokers, ANSWER_TIMEOUT, &login)?;
+    let algorithms = first.into_stream().into_parts().1.and_then(|tls| tls.algorithms());
     let cpu = || args.pid.map(cpu_of).transpose();
     let memory = || args.hold.and(args.pid).map(memory_of).transpose();
     let (cpu_before, memory_before) = (cpu()?, memory()?);
@@ -116,6 +133,7 @@ pub fn handshakes(args: &HandshakesArgs) -> anyhow::Result<()> {
     }
     let outcome = Outcome {
         protocol: run.login.protocol().name(),
+        algorithms,
         connections,
         connections_per_second: connections as f64 / took.as_secs_f64(),
         latency: Percentiles::of(&times),
@@ -202,6 +220,9 @@ impl Outcome {
             duration(self.latency.p99),
             duration(self.latency.max_ns)
         );
+        if let Some(algorithms) = &self.algorithms {
+            text += &format!("\nthey used {algorithms}");
+        }
         if let Some(nanos) = self.broker_cpu_ns_each {
             text += &format!("\nthe broker used {} of CPU time for each", duration(nanos));
         }

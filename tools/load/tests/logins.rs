@@ -95,9 +95,11 @@ fn large_batches_come_back_whole_and_idle_connections_are_held() {
     let idle = secured.result(&format!("handshakes --hold 20 --duration 1ms --pid {pid}"), login);
     assert_eq!([&idle["connections"], &idle["held"]], [20, 20]);
     assert!(idle["broker_bytes_each"].is_u64(), "{idle}");
-    let paced = secured.result("handshakes --rate 10 --duration 1s", login);
+    let paced = secured.result("handshakes --rate 10 --duration 1s --key-exchange x25519", login);
     assert!((1..=10).contains(&paced["connections"].as_u64().unwrap()), "{paced}");
     assert_eq!(paced["protocol"], "SASL_SSL");
+    assert_eq!(idle["algorithms"], "TLS13_AES_128_GCM_SHA256 with X25519MLKEM768");
+    assert_eq!(paced["algorithms"], "TLS13_AES_128_GCM_SHA256 with X25519");
 }
 
 #[test]

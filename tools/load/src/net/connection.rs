@@ -13,13 +13,15 @@ use super::renewal::Renewal;
 const READ_BYTES_MIN: usize = 16 << 10;
 /// The most that a read asks for, unless a frame is larger.
 const READ_BYTES_MAX: usize = 512 << 10;
+/// The most bytes of TLS records in one read. They and their plain text fit into a core's cache.
+const RECORDS_BYTES: usize = 128 << 10;
 /// The largest response. It may be larger than the largest request that a broker accepts, because
 /// there are more fields around the records.
 const ANSWER_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
 thread_local! {
     /// TLS records between the socket and the session. All connections of a thread share this.
-    static RECORDS: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES_MAX]);
+    static RECORDS: RefCell<Vec<u8>> = RefCell::new(vec![0; RECORDS_BYTES]);
 }
 
 /// A connection. Its memory grows with the bytes in flight and isn't freed again.
