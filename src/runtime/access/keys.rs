@@ -77,7 +77,9 @@ impl Keys {
         let (keys, wishes) = Keys::new(rules, set);
         let reader = Reader { source, shared: keys.shared.clone(), last: None };
         let thread = std::thread::Builder::new().name("oauth-keys".into());
-        thread.spawn(move || reader.run(|period| wishes.recv_timeout(period))).context("can't start the thread for keys")?;
+        thread
+            .spawn(move || reader.run(|period| wishes.recv_timeout(period)))
+            .context("can't start the thread for keys")?;
         Ok(keys)
     }
 
@@ -134,7 +136,10 @@ struct Reader {
 
 impl Reader {
     /// `next_wish` waits for a wish, but no longer than it is told.
-    fn run(mut self, mut next_wish: impl FnMut(Duration) -> Result<Option<Waiting>, RecvTimeoutError>) {
+    fn run(
+        mut self,
+        mut next_wish: impl FnMut(Duration) -> Result<Option<Waiting>, RecvTimeoutError>,
+    ) {
         let mut pause_ends = Instant::now();
         self.renew();
         loop {

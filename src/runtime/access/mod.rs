@@ -78,7 +78,12 @@ impl AccessHelpers {
         let has_plain = listeners.iter().any(|it| it.mechanisms.contains(&Mechanism::Plain));
         let logins = (has_plain || keys.is_some()).then(|| Logins::start(keys.clone()));
         let audit_log = audit_log.clone().map(|target| AuditLog::start(target, config.node_id));
-        Ok(AccessHelpers { logins: logins.transpose()?, keys, audit_log: audit_log.transpose()?, acl_mark })
+        Ok(AccessHelpers {
+            logins: logins.transpose()?,
+            keys,
+            audit_log: audit_log.transpose()?,
+            acl_mark,
+        })
     }
 
     /// Begins a check. The mailbox gets exactly one verdict for it.

@@ -51,7 +51,11 @@ impl ClientTls {
         ClientTls::trusting(servers, settings.identity.as_ref(), settings.resumes)
     }
 
-    pub(super) fn trusting(servers: Servers, identity: Option<&(Pem, Pem)>, resumes: bool) -> Result<ClientTls> {
+    pub(super) fn trusting(
+        servers: Servers,
+        identity: Option<&(Pem, Pem)>,
+        resumes: bool,
+    ) -> Result<ClientTls> {
         let servers = Arc::new(servers);
         let builder = builder(provider(), servers.clone())?;
         let mut config = match identity {
@@ -73,10 +77,12 @@ impl ClientTls {
     /// A sentence with the names that there are.
     pub fn with_key_exchange(&self, name: &str) -> Result<ClientTls> {
         let mut provider = Arc::unwrap_or_clone(provider());
-        let names: Vec<_> = provider.kx_groups.iter().map(|it| format!("{:?}", it.name())).collect();
-        let chosen = names.iter().position(|it| it.eq_ignore_ascii_case(name)).with_context(|| {
-            format!("there is no key exchange {name:?}: choose one of {}", names.join(", "))
-        })?;
+        let names: Vec<_> =
+            provider.kx_groups.iter().map(|it| format!("{:?}", it.name())).collect();
+        let chosen =
+            names.iter().position(|it| it.eq_ignore_ascii_case(name)).with_context(|| {
+                format!("there is no key exchange {name:?}: choose one of {}", names.join(", "))
+            })?;
         provider.kx_groups = vec![provider.kx_groups[chosen]];
         let mut config = builder(Arc::new(provider), self.servers.clone())?
             .with_client_cert_resolver(self.config.client_auth_cert_resolver.clone());
@@ -104,7 +110,8 @@ fn builder(
     provider: Arc<CryptoProvider>,
     servers: Arc<Servers>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(servers))
 }
 

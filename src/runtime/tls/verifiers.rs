@@ -8,7 +8,8 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
 };
 
 use super::provider;
@@ -31,7 +32,8 @@ type Shown = (Vec<Vec<u8>>, ServerName<'static>, UnixTime);
 impl Servers {
     /// With `skips_host_check`, a certificate for another host will do.
     pub fn new(roots: RootCertStore, skips_host_check: bool) -> anyhow::Result<Servers> {
-        let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build()?;
+        let chains =
+            WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build()?;
         Ok(Servers { chains, skips_host_check, known: None, last_passed: Mutex::default() })
     }
 

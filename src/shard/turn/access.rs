@@ -125,7 +125,8 @@ impl<P: Page> Shard<P> {
     }
 
     fn with_author(&mut self, author: Option<&Client>, now: Now, work: impl FnOnce(&mut Self)) {
-        self.control.changes.author = author.map(|it| self.login(now).audit.event("change", it, ""));
+        self.control.changes.author =
+            author.map(|it| self.login(now).audit.event("change", it, ""));
         work(self);
         self.control.changes.author = None;
     }

@@ -74,7 +74,11 @@ fn keys_are_read_at_intervals_and_sooner_after_a_failure() {
     let mut waits = Vec::new();
     Reader { source, shared: shared.clone(), last: None }.run(|period| {
         waits.push((period.as_secs(), is_known(&old), is_known(&new)));
-        Err(if waits.len() < 3 { RecvTimeoutError::Timeout } else { RecvTimeoutError::Disconnected })
+        Err(if waits.len() < 3 {
+            RecvTimeoutError::Timeout
+        } else {
+            RecvTimeoutError::Disconnected
+        })
     });
     assert_eq!(waits, [(300, true, false), (10, true, false), (300, false, true)]);
 }
