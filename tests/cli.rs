@@ -31,7 +31,7 @@ fn assert_sentence(args: &[&str], code: i32, parts: &[&str]) {
 
 #[test]
 fn each_command_has_help_with_examples() {
-    let commands: [&[&str]; 15] = [
+    let commands: [&[&str]; 18] = [
         &[],
         &["cluster"],
         &["cluster", "status"],
@@ -212,8 +212,7 @@ fn the_doctor_speaks_json_and_leaves_nothing_behind() {
         assert!(!check["value"].as_str().unwrap().is_empty());
         assert_eq!(check["advice"].is_null(), check["level"] == "ok", "{check}");
     }
-    // Without io_uring, as in most containers, the disk can't be measured.
-    if find("kernel.io_uring").unwrap()["level"] == "ok" && level != "bad" {
+    if level != "bad" {
         for depth in [1, 2, 4, 8, 16, 32] {
             let check = find(&format!("disk.write_4k_dsync_x{depth}")).unwrap();
             assert!(check["data"]["operations"].as_u64().unwrap() > 0);

@@ -36,7 +36,12 @@ pub fn run(args: &ManArgs, program: Command) -> anyhow::Result<()> {
 
 fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
     let source = concat!("hutong ", env!("CARGO_PKG_VERSION"));
-    Man::new(command.clone()).source(source).manual("Hutong Manual").generate_to(dir)?;
+    // A date would make each build differ. Without the quotes, the next field would take its place.
+    Man::new(command.clone())
+        .date("\"\"")
+        .source(source)
+        .manual("Hutong Manual")
+        .generate_to(dir)?;
     let mut shown = command.get_subcommands().filter(|below| !below.is_hide_set());
     shown.try_fold(1, |pages, below| Ok(pages + write_pages(below, dir)?))
 }

@@ -60,7 +60,8 @@ pub struct ConsumeArgs {
     partitions: Vec<i32>,
     /// Join this consumer group and commit what is printed; --from counts only for partitions in
     /// which the group has no offset
-    #[arg(short, long, conflicts_with = "partitions", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(short, long, conflicts_with = "partitions",
+          value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
     /// Print each record as a line of JSON, which 'hutong produce --json' reads
     #[arg(long, conflicts_with_all = ["format", "null"])]

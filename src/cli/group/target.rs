@@ -68,6 +68,9 @@ fn iso_8601(text: &str) -> Option<i64> {
     if hour > 23 || minute > 59 || second > 59 || !(1970..=9999).contains(&year) {
         return None;
     }
+    if days_since_1970(year, month, day) >= days_since_1970(year + month / 12, month % 12 + 1, 1) {
+        return None;
+    }
     let minutes = days_since_1970(year, month, day) * 1440 + hour * 60 + minute - ahead_minutes;
     // Negative times have special meanings for a broker.
     Some((minutes * 60 + second) * 1000 + ms).filter(|ms| *ms >= 0)
@@ -166,6 +169,7 @@ mod tests {
             "2026-11-22T08:30:00+19:00",
             "2026-11-22T08:30:00+08:00Z",
             "2026-11-22T08:30:00+1é1",
+            "2026-02-29T08:30:00Z",
             "2026-+1-22T08:30:00Z",
             "1970-01-01T00:00:00+01:00",
         ] {

@@ -108,7 +108,8 @@ fn open<'a>(args: &'a ProduceArgs, path: &Path) -> std::io::Result<Pieces<'a>> {
 
 fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {
     let wants_empty = args.keep_empty || args.whole || (args.tombstones && args.key.is_some());
-    if args.json { piece.trim_ascii().is_empty() } else { piece.is_empty() && !wants_empty }
+    let has_fields = args.json || args.key_separator.is_some();
+    if has_fields { piece.trim_ascii().is_empty() } else { piece.is_empty() && !wants_empty }
 }
 
 fn entry(args: &ProduceArgs, piece: Vec<u8>) -> Result<Entry> {

@@ -8,8 +8,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::input::Entry;
 
-const CURE: &str = "--json takes one object a line, such as {\"key\":\"a\",\"value\":\"b\"}; \
-                    without --json each line is a value";
+const CURE: &str = "--json takes one object a line, such as {\"key\":\"a\",\"value\":\"b\"}, as \
+                    'jq -c' writes them; without --json each line is a value";
 
 /// The parser quotes the input, which may be huge.
 const QUOTED_CHARS_MAX: usize = 200;

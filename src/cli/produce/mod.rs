@@ -35,7 +35,7 @@ use sender::Sender;
                   The exit code is 0 once the cluster has acknowledged all records.\n\n\
                   Examples:\n\n  \
                   printf 'one\\ntwo\\n' | hutong produce orders\n  \
-                  echo 'ann:paid' | hutong produce orders --key-separator : --header source=shop\n  \
+                  echo 'ann:paid' | hutong produce orders --key-separator : --header via=shop\n  \
                   hutong produce pictures --whole a.png b.png\n  \
                   hutong consume orders --until-end --json | hutong produce copy --json"
 )]
@@ -73,7 +73,8 @@ pub struct ProduceArgs {
     #[arg(short, long, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// Write each record to the partition that its JSON names
-    #[arg(long, requires = "json", conflicts_with = "partition")]
+    #[arg(long, requires = "json",
+          conflicts_with_all = ["partition", "whole", "delimiter", "key", "key_separator"])]
     keep_partitions: bool,
     /// How to compress batches
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]

@@ -28,6 +28,7 @@ pub struct Pieces<'a> {
     bytes_max: usize,
     /// A terminal would wait for more if it were read again after its end.
     has_ended: bool,
+    is_first: bool,
 }
 
 impl<'a> Pieces<'a> {
@@ -35,7 +36,7 @@ impl<'a> Pieces<'a> {
     pub fn new(input: Box<dyn Read>, cut: Cut<'a>, bytes_max: usize) -> io::Result<Pieces<'a>> {
         let input = if cut == Cut::Lines { utf16::decoded_if_marked(input)? } else { input };
         let input = BufReader::with_capacity(READ_BYTES, input);
-        Ok(Pieces { input, cut, bytes_max, has_ended: false })
+        Ok(Pieces { input, cut, bytes_max, has_ended: false, is_first: true })
     }
 
     /// The next piece, without what ends it.
@@ -44,11 +45,21 @@ impl<'a> Pieces<'a> {
             return Ok(None);
         }
         let piece = match self.cut {
-            Cut::Lines => plain_line(self.until(b"\n")?)?,
+            Cut::Lines => self.line()?,
             Cut::At(delimiter) => self.until(delimiter)?,
             Cut::Nowhere => return self.until(b"").map(Some),
         };
         Ok(Some(piece).filter(|piece| !(self.has_ended && piece.is_empty())))
+    }
+
+    fn line(&mut self) -> Result<Vec<u8>> {
+        let line = plain_line(self.until(b"\n")?)?;
+        let has_no_line_feed = std::mem::take(&mut self.is_first) && self.has_ended;
+        ensure!(
+            !(has_no_line_feed && line.contains(&b'\r')),
+            "the lines end in CR alone: save them with LF, or give --delimiter '\\r' or --whole"
+        );
+        Ok(line)
     }
 
     fn until(&mut self, delimiter: &[u8]) -> Result<Vec<u8>> {

@@ -23,7 +23,10 @@ impl Leaders {
     pub fn ask(cluster: &mut Cluster, topic: &str, create: bool) -> Result<Leaders> {
         let answer = cluster.ask_metadata(Some(&[topic.to_owned()]), create)?;
         let mut found = answer.topics.into_iter().next().context("the answer names no topic")?;
-        check(found.error_code, None)?;
+        check(found.error_code, None).context(match ErrorCode(found.error_code) {
+            ErrorCode::INVALID_TOPIC_EXCEPTION => "a name has up to 249 of a-z A-Z 0-9 . _ -",
+            _ => "the topic isn't available",
+        })?;
         ensure!(!found.partitions.is_empty(), "the topic has no partitions yet");
         found.partitions.sort_by_key(|partition| partition.partition_index);
         let brokers = found.partitions.iter().map(|partition| *partition.leader_id).collect();

@@ -46,6 +46,14 @@ fn a_lost_acknowledgement_writes_no_record_twice() {
     assert!(PRODUCED.load(Ordering::SeqCst) >= 4);
     assert!(consume(at, "t") == keyed(0..30_000));
 
+    // A topic that is made anew doesn't know the producer's sequence numbers.
+    let mut producer = Tool::start(at, "produce t -p 0 --print-offsets");
+    producer.feed("old\n").wait_for_lines(1);
+    run(at, "topic delete t");
+    run(at, "topic create t");
+    producer.feed("new\n").ends_with(0);
+    assert_eq!(consume(at, "t"), "new\n");
+
     let mut consumer = Tool::start(at, "consume t --from -1 --retry-for 1 --timeout 2");
     consumer.wait_for_lines(1);
     broker.kill();

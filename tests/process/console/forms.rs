@@ -41,7 +41,7 @@ fn a_typed_line_reaches_a_waiting_consumer(at: &str) {
 
 fn keys_headers_and_tombstones(at: &str) {
     run(at, "topic create keys --partitions 7");
-    produce(at, r"keys -K \t -Z -H a=1 -H b=x=y", "21\tv\tw\n21\t\n");
+    produce(at, r"keys -K \t -Z -H a=1 -H b=x=y", "21\tv\tw\n \n21\t\n");
     // Java's hash of this key is -973932308.
     let line = format!("keys -p {} --null NULL", (-973_932_308 & i32::MAX) % 7);
     let printed = consume(at, &(line + r" -f %t|%o|%k{hex}|%v|%V|%h|%h{b}%%\n"));
@@ -116,7 +116,8 @@ fn large_records(at: &str) {
 fn mistakes_name_their_line(at: &str) {
     run(at, "topic create table --partitions 1 --config cleanup.policy=compact");
     let keyless = "{\"key\":\"k\",\"value\":\"\"}\n".repeat(5) + r#"{"value":""}"#;
-    let cases: [(&str, &[u8], i32, &str); 11] = [
+    let cases: [(&str, &[u8], i32, &str); 12] = [
+        ("produce bad", b"a\rb\r", 1, "end in CR alone"),
         ("produce bad -K :", b"a:b\nc\n", 1, "1 record acknowledged: line 2 of standard input"),
         ("produce bad", b"a\0\n\0", 1, "save text as UTF-8"),
         ("produce bad", b"\xff\xfea\0\n\0b", 1, "line 2 of standard input: its UTF-16"),
@@ -137,7 +138,7 @@ fn mistakes_name_their_line(at: &str) {
 }
 
 fn records_dont_control_a_terminal(at: &str) {
-    produce(at, "wild -k \x1b\u{9b}", b"\x1b[2J\r\xff\xc3\xa9");
+    produce(at, "wild -k \x1b\u{9b}", b"\x1b[2J\r\xff\xc3\xa9\n");
     for (options, shown) in
         [(r"-f %k%v\n", r"\x1b\xc2\x9b\x1b[2J\r\xffé"), ("--json", r"\u001b\u009b")]
     {
