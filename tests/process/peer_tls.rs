@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::process::Command;
 
 use hutong::kafka::record_batch::batches;
 use hutong::model::ids::NodeId;
@@ -14,6 +15,7 @@ use nix::sys::signal::Signal;
 use crate::broker::{Broker, Scratch, wait_until};
 use crate::nodes::Nodes;
 use crate::raw::{RawClient, numbered};
+use crate::scrape::Scrape;
 use crate::tls::{
     Ca, Issued, PATIENCE, assert_no_start, assert_refused, connect, ssl_flags, wait_for_line,
 };
@@ -108,6 +110,32 @@ fn a_running_cluster_turns_tls_on_node_by_node() {
 }
 
 #[test]
+#[ignore = "writes 70 MB"]
+fn a_follower_catches_up_on_more_than_the_leaders_cache_holds() {
+    const COUNT: i64 = 24;
+    let dir = Scratch::new();
+    let ca = Ca::new(&dir.path, "nodes");
+    let own = ca.issue("node");
+    let more = ["--journal-cache", "8MiB", "--metrics", "127.0.0.1:0"];
+    let mut nodes = Nodes::start(3, &[&peer_flags(&ca, &own)[..], &more].concat());
+    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    nodes.all[2].kill();
+    for number in 0..COUNT {
+        let batch = numbered(value(number).repeat(1200).as_bytes(), number);
+        at_leader(&nodes, |client| client.produce("t", 0, batch.clone()).0 == 0);
+    }
+    // From now on, a majority needs the node that lags.
+    nodes.all[1].kill();
+    nodes.all[2].restart();
+    write(&nodes, COUNT..COUNT + 1);
+    assert!(Scrape::of(&nodes.all[0]).sum("hutong_group_catch_up_bytes_total", &[]) > 0.0);
+    // Of the two that run then, only that node has the last record. So it leads.
+    nodes.all[0].kill();
+    nodes.all[1].restart();
+    assert_kept(&nodes, COUNT + 1);
+}
+
+#[test]
 fn damaged_nodes_mend_each_other_and_answer_no_stranger() {
     let dir = Scratch::new();
     let (ca, other) = (Ca::new(&dir.path, "nodes"), Ca::new(&dir.path, "other"));
@@ -132,6 +160,36 @@ fn damaged_nodes_mend_each_other_and_answer_no_stranger() {
     nodes.all[1].restart();
     nodes.all.iter().for_each(|node| wait_for_line(node, "are whole again"));
     assert_kept(&nodes, RECORDS);
+}
+
+#[test]
+fn a_node_that_has_seen_acls_starts_only_if_it_requires_certificates() {
+    let dir = Scratch::new();
+    let ca = Ca::new(&dir.path, "nodes");
+    let own = ca.issue("node");
+    let flags = [&peer_flags(&ca, &own)[..], &["--super-users", "User:ANONYMOUS"]].concat();
+    let mut nodes = Nodes::start(2, &flags);
+    let node = &mut nodes.all[1];
+    let switch_and_kill = |node: &mut Broker, verb: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+        command.args(["acl", verb, "--bootstrap", &node.address()]);
+        wait_until(verb, PATIENCE, || command.output().unwrap().status.success());
+        let mark = node.data_dir().join("acls-on");
+        wait_until("the node has noted it", PATIENCE, || mark.exists() == (verb == "enable"));
+        node.kill();
+        node.set_flag("--peer-security", "accept");
+    };
+    switch_and_kill(node, "enable");
+    node.spawn();
+    wait_for_line(node, "this node's cluster has ACLs");
+    wait_until("it ends", PATIENCE, || node.ended().is_some());
+    node.kill();
+
+    node.set_flag("--peer-security", "required");
+    node.restart();
+    switch_and_kill(node, "disable");
+    node.restart();
+    visit(node, None).unwrap();
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod certificates;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hutong::limits::{STRANGER_FRAME_BYTES_MAX, STRANGERS_MAX};
 use hutong::runtime::host::raise_open_files;
@@ -17,6 +17,7 @@ use crate::broker::{Broker, Scratch, free_ports, wait_until};
 use crate::raw::{
     Answer, FETCH, PRODUCE, RawClient, batch_of, fetch, frame_of, one_record, produce,
 };
+use crate::scrape::Scrape;
 use certificates::write;
 pub use certificates::{Ca, Issued};
 
@@ -226,6 +227,27 @@ fn silent_strangers_make_room_for_clients() {
     assert_eq!(oldest.answer(), Answer::Closed);
     wait_for_line(&broker, "connections are in their handshake or login");
     connect(&broker, &ca.client(None)).unwrap();
+    known.create_topic("t", 1, &[]);
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn a_handshake_has_ten_seconds_however_busy_the_client_is() {
+    let dir = Scratch::new();
+    let ca = Ca::new(&dir.path, "ca");
+    let broker = start(&ca.issue("node"), &["--metrics", "127.0.0.1:0"]);
+    let mut known = connect(&broker, &ca.client(None)).unwrap();
+    let began = Instant::now();
+    let [mut silent, mut slow] = [(); 2].map(|()| RawClient::connect(&broker.address()));
+    // This announces a record of 16 KiB, which never gets complete.
+    slow.send(&[0x16, 3, 1, 0x40, 0]);
+    wait_until("the slow one is closed", PATIENCE, || {
+        std::thread::sleep(Duration::from_millis(100));
+        slow.stream.write_all(&[0]).is_err()
+    });
+    assert!(began.elapsed() >= Duration::from_secs(10));
+    assert_eq!(silent.answer(), Answer::Closed);
+    assert_eq!(Scrape::of(&broker).sum("hutong_connections_timed_out_total", &[]), 2.0);
     known.create_topic("t", 1, &[]);
 }
 
