@@ -33,9 +33,11 @@ serve() {
     exit 1
 }
 
+# Python starts once for each slice of a measurement. A version manager's wrapper and the site packages would take most of that time.
+interpreter=$(python3 -c 'import sys; print(sys.executable)')
 # number FILTER: of the JSON on standard input.
 number() {
-    python3 -c "import json, sys; it = json.load(sys.stdin); print($1)"
+    "$interpreter" -I -S -c "import json, sys; it = json.load(sys.stdin); print($1)"
 }
 
 # fill BYTES OPTION...: writes at least so many bytes for consumers to read. The options are those of `hutong-load produce`.
