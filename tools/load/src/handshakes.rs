@@ -111,7 +111,7 @@ type Made = (Histogram<u64>, Vec<Connection>);
 /// A message about the first connection that failed.
 pub fn handshakes(args: &HandshakesArgs) -> anyhow::Result<()> {
     let (login, stop) = (args.login()?, Arc::<AtomicBool>::default());
-    crate::signals::stop_on_signal(stop.clone())?;
+    hutong::cli::signals::stop_on_signal(stop.clone())?;
     // What either side sets up only once is not the cost of a connection.
     let first = Connection::open_first_as(&args.bootstrap.brokers, ANSWER_TIMEOUT, &login)?;
     let algorithms = first.into_stream().into_parts().1.and_then(|tls| tls.algorithms());

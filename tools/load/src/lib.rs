@@ -24,7 +24,6 @@ mod report;
 mod router;
 mod routes;
 mod run;
-mod signals;
 mod sink;
 pub mod verify;
 mod worker;

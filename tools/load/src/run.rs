@@ -38,7 +38,7 @@ impl Place {
         let cpus = target.cpus()?;
         let log = output.open_log()?;
         let stop = Arc::new(AtomicBool::new(false));
-        crate::signals::stop_on_signal(stop.clone())?;
+        hutong::cli::signals::stop_on_signal(stop.clone())?;
         Ok(Place { cpus, log, stop })
     }
 }

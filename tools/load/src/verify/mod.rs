@@ -150,7 +150,7 @@ pub(crate) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     // Ctrl-C must still end the process while it asks for a password.
     let login = args.login.login()?;
     let stop = Arc::new(AtomicBool::new(false));
-    crate::signals::stop_on_signal(stop.clone())?;
+    hutong::cli::signals::stop_on_signal(stop.clone())?;
     let running = Running::begin(args.clone(), login, stop)?;
     show_progress(&running);
     let report = running.finish()?;
