@@ -101,8 +101,14 @@ pub const SEGMENTS_AHEAD: u64 = 2;
 /// How many bytes the journals of a node keep together before their records are settled.
 pub const JOURNAL_BYTES_DEFAULT: u64 = 1 << 30;
 
-/// The memory in which the records of a journal are sorted, once for each node.
+/// The memory in which the records of a journal are sorted, once for each thread that settles.
 pub const SETTLE_BYTES_MAX: usize = SEGMENT_BYTES_DEFAULT as usize;
+
+/// How many threads of a node settle while several journals are far behind.
+pub const SETTLE_THREADS_MAX: usize = 8;
+
+/// Producers are slowed while a journal has more than this many times its size.
+pub const JOURNAL_TIMES_MAX: u64 = 16;
 
 /// The size of a block in a dense file, unless a single batch is larger. It is what clients fetch
 /// of a partition by default.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use hutong::runtime::aligned::{AlignedMemory, open_direct};
 use hutong::runtime::direct_file::DirectFile;
 use hutong::runtime::disk_memory::DiskBuffer;
 use hutong::runtime::executor::{let_io_in, spawn_local, start_executor};
@@ -274,6 +275,33 @@ fn dense_beside_a_journal() {
         });
         print!("{way:?}, {kib} KiB, rest {rest}: {speed} MiB/s; ");
         println!("journal: p50 {p50} us, p99 {p99} us, longest {most} us");
+    }
+}
+
+/// Note 011.
+#[test]
+#[ignore = "a measurement"]
+fn dense_from_huge_pages() {
+    const MIB: usize = 1 << 20;
+    for _ in 0..3 {
+        let kinds = [("small", AlignedMemory::zeroed(MIB)), ("huge", AlignedMemory::huge(MIB))];
+        for (pages, mut piece) in kinds {
+            piece.bytes_mut().fill(1);
+            let file = open_direct(Path::new(PATH), true, libc::O_EXCL).unwrap();
+            let speeds = [true, true, false].map(|writes| {
+                let began = Instant::now();
+                for at in (0..512 << 20).step_by(MIB) {
+                    match writes {
+                        true => file.write_all_at(piece.bytes(), at).unwrap(),
+                        false => file.read_exact_at(piece.bytes_mut(), at).unwrap(),
+                    }
+                }
+                file.sync_data().unwrap();
+                (512 << 20) / began.elapsed().as_micros()
+            });
+            println!("{pages} pages: MB/s of new blocks, written blocks and reads: {speeds:?}");
+            remove_file(PATH).unwrap();
+        }
     }
 }
 

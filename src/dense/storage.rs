@@ -3,8 +3,8 @@
 use crate::model::failure::IoFailure;
 use crate::model::ids::{DenseId, GroupId, SegmentId};
 
-/// The files of a data directory. Each call waits until it is done. All places and lengths are
-/// multiples of 4096, but the memory isn't aligned.
+/// The files of a data directory. All places and lengths are multiples of 4096, but the memory
+/// isn't aligned.
 pub trait Storage {
     /// Fills `into` from byte `at` of a segment.
     ///
@@ -37,7 +37,7 @@ pub trait Storage {
         frees_space: bool,
     ) -> Result<(), IoFailure>;
 
-    /// Adds bytes to a file that was begun.
+    /// Adds bytes to a file that was begun. A failure may only show in a later call.
     fn append(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure>;
 
     /// Puts the file on disk under its name. After a crash it exists wholly or not at all.
@@ -45,4 +45,8 @@ pub trait Storage {
 
     /// Removes what there is of a file whose job has failed.
     fn discard(&mut self, group: GroupId, file: DenseId);
+
+    /// Exchanges an empty buffer for the one that the last job has left here, if any. Fresh memory
+    /// costs more than the copy into it.
+    fn swap_memory(&mut self, _memory: &mut Vec<u8>) {}
 }

@@ -107,6 +107,8 @@ impl Settle {
     ) -> Result<Progress, Stop> {
         let Some(reached) = self.reached else { return self.read_entry(desk.group, storage) };
         let Some(run) = self.runs.last() else {
+            self.data.clear();
+            storage.swap_memory(&mut self.data);
             let (settlers, damage) = (std::mem::take(&mut self.settlers), self.damage);
             return Ok(Progress::Done(Done::Settled(Pass { reached, settlers, damage })));
         };
@@ -127,6 +129,7 @@ impl Settle {
 
     fn read_entry(&mut self, group: GroupId, storage: &mut dyn Storage) -> Result<Progress, Stop> {
         let mut window = self.window.take().unwrap_or_else(|| {
+            storage.swap_memory(&mut self.data);
             self.by_key.extend(self.settlers.iter().enumerate().map(|(at, it)| (it.key, at)));
             Window::new(group, self.stretch.segment_bytes, self.stretch.limit)
         });

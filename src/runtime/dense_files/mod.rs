@@ -1,8 +1,10 @@
 //! The real files behind [`Storage`], for the thread that runs jobs.
 //!
-//! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). Only files that
-//! are being written stay open. Each read opens its file anew, which costs little beside the read.
-//! So a segment that was recycled meanwhile is never taken for the old one.
+//! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). No file stays
+//! open from one job to the next. So a segment that was recycled is never taken for the old one.
+
+mod read_ahead;
+mod write_behind;
 
 use std::fs::{self, File};
 use std::io;
@@ -20,6 +22,8 @@ use crate::runtime::data_dir::{dense_path, group_dir, remove_if_there, segment_p
 use crate::runtime::disk_room;
 use crate::runtime::segment_files::failure;
 use crate::runtime::segment_source::read_all;
+use read_ahead::ReadAhead;
+use write_behind::{BEHIND_BYTES, WriteBehind};
 
 /// The most that one call reads or writes.
 const PIECE_BYTES: usize = 1 << 20;
@@ -34,7 +38,10 @@ pub struct DenseFiles {
     begun: FxHashMap<(GroupId, DenseId), Begun>,
     /// Direct reads and writes need aligned memory.
     piece: AlignedMemory,
-    piece_bytes: usize,
+    is_paced: bool,
+    /// For segments and for dense files, which jobs of different lanes read in turn.
+    ahead: [ReadAhead; 2],
+    sort_memory: Vec<u8>,
 }
 
 struct Begun {
@@ -43,19 +50,56 @@ struct Begun {
     frees_space: bool,
     /// How much of the disk it must leave to others.
     leaves: u64,
+    behind: Option<WriteBehind>,
+}
+
+impl Begun {
+    fn await_writes(&mut self) -> io::Result<()> {
+        self.behind.take().map_or(Ok(()), WriteBehind::finish)
+    }
 }
 
 impl DenseFiles {
     /// Uses the directories of the groups in `data_dir`, which must exist.
     pub fn new(data_dir: &Path, segment_bytes: u64) -> DenseFiles {
-        let (begun, piece) = (FxHashMap::default(), AlignedMemory::zeroed(PIECE_BYTES));
-        let data_dir = data_dir.to_path_buf();
-        DenseFiles { data_dir, segment_bytes, begun, piece, piece_bytes: PIECE_BYTES }
+        DenseFiles {
+            data_dir: data_dir.to_path_buf(),
+            segment_bytes,
+            begun: FxHashMap::default(),
+            piece: AlignedMemory::huge(PIECE_BYTES),
+            is_paced: false,
+            ahead: Default::default(),
+            sort_memory: Vec::new(),
+        }
+    }
+
+    /// Access to the same directory, for other jobs.
+    pub fn for_another_thread(&self) -> DenseFiles {
+        DenseFiles::new(&self.data_dir, self.segment_bytes)
+    }
+
+    /// Whether this many jobs can settle at the same time, beside journals that grow.
+    pub fn has_room_for(&self, jobs: usize) -> bool {
+        disk_room::free_bytes(&self.data_dir) > 2 * jobs as u64 * self.segment_bytes
+    }
+
+    /// Forgets what was read ahead for a job that is over.
+    pub fn end_job(&mut self) {
+        self.ahead = Default::default();
+    }
+
+    /// Frees the memory that was kept for the next job.
+    pub fn free_memory(&mut self) {
+        self.sort_memory = Vec::new();
     }
 
     /// Sets whether the following reads and writes make way for those of journals.
     pub fn set_paced(&mut self, is_paced: bool) {
-        self.piece_bytes = if is_paced { PACED_PIECE_BYTES } else { PIECE_BYTES };
+        self.is_paced = is_paced;
+    }
+
+    fn piece_bytes(&self) -> usize {
+        if self.is_paced { PACED_PIECE_BYTES } else { PIECE_BYTES }
     }
 
     /// Removes the name of a finished file. A backup that has it open can read on.
@@ -68,9 +112,14 @@ impl DenseFiles {
     }
 
     fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), IoFailure> {
+        let is_segment = path.extension().is_some_and(|it| it == "journal");
+        if !self.is_paced && self.ahead[usize::from(is_segment)].read(path, at, into) {
+            return Ok(());
+        }
+        let piece_bytes = self.piece_bytes();
         let fail = |error| failure("read", path, &error);
         let file = open_direct(path, false, 0).map_err(fail)?;
-        for (at, into) in (at..).step_by(self.piece_bytes).zip(into.chunks_mut(self.piece_bytes)) {
+        for (at, into) in (at..).step_by(piece_bytes).zip(into.chunks_mut(piece_bytes)) {
             let piece = &mut self.piece.bytes_mut()[..into.len()];
             read_all(&file, at, piece).map_err(fail)?;
             into.copy_from_slice(piece);
@@ -79,13 +128,25 @@ impl DenseFiles {
     }
 
     fn write(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {
+        let piece_bytes = self.piece_bytes();
         let begun = self.begun.get_mut(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
-        // Journals may have taken the room since the file was begun.
         let (dir, more) = (&self.data_dir, bytes.len() as u64);
+        let has_room = |bytes| disk_room::free_bytes(dir) >= begun.leaves + bytes;
+        // A small file isn't worth a thread.
+        if !self.is_paced && begun.bytes >= PIECE_BYTES as u64 && has_room(more + BEHIND_BYTES) {
+            let start = || WriteBehind::start(&begun.file, begun.bytes).ok();
+            if let Some(behind) = begun.behind.take().or_else(start) {
+                begun.behind = Some(behind.append(bytes)?);
+                begun.bytes += more;
+                return Ok(());
+            }
+        }
+        begun.await_writes()?;
+        // Journals may have taken the room since the file was begun.
         if disk_room::free_bytes(dir) < begun.leaves + more {
             disk_room::make_for_dense(dir, self.segment_bytes, more, begun.frees_space)?;
         }
-        for bytes in bytes.chunks(self.piece_bytes) {
+        for bytes in bytes.chunks(piece_bytes) {
             let piece = &mut self.piece.bytes_mut()[..bytes.len()];
             piece.copy_from_slice(bytes);
             begun.file.write_all_at(piece, begun.bytes)?;
@@ -95,7 +156,9 @@ impl DenseFiles {
     }
 
     fn name(&mut self, group: GroupId, file: DenseId) -> io::Result<()> {
-        self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?.file.sync_data()?;
+        let mut begun = self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
+        begun.await_writes()?;
+        begun.file.sync_data()?;
         fs::rename(self.half_made(group, file), dense_path(&self.data_dir, group, file))?;
         // After a failure the shard doesn't know of the file, and would never remove it.
         sync_dir(&group_dir(&self.data_dir, group)).inspect_err(|_| self.remove(group, file))
@@ -136,7 +199,8 @@ impl Storage for DenseFiles {
             disk_room::make_for_dense(&self.data_dir, self.segment_bytes, bytes, frees_space);
         let leaves = room.map_err(fail)?;
         let opened = open_direct(&path, true, libc::O_TRUNC).map_err(fail)?;
-        self.begun.insert((group, file), Begun { file: opened, bytes: 0, frees_space, leaves });
+        let begun = Begun { file: opened, bytes: 0, frees_space, leaves, behind: None };
+        self.begun.insert((group, file), begun);
         Ok(())
     }
 
@@ -153,6 +217,10 @@ impl Storage for DenseFiles {
     fn discard(&mut self, group: GroupId, file: DenseId) {
         self.begun.remove(&(group, file));
         remove_or_warn(&self.half_made(group, file));
+    }
+
+    fn swap_memory(&mut self, memory: &mut Vec<u8>) {
+        std::mem::swap(&mut self.sort_memory, memory);
     }
 }
 
@@ -183,10 +251,12 @@ mod tests {
     fn a_file_counts_from_when_it_is_finished_until_it_is_removed() {
         let (dir, mut files) = new_files("dense-finished");
         let listed = || group_files(&dir, GROUP).unwrap().dense;
-        let bytes: Vec<u8> = (0..2 * PIECE_BYTES + 8192).map(|at| (at % 251) as u8).collect();
+        let bytes: Vec<u8> = (0..24 * PIECE_BYTES + 8192).map(|at| (at % 251) as u8).collect();
         files.create(GROUP, FILE, 100, false).unwrap();
-        files.append(GROUP, FILE, &bytes[..4096]).unwrap();
-        files.append(GROUP, FILE, &bytes[4096..]).unwrap();
+        for (number, part) in bytes.chunks(3 * PIECE_BYTES - 4096).enumerate() {
+            files.set_paced(number == 5);
+            files.append(GROUP, FILE, part).unwrap();
+        }
         assert_eq!(listed(), []);
         files.finish(GROUP, FILE).unwrap();
         assert_eq!(listed(), [(FILE, bytes.len() as u64)]);

@@ -1,4 +1,4 @@
-//! The one thread of a node that runs the jobs on dense files, and removes those files.
+//! The thread of a node that runs the jobs on dense files, and removes those files.
 //!
 //! It runs one job of each lane at a time, and the lanes take turns by steps. While journals are
 //! written, jobs that aren't urgent get a quarter of the time: each of their steps is followed by
@@ -6,6 +6,8 @@
 //!
 //! Nobody waits for the thread. It ends with the process, and only then is the data directory
 //! unlocked. A file that it leaves incomplete is deleted by the next start.
+
+mod extra;
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -17,20 +19,27 @@ use std::time::{Duration, Instant};
 use flume::RecvTimeoutError;
 
 use crate::dense::{Job, Lane};
+use crate::limits::SETTLE_THREADS_MAX;
 use crate::model::ids::{DenseId, GroupId};
 use crate::runtime::clock::Clock;
 use crate::runtime::dense_files::DenseFiles;
 use crate::runtime::host;
 use crate::runtime::mesh::ShardMail;
+use extra::ExtraThreads;
 
 /// The rest after a step, as a multiple of the time that the step took.
 const REST_TIMES: u32 = 3;
 /// The longest rest. A step that takes very long has mostly waited for others.
 const REST_MAX: Duration = Duration::from_millis(100);
 /// When no journal was written for this long, there is nobody to rest for.
-const QUIET_AFTER: Duration = Duration::from_secs(1);
+const QUIET_AFTER: Duration = Duration::from_millis(250);
+/// A thread that has settled nothing for this long frees its memory.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// How many steps settling does for each step of another lane. Journals grow while it waits.
 const SETTLE_WEIGHT: u64 = 4;
+
+/// A job, and the mailbox for its report.
+type Waiting = (Box<Job>, flume::Sender<ShardMail>);
 
 enum Order {
     Run(Box<Job>, flume::Sender<ShardMail>),
@@ -83,9 +92,19 @@ impl DenseWorker {
 fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written: &AtomicBool) {
     let (clock, mut lanes) = (Clock::start(), Lanes::default());
     let (mut rest_until, mut quiet_from) = (Instant::now(), Instant::now());
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    let mut extra = ExtraThreads::new((cpus / 2).min(SETTLE_THREADS_MAX - 1));
+    let mut settled_at = Instant::now();
     loop {
+        let settling = &mut lanes.0[Lane::Settle as usize];
+        if !settling.jobs.is_empty() {
+            extra.relieve(settling, &files);
+            settled_at = Instant::now();
+        } else if settled_at.elapsed() >= IDLE_AFTER {
+            files.free_memory();
+        }
         let order = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) {
-            orders.recv().map_err(RecvTimeoutError::from)
+            orders.recv_timeout(IDLE_AFTER)
         } else if lanes.0.iter().any(Queue::is_urgent) {
             orders.recv_timeout(Duration::ZERO)
         } else {
@@ -116,7 +135,7 @@ fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written:
 /// The jobs of one lane. The first one is under way.
 #[derive(Default)]
 struct Queue {
-    jobs: VecDeque<(Box<Job>, flume::Sender<ShardMail>)>,
+    jobs: VecDeque<Waiting>,
     /// How many steps were done since its last one began.
     waited: u64,
 }
@@ -133,6 +152,7 @@ impl Queue {
             // A shard that has stopped needs no report.
             let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
             self.jobs.pop_front();
+            files.end_job();
         }
     }
 }
@@ -162,16 +182,42 @@ mod tests {
     use crate::dense::jobs::settle::{Settle, Stretch};
     use crate::model::position::Position;
 
+    fn job(group: GroupId, is_urgent: bool) -> Box<Job> {
+        let at = Position(4096);
+        let stretch = Stretch { from: at, until: at, limit: at, segment_bytes: 1 << 20 };
+        let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
+        Box::new(Job::new(group, task, is_urgent))
+    }
+
+    #[test]
+    fn an_extra_thread_takes_the_urgent_jobs_that_wait_unless_the_disk_is_full() {
+        let (report_to, reports) = flume::unbounded();
+        let jobs = (0..).zip([true, true, false, true]);
+        let jobs = jobs.map(|(group, urgent)| (job(GroupId(group), urgent), report_to.clone()));
+        let mut queue = Queue { jobs: jobs.collect(), waited: 0 };
+        let mut extra = ExtraThreads::new(1);
+        let mut next_report = |segment_bytes, tries| {
+            let files = DenseFiles::new(&std::env::temp_dir(), segment_bytes);
+            (0..tries).find_map(|_| {
+                extra.relieve(&mut queue, &files);
+                match reports.recv_timeout(Duration::from_millis(10)) {
+                    Ok(ShardMail::JobDone(report)) => Some(report.group.0),
+                    _ => None,
+                }
+            })
+        };
+        assert_eq!(next_report(1 << 60, 10), None);
+        let done = [6000, 6000, 10].map(|tries| next_report(1 << 20, tries));
+        assert_eq!(done, [Some(1), Some(3), None]);
+    }
+
     /// Gives each lane jobs that are urgent or not. Returns how many of 100 turns each one gets, if
     /// `rests` says in which turns only urgent jobs may run.
     fn turns(jobs: [&[bool]; 3], rests: fn(usize) -> bool) -> [usize; 3] {
-        let (mut lanes, at) = (Lanes::default(), Position(4096));
+        let mut lanes = Lanes::default();
         for ((lane, queue), jobs) in (0..).zip(&mut lanes.0).zip(jobs) {
             for is_urgent in jobs {
-                let stretch = Stretch { from: at, until: at, limit: at, segment_bytes: 1 << 20 };
-                let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
-                let job = Job::new(GroupId(lane), task, *is_urgent);
-                queue.jobs.push_back((Box::new(job), flume::unbounded().0));
+                queue.jobs.push_back((job(GroupId(lane), *is_urgent), flume::unbounded().0));
             }
         }
         let mut turns = [0; 3];
