@@ -135,10 +135,24 @@ settle() {
     await is_settled "$1" "$bytes"
 }
 
-# MB/s of durable writes of 1 MiB over written blocks, at a pace that no disk holds.
+# MB/s of direct writes over written blocks, up to their sync. The file is as large as a journal gets here: a disk's cache would absorb
+# writes that come back to the same few megabytes.
 raw() {
-    taskset -c 0 "$hutong" doctor "$data" --writes 100000 --write-bytes 1MiB --seconds 1 --json |
-        number 'it["checks"][0]["data"]["per_second"] * 2**20 / 1e6'
+    python3 - "$data/raw" $((4 * journal)) <<'PYTHON'
+import mmap, os, sys, time
+
+# From huge pages, as the broker writes: dd gets half as much out of some disks.
+piece = mmap.mmap(-1, 8 << 20, flags=mmap.MAP_PRIVATE)
+piece.madvise(mmap.MADV_HUGEPAGE)
+piece.write(os.urandom(len(piece)))
+file, size = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_DIRECT), int(sys.argv[2])
+for _ in range(1 if os.fstat(file).st_size else 2):
+    began = time.monotonic()
+    for at in range(0, size, len(piece)):
+        os.pwrite(file, piece, at)
+    os.fdatasync(file)
+print(size / 1e6 / (time.monotonic() - began))
+PYTHON
 }
 # sustained NAME RETENTION_BYTES: the journal is full before and after, so that as much has to leave it as is produced.
 sustained() {
