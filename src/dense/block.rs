@@ -81,3 +81,8 @@ impl Block {
         Block { first: self.first.max(offsets.start), next: self.next.min(offsets.end), ..self }
     }
 }
+
+/// The size of the batches in these blocks.
+pub fn bytes_of<'a>(blocks: impl IntoIterator<Item = &'a Block>) -> u64 {
+    blocks.into_iter().map(|block| u64::from(block.bytes)).sum()
+}

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::dense::block::bytes_of;
 use crate::dense::{Block, Class, Cleaned, Directory};
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::model::ids::{DenseId, PartitionKey};
@@ -45,7 +46,7 @@ pub struct File {
     pub flaws: BTreeMap<u64, Flaw>,
 }
 
-/// What is wrong with a block.
+/// The reason why a block must be replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flaw {
     /// It couldn't be read, or its checksum was wrong.
@@ -87,7 +88,7 @@ impl Shelf {
     /// Adds a file. Its blocks replace what others have of their offsets.
     pub fn add(&mut self, directory: Directory) {
         let Directory { file, class, file_bytes: bytes, blocks, cleaned, is_frail } = directory;
-        let batch_bytes = blocks.iter().map(|(_, block)| u64::from(block.bytes)).sum();
+        let batch_bytes = bytes_of(blocks.iter().map(|(_, block)| block));
         let (live_bytes, live_blocks, flaws) = (0, 0, BTreeMap::new());
         let added = File { class, bytes, batch_bytes, live_bytes, live_blocks, is_frail, flaws };
         self.files.insert(file, added);
@@ -138,6 +139,11 @@ impl Shelf {
         self.rows.iter().map(|(key, row)| (*key, &row.blocks[..]))
     }
 
+    /// The end of a partition's last block, or 0.
+    pub fn end(&self, key: PartitionKey) -> Offset {
+        self.rows.get(&key).and_then(|row| row.blocks.last()).map_or(Offset(0), |it| it.next)
+    }
+
     /// The size of a partition's blocks.
     pub fn bytes(&self, key: PartitionKey) -> u64 {
         self.rows.get(&key).map_or(0, |row| row.bytes)
@@ -160,7 +166,7 @@ impl Shelf {
         missing
     }
 
-    /// What is known to be wrong with a block.
+    /// A block's flaw, if one is known.
     pub fn flaw(&self, block: &Block) -> Option<Flaw> {
         self.files.get(&block.file)?.flaws.get(&block.at).copied()
     }

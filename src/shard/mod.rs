@@ -265,8 +265,9 @@ impl<P: Page> Shard<P> {
             return Some(Time(0));
         }
         let groups = self.groups.iter().flat_map(|group| {
-            let queued = group.queue.next_deadline();
-            [group.pending.next_deadline(), group.space_deadline(), queued, group.settled.due]
+            let (queued, settling) = (group.queue.next_deadline(), group.settled.due);
+            let held = group.settled.brake.deadline().filter(|_| !group.queue.is_empty());
+            [group.pending.next_deadline(), group.space_deadline(), queued, held, settling]
         });
         let others = [
             self.connections.next_deadline(),

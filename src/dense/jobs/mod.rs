@@ -37,7 +37,7 @@ pub struct Job {
     desk: Desk,
 }
 
-/// What a job does.
+/// The kinds of jobs.
 #[derive(Debug)]
 pub enum Task {
     Settle(settle::Settle),
@@ -57,7 +57,7 @@ pub struct Report {
     pub outcome: Result<Done, Stop>,
 }
 
-/// What a finished job has found.
+/// The findings of a finished job.
 #[derive(Debug)]
 pub enum Done {
     Settled(settle::Pass),

@@ -1,6 +1,7 @@
 //! Copies blocks into one new file, and joins neighbours. That is a merge. Compaction is a merge
 //! that drops records.
 
+use crate::dense::block::bytes_of;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::{Desk, Done, Progress, Stop};
 use crate::dense::{Block, Class, Cleaned, Storage};
@@ -80,8 +81,7 @@ impl Rewrite {
         now: Wallclock,
     ) -> Result<Progress, Stop> {
         let Some(writer) = &mut desk.writer else {
-            let blocks = self.sources.iter().flat_map(|source| &source.blocks);
-            let bytes = blocks.map(|block| u64::from(block.bytes)).sum();
+            let bytes = bytes_of(self.sources.iter().flat_map(|source| &source.blocks));
             return desk.create(storage, self.output, bytes, self.frees_space);
         };
         let Some(source) = self.sources.get_mut(self.source) else {

@@ -65,7 +65,8 @@ pub fn append<P: Page>(
     now: Now,
     mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
-    while !(log.queue.is_empty() && log.control.is_empty()) {
+    // Offsets and commands never wait for the brake.
+    while !((log.settled.brake.holds(now.time) || log.queue.is_empty()) && log.control.is_empty()) {
         let Some((term, index)) = log.replica.next_entry() else { return };
         if log.has_enough_under_way() {
             return;
@@ -85,6 +86,9 @@ pub fn append<P: Page>(
             }
         }
         append_entry(log, workspace, EntryPlan { term, index, count, now }, &mut answered);
+        if count > 0 {
+            log.settled.brake.charge(bytes, now.time);
+        }
     }
 }
 
@@ -101,8 +105,9 @@ fn next_entry_size<P: Page>(log: &Log<P>) -> (usize, usize) {
     // A control item can be as large as the state of a consumer group. Such an item gets an entry
     // of its own. Together with the largest batch it would exceed the size limit of an entry.
     let alone = bytes > ENTRY_BYTES_TARGET;
+    let is_held = log.settled.brake.deadline().is_some();
     while let Some(next) = log.queue.next_bytes(count) {
-        if alone || (count > 0 && bytes + next > ENTRY_BYTES_TARGET) {
+        if alone || is_held || (count > 0 && bytes + next > ENTRY_BYTES_TARGET) {
             break;
         }
         count += 1;

@@ -34,6 +34,7 @@ use crate::shard::log::request_queue::RequestQueue;
 use crate::shard::log::settled::Settled;
 
 pub mod append;
+pub mod brake;
 pub mod checkpoint;
 pub mod clocks;
 pub mod disk_space;

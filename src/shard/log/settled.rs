@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::dense::block::bytes_of;
 use crate::dense::{Cleaned, Shelf};
 use crate::journal::page::Page;
 use crate::model::ids::PartitionKey;
@@ -11,6 +12,7 @@ use crate::model::time::Time;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::log::Log;
+use crate::shard::log::brake::Brake;
 use crate::shard::log::partitions::Partitions;
 
 /// A group's dense files, and what its journal must keep for their sake.
@@ -23,6 +25,7 @@ pub struct Settled {
     pub may_lack: bool,
     /// A job reads the journal from here on.
     pub reading: Option<Position>,
+    pub brake: Brake,
     /// Where the checkpoint on disk still looks for settled records in the journal. `saving` has
     /// the partitions of which the checkpoint that is being written knows better.
     unsaved: BTreeMap<PartitionKey, (Position, Offset)>,
@@ -123,7 +126,7 @@ impl Settled {
     pub fn missing(&self, partition: &Partition) -> Vec<Range<Offset>> {
         let (key, start) = (partition.key, partition.log_start());
         // Readers prefer blocks to the journal, so all of them must be intact.
-        let covered = self.shelf.blocks_from(key, start).last().map_or(start, |it| it.next);
+        let covered = self.shelf.end(key).max(start);
         self.shelf.missing(key, start..covered.max(partition.journal_from()))
     }
 
@@ -221,11 +224,11 @@ impl<P: Page> Log<P> {
     pub fn kept(&self, partition: &Partition) -> Kept {
         let (key, shelf) = (partition.key, &self.settled.shelf);
         let settled_bytes = shelf.bytes(key);
-        let covered = shelf.blocks_from(key, Offset(0)).last().map_or(Offset(0), |it| it.next);
-        let dirty_bytes = shelf.cleaned(key).map(Cleaned::until).map_or(settled_bytes, |until| {
-            shelf.blocks_from(key, until).iter().map(|block| u64::from(block.bytes)).sum()
-        });
-        let bytes = settled_bytes + partition.journal_bytes_from(covered);
+        let dirty_bytes = shelf
+            .cleaned(key)
+            .map(Cleaned::until)
+            .map_or(settled_bytes, |until| bytes_of(shelf.blocks_from(key, until)));
+        let bytes = settled_bytes + partition.journal_bytes_from(shelf.end(key));
         Kept { bytes, settled_bytes, dirty_bytes, waits: self.settled.waits.get(&key).copied() }
     }
 }

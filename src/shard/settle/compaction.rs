@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use crate::dense::block::bytes_of;
 use crate::dense::jobs::rewrite::{Round, Source};
 use crate::dense::{Block, Cleaned};
 use crate::journal::page::Page;
@@ -10,7 +11,6 @@ use crate::metadata::topic_config::Compaction;
 use crate::model::position::Offset;
 use crate::partition::Partition;
 use crate::shard::log::settled::Waits;
-use crate::shard::settle::merges::bytes_of;
 use crate::shard::settle::{Allowed, Settle, settings};
 
 /// The dirty ratio of a partition that was never compacted.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::dense::block::bytes_of;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::rewrite::{Rewrite, Source};
@@ -54,11 +55,6 @@ impl Merges {
     pub fn has_room(&self, bytes: u64, now: Time) -> bool {
         self.no_room.is_none_or(|(failed, until)| bytes < failed / 2 || now >= until)
     }
-}
-
-/// The size of these blocks.
-pub fn bytes_of(blocks: &[Block]) -> u64 {
-    blocks.iter().map(|block| u64::from(block.bytes)).sum()
 }
 
 fn is_sparse(file: &File) -> bool {

@@ -9,13 +9,15 @@ use crate::dense::Lane;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
 use crate::journal::page::Page;
+use crate::limits::JOURNAL_TIMES_MAX;
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position};
 use crate::model::time::Time;
 use crate::partition::Partition;
 use crate::partition::index::Landmark;
+use crate::shard::boundary::output::LogLevel;
 use crate::shard::repair::FoundBy;
-use crate::shard::settle::{PAUSE, Settle, class_of, settings};
+use crate::shard::settle::{COMPLAINT_PAUSE, PAUSE, Settle, class_of, settings};
 
 /// Settling runs at full speed once a journal has this many times its size. A shorter burst has the
 /// disk almost to itself.
@@ -33,8 +35,12 @@ pub struct Passes {
     waiting: BTreeMap<PartitionKey, (Offset, Time)>,
     /// The position and the end of the journal's last entry, if a pass has ended there.
     last_entry: Option<(Position, Position)>,
-    /// The stretch of the last pass.
+    /// The stretch of the last pass, and when it was given out.
     stretch: Option<Stretch>,
+    began: Time,
+    /// The bytes a second of the last pass, if it has got anywhere.
+    speed: Option<u64>,
+    next_warning: Time,
 }
 
 impl<P: Page> Settle<'_, P> {
@@ -59,7 +65,11 @@ impl<P: Page> Settle<'_, P> {
         let oldest = self.group.partitions.iter().filter_map(|it| self.position(it)).min();
         let oldest = oldest.unwrap_or(applied).min(applied);
         self.save_releases(oldest);
-        if self.is_running(Lane::Settle) || !self.has_come(self.plan.passes.not_before) {
+        if self.is_running(Lane::Settle) {
+            return;
+        }
+        self.group.log.settled.brake.set(None);
+        if !self.has_come(self.plan.passes.not_before) {
             return;
         }
         let is_on_disk = applied <= self.group.journal.flush_position();
@@ -72,7 +82,7 @@ impl<P: Page> Settle<'_, P> {
             false => (self.due_early(), limit.0),
         };
         let last = self.plan.passes.last_entry.filter(|(_, end)| *end == limit);
-        let until = Position(last.map_or(until, |(position, _)| position.0.min(until)));
+        let until = Position(last.map_or(until, |(position, _)| position.0.min(until))).min(limit);
         let settlers = keys.into_iter().filter_map(|key| self.settler(key));
         let settlers: Vec<Settler> = settlers.filter(|settler| settler.from < until).collect();
         let Some(from) = settlers.iter().map(|settler| settler.from).min() else { return };
@@ -82,6 +92,25 @@ impl<P: Page> Settle<'_, P> {
         let files = [(); 3].map(|()| settled.shelf.next_file());
         let task = Task::Settle(settle::Settle::new(stretch, settlers, files));
         self.run(task, behind / URGENT_TIMES > size);
+        self.plan.passes.began = self.now.time;
+        let speed = self.plan.passes.speed.take();
+        if let Some(speed) = speed.filter(|_| behind / JOURNAL_TIMES_MAX > self.journal_size()) {
+            self.slow_producers(speed);
+        }
+    }
+
+    /// Keeps producers somewhat below the speed of settling, so that the journal gets shorter.
+    fn slow_producers(&mut self, speed: u64) {
+        self.group.log.settled.brake.set(Some(speed / 4 * 3));
+        if self.group.replica.is_leader() && self.now.time >= self.plan.passes.next_warning {
+            self.plan.passes.next_warning = self.now.time + COMPLAINT_PAUSE;
+            let line = format!(
+                "the journal has over {JOURNAL_TIMES_MAX} times its size, so producers can't be \
+                 faster than settling, {} MB/s. A larger --journal-bytes takes longer bursts",
+                speed.div_ceil(1_000_000)
+            );
+            self.log(LogLevel::Warn, &line);
+        }
     }
 
     /// Takes a checkpoint if only the last one keeps a segment or a tombstone.
@@ -162,7 +191,11 @@ impl<P: Page> Settle<'_, P> {
             has_moved |= self.release(settler.key, next);
         }
         let passes = &mut self.plan.passes;
-        if !has_moved {
+        if has_moved {
+            let bytes = passes.stretch.map_or(0, |it| pass.reached.0.saturating_sub(it.from.0));
+            let took_ms = self.now.time.since(passes.began).as_millis() as u64;
+            passes.speed = (bytes * 1000).checked_div(took_ms);
+        } else {
             passes.not_before = self.now.time + PAUSE;
         }
         match pass.damage {
