@@ -147,10 +147,11 @@ impl Writer {
                     black_box(page.bytes());
                     self.journal.on_written(write);
                 }
-                JournalOutput::CreateSegment { segment, .. } => {
+                JournalOutput::CreateSegment { segment, .. }
+                | JournalOutput::GrowSegment { segment, .. } => {
                     self.journal.on_segment_created(segment);
                 }
-                JournalOutput::GrowSegment { .. } | JournalOutput::RemoveSegment { .. } => {}
+                JournalOutput::RemoveSegment { .. } => {}
             }
         }
     }

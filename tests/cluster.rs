@@ -35,6 +35,8 @@ mod settled;
 mod snapshots;
 #[path = "cluster/strangers.rs"]
 mod strangers;
+#[path = "cluster/young_journals.rs"]
+mod young_journals;
 
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::Producer;

@@ -397,6 +397,7 @@ fn each_setting_of_consumer_groups_is_on_its_page() {
         advertised_listeners: String::new(),
         data_directory: String::new(),
         num_partitions: 1,
+        initial_rebalance_delay_ms: 3000,
         auto_create_topics: true,
     };
     let table =

@@ -182,11 +182,11 @@ fn a_full_disk_refuses_records_still_serves_and_recovers() {
     let fill = "produce 1 acks=0 bytes=14680064\n written all\n".repeat(6);
     check(
         &format!(
-            "disk full
+            "disk holds 3
              {fill}
              produce 1 acks=3
              fetch 1 from=5
-             disk free
+             disk holds 9
              wait 1000
              produce 1 acks=3
              written all"

@@ -159,7 +159,8 @@ impl Rig {
                 Input::JournalWritten { group, write, result }
             }
             Output::WriteVote { group, .. } => Input::VoteWritten { group, result },
-            Output::CreateSegment { group, segment, .. } => {
+            Output::CreateSegment { group, segment, .. }
+            | Output::GrowSegment { group, segment, .. } => {
                 Input::SegmentCreated { group, segment, result }
             }
             Output::WriteCheckpoint { group, position, .. } => {
@@ -207,6 +208,7 @@ fn config(journal_cache_bytes: usize) -> ShardConfig {
         compaction_keys: 1000,
         auto_create_topics: true,
         default_partitions: 1,
+        initial_rebalance_delay_ms: 3000,
         connections_max_idle: None,
         seed: 1,
         release: Release::this(),

@@ -32,6 +32,11 @@ impl<P: Page> Cache<P> {
         Cache { entries: VecDeque::new(), bytes: 0, bytes_max }
     }
 
+    /// The size that it was made for.
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
     /// Adds the newest entry.
     pub fn push(&mut self, entry: CachedEntry<P>) {
         if let Some(last) = self.entries.back() {

@@ -16,6 +16,7 @@
 //! - `recovery`: what to believe after a crash
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -34,6 +35,7 @@ pub mod cache;
 pub mod entry_starts;
 pub mod flush;
 pub mod format;
+mod limits;
 pub mod page;
 pub mod reader;
 pub mod recovery;
@@ -89,10 +91,10 @@ pub enum JournalOutput<P> {
         segment: SegmentId,
         header: Bytes,
     },
-    /// Give a segment's file this many bytes on disk. The file may be shorter or not exist yet.
+    /// Give these bytes of a segment space on disk. If they begin at 0, the file is new.
     GrowSegment {
         segment: SegmentId,
-        bytes: u64,
+        bytes: Range<u64>,
         header: Bytes,
     },
     RemoveSegment {
@@ -106,7 +108,7 @@ pub enum Blocked {
     /// As many writes as allowed are under way. Requests that arrive meanwhile go into the next
     /// entry.
     Disk,
-    /// The next segment doesn't exist yet.
+    /// The next segment, or the next part of one, doesn't exist yet.
     NoSegment,
 }
 
@@ -166,20 +168,32 @@ impl<P: Page> Journal<P> {
         self.due(bytes).map(|_| ()).ok_or(Blocked::NoSegment)
     }
 
+    /// Like `room`, for an entry that waits if there is none. A young journal then grows for it.
+    ///
+    /// # Errors
+    /// What the entry has to wait for.
+    pub fn make_room(&mut self, bytes: usize) -> Result<(), Blocked> {
+        let room = self.room(bytes);
+        if room == Err(Blocked::NoSegment) && self.segments.want_space(self.append, bytes as u64) {
+            self.prepare_segments();
+        }
+        room
+    }
+
     /// How many bytes are free behind the last entry, in all existing segments.
     pub fn space_left(&self) -> u64 {
         self.segments.left_behind(self.append)
     }
 
-    /// Whether `copy` may be called for entries of which the first has `bytes` bytes.
+    /// Whether `copy` may be called for entries that have `bytes` bytes together.
     ///
     /// # Errors
     /// What the entries have to wait for.
-    pub fn room_for_copy(&self, bytes: usize) -> Result<(), Blocked> {
+    pub fn room_for_copy(&mut self, bytes: usize) -> Result<(), Blocked> {
         if self.flush.in_flight() >= JOURNAL_WRITES_IN_FLIGHT_MAX {
             return Err(Blocked::Disk);
         }
-        self.room(bytes)
+        self.make_room(bytes)
     }
 
     /// Appends one entry to the cache and requests its write. `fill` writes the data of all `runs`,
@@ -346,11 +360,8 @@ impl<P: Page> Journal<P> {
 
     /// Requests the segments that will soon be needed.
     pub fn prepare_segments(&mut self) {
-        if let Some(segment) = self.segments.begin_create(self.append) {
-            let header = self.segment_header(segment);
-            self.outputs.push_back(JournalOutput::CreateSegment { segment, header });
-        } else if let Some((segment, bytes)) = self.segments.begin_rest() {
-            self.grow_segment(segment, bytes);
+        if let Some((segment, bytes)) = self.segments.begin_next(self.append) {
+            self.request_space(segment, bytes);
         }
     }
 
@@ -358,13 +369,16 @@ impl<P: Page> Journal<P> {
     /// without space for a whole segment, when the journal can't continue otherwise.
     pub fn prepare_part(&mut self) {
         if let Some((segment, bytes)) = self.segments.begin_part() {
-            self.grow_segment(segment, bytes);
+            self.request_space(segment, bytes);
         }
     }
 
-    fn grow_segment(&mut self, segment: SegmentId, bytes: u64) {
+    fn request_space(&mut self, segment: SegmentId, bytes: Range<u64>) {
         let header = self.segment_header(segment);
-        self.outputs.push_back(JournalOutput::GrowSegment { segment, bytes, header });
+        self.outputs.push_back(match bytes == (0..self.segment_bytes()) {
+            true => JournalOutput::CreateSegment { segment, header },
+            false => JournalOutput::GrowSegment { segment, bytes, header },
+        });
     }
 
     fn segment_header(&self, segment: SegmentId) -> Bytes {
@@ -424,6 +438,11 @@ impl<P: Page> Journal<P> {
     /// The oldest entry in the cache.
     pub fn first_cached(&self) -> Option<&CachedEntry<P>> {
         self.cache.first()
+    }
+
+    /// The size that the cache was made for.
+    pub fn cache_bytes_max(&self) -> usize {
+        self.cache.bytes_max()
     }
 
     /// The beginning of the cache. Everything behind it is in memory.

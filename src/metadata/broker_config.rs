@@ -177,13 +177,16 @@ pub struct BrokerFacts {
     pub num_partitions: i32,
     /// Whether a topic is created when a client asks for one that doesn't exist.
     pub auto_create_topics: bool,
+    /// How long an empty consumer group waits for more members.
+    pub initial_rebalance_delay_ms: u32,
 }
 
 /// The settings of consumer groups, with Kafka's names and units. All of them can be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupConfig {
-    /// `group.initial.rebalance.delay.ms`
-    pub initial_rebalance_delay_ms: i64,
+    /// `group.initial.rebalance.delay.ms`, if it was changed. It overrides the value with which the
+    /// broker was started.
+    pub initial_rebalance_delay_ms: Option<i64>,
     /// `group.min.session.timeout.ms`
     pub session_timeout_ms_min: i64,
     /// `group.max.session.timeout.ms`
@@ -207,7 +210,7 @@ pub struct ConsumerGroupConfig {
 impl Default for ConsumerGroupConfig {
     fn default() -> Self {
         ConsumerGroupConfig {
-            initial_rebalance_delay_ms: default_number(GROUP_DELAY),
+            initial_rebalance_delay_ms: None,
             session_timeout_ms_min: default_number(GROUP_SESSION_MIN),
             session_timeout_ms_max: default_number(GROUP_SESSION_MAX),
             members_max: default_number(GROUP_SIZE_MAX),
@@ -353,7 +356,7 @@ impl ConsumerGroupConfig {
 
     fn set(&mut self, name: &str, number: i64) {
         match name {
-            GROUP_DELAY => self.initial_rebalance_delay_ms = number,
+            GROUP_DELAY => self.initial_rebalance_delay_ms = Some(number),
             GROUP_SESSION_MIN => self.session_timeout_ms_min = number,
             GROUP_SESSION_MAX => self.session_timeout_ms_max = number,
             GROUP_SIZE_MAX => self.members_max = number,
@@ -387,6 +390,7 @@ impl BrokerFacts {
             LISTENERS => Some(self.advertised_listeners.clone()),
             LOG_DIRS => Some(self.data_directory.clone()),
             NUM_PARTITIONS => Some(self.num_partitions.to_string()),
+            GROUP_DELAY => Some(self.initial_rebalance_delay_ms.to_string()),
             AUTO_CREATE => Some(self.auto_create_topics.to_string()),
             _ => None,
         }
@@ -408,6 +412,7 @@ mod tests {
             advertised_listeners: "PLAINTEXT://here:9092".to_owned(),
             data_directory: "/data".to_owned(),
             num_partitions: 4,
+            initial_rebalance_delay_ms: 3000,
             auto_create_topics: true,
         }
     }
@@ -418,8 +423,8 @@ mod tests {
         let config = set("auto.create.topics.enable", "False").unwrap();
         assert_eq!(config.auto_create_topics, Some(false));
         let config = set("group.initial.rebalance.delay.ms", "0").unwrap();
-        assert_eq!(config.consumer_groups.initial_rebalance_delay_ms, 0);
-        assert_eq!(BrokerConfig::default().consumer_groups.initial_rebalance_delay_ms, 3000);
+        assert_eq!(config.consumer_groups.initial_rebalance_delay_ms, Some(0));
+        assert_eq!(BrokerConfig::default().consumer_groups.initial_rebalance_delay_ms, None);
         let config = set("group.consumer.session.timeout.ms", "7000").unwrap();
         assert_eq!(config.consumer_groups.consumer_session_timeout_ms, 7000);
         let config = set("group.consumer.assignors", "range").unwrap().consumer_groups;

@@ -6,8 +6,9 @@
 //! DIR/nodes.json                 the nodes of the cluster. It exists if this node has joined the
 //!                                cluster, or once the nodes have changed
 //! DIR/exposure.json              what the last start left open to other machines, if anything
+//! DIR/acls-on                    exists while this node's cluster has several nodes and ACLs
 //! DIR/group-N/                   for each group that this node has a replica of
-//! DIR/group-N/segment-%020d.journal   a segment, created in its full size
+//! DIR/group-N/segment-%020d.journal   a segment, created in its full length
 //! DIR/group-N/spare-%020d.journal     a removed segment in full size, already written, for reuse
 //! DIR/group-N/dense-%020d.records     records that have left the journal; it never changes
 //! DIR/group-N/vote               term and vote: 8192 bytes
@@ -25,26 +26,26 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use nix::fcntl::{FallocateFlags, Flock, FlockArg, fallocate};
-use serde::{Deserialize, Serialize};
 
-use crate::config::{ByteSize, Config};
+use self::check::check;
+use self::facts::make_facts;
+use crate::config::Config;
 use crate::journal::source::GroupFiles;
 use crate::limits::{
     ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX, SEGMENT_BYTES_MIN,
     SEGMENTS_AHEAD,
 };
-use crate::metadata::placement::replicas;
-use crate::model::ids::{CATALOG_GROUP, DenseId, GroupId, NodeId, SegmentId};
-use crate::model::release::{self, Level};
+use crate::model::ids::{CATALOG_GROUP, DenseId, GroupId, SegmentId};
 use crate::runtime::aligned::{open_direct, sync_dir};
 use crate::runtime::{disk_room, known_nodes};
 use crate::shard::NodeAddress;
 use crate::shard::peers::visit::Formation;
 
-/// The directory format of releases without levels. They open no other format.
-const FORMAT_WITHOUT_LEVELS: u32 = 2;
-/// The same format with a mark for a level. Releases with levels check whether they support it.
-const FORMAT_WITH_LEVELS: u32 = 3;
+mod check;
+mod facts;
+
+pub use facts::{DirFacts, DirLevels, directory_text, mark, read_facts};
+
 /// The vote file has two slots of one block each.
 const VOTE_FILE_BYTES: usize = 8192;
 /// The number of last segments that may have unfinished writes after a process has ended. It
@@ -60,88 +61,6 @@ const LOCK_PAUSE: Duration = Duration::from_millis(100);
 const MODE_PRIVATE: u32 = 0o700;
 /// The mode that leaves the decision to the umask.
 const MODE_USUAL: u32 = 0o777;
-
-/// The settings that were fixed when the directory was created.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct DirFacts {
-    pub format_version: u32,
-    pub cluster_id: String,
-    pub node_id: u32,
-    /// A random number. It tells this directory from others that belonged to a node with the same
-    /// id.
-    #[serde(with = "directory_text")]
-    pub directory: u128,
-    /// The nodes that formed the cluster, in ascending order. A node that has joined later isn't
-    /// among them.
-    pub nodes: Vec<u32>,
-    /// The number of groups that the cluster was formed with.
-    pub groups: u32,
-    pub segment_bytes: u64,
-    /// The levels. They are missing in a directory that releases without levels can open.
-    #[serde(flatten, default, skip_serializing_if = "Option::is_none")]
-    pub levels: Option<DirLevels>,
-}
-
-/// The cluster levels that a data directory stores.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct DirLevels {
-    /// The level that the directory is marked for. Its data may only be readable by releases that
-    /// support this level.
-    level: u16,
-    /// The level that the cluster was formed at.
-    formed_level: u16,
-    /// The release that has marked it. Releases that don't support the level show it to users.
-    marked_by: String,
-}
-
-/// The text form of a data directory's random number, which is a UUID.
-pub mod directory_text {
-    use serde::{Deserialize, Deserializer, Serializer, de};
-
-    pub fn serialize<S: Serializer>(number: &u128, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&uuid::Uuid::from_u128(*number))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u128, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        text.parse::<uuid::Uuid>().map(|uuid| uuid.as_u128()).map_err(de::Error::custom)
-    }
-}
-
-impl DirFacts {
-    /// The level that the directory is marked for.
-    pub fn level(&self) -> Level {
-        self.levels.as_ref().map_or(Level::FIRST, |levels| Level(levels.level))
-    }
-
-    /// The level that the cluster was formed at.
-    pub fn formed_level(&self) -> Level {
-        self.levels.as_ref().map_or(Level::FIRST, |levels| Level(levels.formed_level))
-    }
-
-    /// Returns the settings with a mark for this level.
-    fn marked_for(self, level: Level) -> DirFacts {
-        let levels = DirLevels {
-            level: level.0,
-            formed_level: self.formed_level().0,
-            marked_by: release::NAME.to_owned(),
-        };
-        DirFacts { format_version: FORMAT_WITH_LEVELS, levels: Some(levels), ..self }
-    }
-
-    /// The nodes that formed the cluster, in ascending order.
-    pub fn formed(&self) -> Vec<NodeId> {
-        self.nodes.iter().copied().map(NodeId).collect()
-    }
-
-    /// The groups that this node starts with, in ascending order. Group 0 is on every node.
-    pub fn first_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        let nodes = self.formed();
-        let node = NodeId(self.node_id);
-        let holds = move |group: &GroupId| group.0 == 0 || replicas(*group, &nodes).contains(&node);
-        (0..self.groups).map(GroupId).filter(holds)
-    }
-}
 
 /// An open data directory. It is locked against other processes until it is dropped.
 pub struct DataDir {
@@ -315,6 +234,12 @@ pub fn prepare_group(data_dir: &Path, group: GroupId) -> Result<()> {
         // The process may have ended right after it gave a dense file its name.
         sync_dir(&dir).with_context(|| format!("can't sync {shown}"))?;
     }
+    // An earlier release takes a young journal's segment for a whole one, and makes the next.
+    if segment_path(data_dir, group, SegmentId(1)).exists()
+        && let Err(error) = disk_room::fill_holes(&segment_path(data_dir, group, SegmentId(0)))
+    {
+        tracing::warn!("can't reserve the space of the first segment in {shown}: {error}");
+    }
     for name in unsynced(names) {
         let synced = File::open(dir.join(&name)).and_then(|file| file.sync_data());
         synced.with_context(|| format!("can't sync {shown}/{name}"))?;
@@ -459,236 +384,6 @@ fn lock(path: &Path, advice: &str) -> Result<Flock<File>> {
         std::thread::sleep(LOCK_PAUSE);
     }
     bail!("the data directory {} is in use by another hutong process: {advice}", path.display())
-}
-
-/// Reads the settings that were fixed when a directory was created. `None` if it is no data
-/// directory.
-///
-/// # Errors
-/// If the file is damaged, if its version is unknown, or if it can't be read.
-pub fn read_facts(path: &Path) -> Result<Option<DirFacts>> {
-    let file = path.join("hutong.json");
-    let bytes = match fs::read(&file) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => bail!("can't read {}: {error}", file.display()),
-    };
-    /// The fields that every release can read.
-    #[derive(Deserialize)]
-    struct Version {
-        format_version: u32,
-        #[serde(default)]
-        level: u16,
-        marked_by: Option<String>,
-    }
-    let wrong = |error| anyhow!("{} is damaged ({error}): restore it", file.display());
-    let version: Version = serde_json::from_slice(&bytes).map_err(wrong)?;
-    let Version { format_version, level, marked_by } = version;
-    let is_known = (FORMAT_WITHOUT_LEVELS..=FORMAT_WITH_LEVELS).contains(&format_version);
-    if !is_known || Level(level) > Level::NEWEST {
-        let what = if is_known {
-            format!("is at level {level}")
-        } else {
-            format!("has format {format_version}")
-        };
-        let by = marked_by.map_or("the release that made it".into(), |by| format!("release {by}"));
-        bail!(
-            "the data directory {} {what}, which release {} can't read: start it with {by}, or \
-             with a later one",
-            path.display(),
-            release::NAME
-        );
-    }
-    let facts: DirFacts = serde_json::from_slice(&bytes).map_err(wrong)?;
-    if facts.nodes.is_empty() || facts.groups == 0 {
-        bail!("{} is damaged (it names no nodes or no groups): restore it", file.display());
-    }
-    Ok(Some(facts))
-}
-
-fn make_facts(path: &Path, config: &Config, joins: Option<Formation>) -> Result<DirFacts> {
-    // A directory with groups but without this file isn't new. With made-up settings, its journals
-    // would be read with the wrong segment size.
-    if names_in(path)?.iter().any(|name| name.starts_with("group-")) {
-        bail!(
-            "{} holds groups but no hutong.json: restore that file, or choose another directory \
-             with --data-dir",
-            path.display()
-        );
-    }
-    let drawn = || random().map(|bytes| uuid::Builder::from_random_bytes(bytes).into_uuid());
-    let cluster_id = match &config.cluster_id {
-        Some(id) => id.clone(),
-        None => drawn()?.to_string(),
-    };
-    let formation = joins.unwrap_or_else(|| Formation {
-        nodes: named(config).into_iter().map(NodeId).collect(),
-        groups: config.groups_of_new_dir(),
-        segment_bytes: config.segment_bytes_of_new_dir(),
-        level: config.level_of_new_dir(),
-    });
-    let levels = (formation.level > Level::FIRST).then(|| DirLevels {
-        level: formation.level.0,
-        formed_level: formation.level.0,
-        marked_by: release::NAME.to_owned(),
-    });
-    let facts = DirFacts {
-        format_version: match levels {
-            Some(_) => FORMAT_WITH_LEVELS,
-            None => FORMAT_WITHOUT_LEVELS,
-        },
-        cluster_id,
-        node_id: config.node_id.0,
-        directory: drawn()?.as_u128(),
-        nodes: formation.nodes.iter().map(|node| node.0).collect(),
-        groups: formation.groups,
-        segment_bytes: formation.segment_bytes,
-        levels,
-    };
-    // This check comes first, because the segment size can't be reduced later.
-    disk_room::check_first(path, &facts, !config.join)?;
-    write_facts(path, &facts)
-        .with_context(|| format!("can't write {}/hutong.json", path.display()))?;
-    Ok(facts)
-}
-
-fn write_facts(path: &Path, facts: &DirFacts) -> std::io::Result<()> {
-    replace_file(path, "hutong.json", &serde_json::to_vec_pretty(facts)?)
-}
-
-/// Marks a data directory for a level, unless it is already marked for this or a later one. When
-/// this returns, the mark is on disk, and releases that don't support the level refuse the
-/// directory.
-///
-/// # Errors
-/// If a system call fails, or if the directory has no `hutong.json`.
-pub fn mark(path: &Path, level: Level) -> std::io::Result<()> {
-    let facts = read_facts(path).map_err(std::io::Error::other)?;
-    let facts = facts.ok_or(std::io::ErrorKind::NotFound)?;
-    match facts.level() >= level {
-        true => Ok(()),
-        false => write_facts(path, &facts.marked_for(level)),
-    }
-}
-
-/// The nodes in --peers, or only this one if there are none.
-fn named(config: &Config) -> Vec<u32> {
-    match config.peers.as_slice() {
-        [] => vec![config.node_id.0],
-        peers => peers.iter().map(|peer| peer.node.0).collect(),
-    }
-}
-
-/// Refuses settings that contradict the data directory, and warns about settings that it ignores.
-fn check(
-    facts: &DirFacts,
-    known: Option<&[NodeAddress]>,
-    config: &Config,
-    path: &Path,
-) -> Result<()> {
-    if facts.node_id != config.node_id.0 {
-        bail!(
-            "the data directory {} belongs to node {}, and this is node {}: give each node its \
-             own with --data-dir, or start this one with --node-id {}",
-            path.display(),
-            facts.node_id,
-            config.node_id,
-            facts.node_id
-        );
-    }
-    if let Some(id) = config.cluster_id.as_ref().filter(|id| **id != facts.cluster_id) {
-        bail!(
-            "the data directory {} belongs to the cluster {}, and --cluster-id says {id}: choose \
-             another directory with --data-dir, or give the cluster's own id",
-            path.display(),
-            facts.cluster_id
-        );
-    }
-    check_nodes(facts, known, config, path)?;
-    if let Some(groups) = config.groups.filter(|groups| *groups != facts.groups) {
-        tracing::warn!(
-            "--groups {groups} is not followed: the data directory was made with {} groups",
-            facts.groups
-        );
-    }
-    if let Some(level) = config.cluster_level.filter(|level| *level != facts.formed_level()) {
-        tracing::warn!(
-            "--cluster-level {level} is not followed: the cluster was formed at level {}. 'hutong \
-             cluster upgrade' raises it",
-            facts.formed_level()
-        );
-    }
-    if let Some(bytes) = config.segment_bytes.filter(|bytes| *bytes != facts.segment_bytes) {
-        tracing::warn!(
-            "--segment-bytes {} is not followed: the data directory was made with {}",
-            ByteSize(bytes),
-            ByteSize(facts.segment_bytes)
-        );
-    }
-    Ok(())
-}
-
-/// Checks the nodes in --peers. Their addresses may change, but not the set of nodes. If that has
-/// changed since the cluster was formed, the nodes that this one last knew count, because --peers
-/// may contain removed ones.
-fn check_nodes(
-    facts: &DirFacts,
-    known: Option<&[NodeAddress]>,
-    config: &Config,
-    path: &Path,
-) -> Result<()> {
-    let formed = listed(&facts.nodes);
-    if config.peers.is_empty() {
-        let is_alone = facts.nodes == [facts.node_id];
-        if !is_alone && known.is_none() {
-            bail!(
-                "the data directory {} belongs to a cluster of {formed}: say with \
-                 --peers where they are",
-                path.display()
-            );
-        }
-        return Ok(());
-    }
-    let named = named(config);
-    let is_known = |id: &u32| {
-        let here = known.iter().flat_map(|known| known.iter()).any(|it| it.node.0 == *id);
-        here || facts.nodes.contains(id) || *id == facts.node_id
-    };
-    let new: Vec<u32> = named.iter().copied().filter(|id| !is_known(id)).collect();
-    match known {
-        _ if new.is_empty() => {}
-        Some(known) => {
-            let known: Vec<u32> = known.iter().map(|address| address.node.0).collect();
-            tracing::warn!(
-                "--peers names {}, and the cluster has {} as this node last knew it: nobody else \
-                 is talked to. 'hutong cluster add' gives it more nodes",
-                listed(&new),
-                listed(&known)
-            );
-        }
-        None => bail!(
-            "--peers names {}, and the data directory {} belongs to a cluster of {formed}: a \
-             cluster that is there is given more nodes with 'hutong cluster add'",
-            listed(&new),
-            path.display()
-        ),
-    }
-    let missing: Vec<u32> = facts.nodes.iter().copied().filter(|id| !named.contains(id)).collect();
-    let has_joined = !facts.nodes.contains(&facts.node_id);
-    if !missing.is_empty() && known.is_none() && !has_joined {
-        bail!(
-            "--peers lacks {} of the cluster that the data directory {} belongs to: name all of \
-             {formed}",
-            listed(&missing),
-            path.display()
-        );
-    }
-    Ok(())
-}
-
-fn listed(nodes: &[u32]) -> String {
-    let numbers: Vec<String> = nodes.iter().map(u32::to_string).collect();
-    format!("{} {}", if nodes.len() == 1 { "node" } else { "nodes" }, numbers.join(", "))
 }
 
 /// Random bytes from the system.

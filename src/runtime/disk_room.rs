@@ -4,6 +4,9 @@
 //! checkpoints, no journal could ever be trimmed. A group also has to wait while another group has
 //! no segment at all. Files that one group keeps for reuse count as room for all others.
 //!
+//! The rest of a young journal's first segment is promised to it, and counts as taken. Otherwise a
+//! busy group could leave the others only the little that they began with.
+//!
 //! Segments also leave a reserve for settling, which must write before it can free a segment. Other
 //! dense files leave that reserve and room for a segment.
 
@@ -19,10 +22,10 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
 
 use crate::config::ByteSize;
-use crate::limits::SEGMENTS_AHEAD;
-use crate::model::ids::GroupId;
+use crate::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
+use crate::model::ids::{GroupId, SegmentId};
 use crate::runtime::data_dir::{
-    DirFacts, GONE, dense_of_name, group_dir, names_in, segment_of_name,
+    DirFacts, GONE, dense_of_name, group_dir, names_in, segment_of_name, segment_path,
 };
 
 /// How much to keep free besides a copy of the largest checkpoint, since the next one may be
@@ -67,6 +70,7 @@ fn file_bytes(data_dir: &Path, group: GroupId, name: &str) -> u64 {
 /// The space on a disk, and the claims on it, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct Room {
+    /// What is free, and not promised to a young journal.
     free: u64,
     spares: u64,
     segment: u64,
@@ -90,7 +94,8 @@ impl Room {
             }
         }
         let (checkpoint, reserve) = (checkpoint + CHECKPOINT_GROWTH_BYTES, beyond.min(segment));
-        Room { free: free_bytes(data_dir), spares, segment, checkpoint, reserve }
+        let free = free_bytes(data_dir).saturating_sub(promised(data_dir, groups, segment));
+        Room { free, spares, segment, checkpoint, reserve }
     }
 
     fn with_spares(&self) -> u64 {
@@ -105,6 +110,15 @@ impl Room {
             false => self.checkpoint + self.reserve + self.segment,
         }
     }
+}
+
+/// How much the young journals lack of their first segments.
+fn promised(data_dir: &Path, groups: &[Listed], segment_bytes: u64) -> u64 {
+    let young = groups.iter().filter(|(_, names)| count(names, "segment-") == 1);
+    young
+        .filter_map(|(group, _)| allocated(&segment_path(data_dir, *group, SegmentId(0))))
+        .map(|bytes| segment_bytes.saturating_sub(bytes))
+        .sum()
 }
 
 fn require(room: u64, needed: u64) -> io::Result<()> {
@@ -132,11 +146,10 @@ pub fn make_for_dense(
 
 /// Whether a spare may become a segment. If settling has used the reserve, it must replace that.
 pub fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
-    if free_bytes(data_dir) / 2 >= segment_bytes {
-        return true;
-    }
     let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
-    room.reserve == 0 || room.with_spares() >= segment_bytes + room.reserve + room.checkpoint
+    room.free / 2 >= segment_bytes
+        || room.reserve == 0
+        || room.with_spares() >= segment_bytes + room.reserve + room.checkpoint
 }
 
 /// Checks whether a group may have a new file for a segment.
@@ -155,6 +168,16 @@ pub fn check(data_dir: &Path, group: GroupId, segment_bytes: u64) -> io::Result<
     require(room.free, segment_bytes + kept + room.checkpoint)
 }
 
+/// Checks whether a young journal may grow by this many bytes. Only the small part that a journal
+/// can't continue without may take the room of a checkpoint.
+///
+/// # Errors
+/// The system's error for a full disk, if it may not.
+pub fn check_part(data_dir: &Path, bytes: u64) -> io::Result<()> {
+    let kept = if bytes > SEGMENT_PART_BYTES_MAX { CHECKPOINT_GROWTH_BYTES } else { 0 };
+    require(free_bytes(data_dir), bytes + kept)
+}
+
 /// How much of a file has space on disk, if not all of it.
 pub fn allocated(path: &Path) -> Option<u64> {
     let told = fs::metadata(path).ok()?;
@@ -162,7 +185,8 @@ pub fn allocated(path: &Path) -> Option<u64> {
     (bytes < told.len()).then(|| bytes.saturating_sub(MAP_BYTES_MAX))
 }
 
-/// Reserves disk space for the first `bytes` bytes of a file, and keeps its content.
+/// Reserves disk space for the first `bytes` bytes of a file, and keeps its content. The caller
+/// must sync the file.
 ///
 /// # Errors
 /// The system's error. If there isn't enough space, nothing is reserved, and the rest is left to
@@ -170,7 +194,19 @@ pub fn allocated(path: &Path) -> Option<u64> {
 pub fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
     let missing = bytes.saturating_sub(allocated(path).unwrap_or(bytes));
     require(free_bytes(path), missing)?;
-    fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, bytes as i64)?;
+    Ok(fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, bytes as i64)?)
+}
+
+/// Reserves disk space for all of a file that lacks some.
+///
+/// # Errors
+/// The system's error.
+pub fn fill_holes(path: &Path) -> io::Result<()> {
+    if allocated(path).is_none() {
+        return Ok(());
+    }
+    let file = File::options().write(true).open(path)?;
+    allocate(path, &file, file.metadata()?.len())?;
     file.sync_data()
 }
 
@@ -217,8 +253,8 @@ pub fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ids::{DenseId, SegmentId};
-    use crate::runtime::data_dir::{dense_path, segment_path};
+    use crate::model::ids::DenseId;
+    use crate::runtime::data_dir::dense_path;
 
     const BYTES: u64 = 3 << 20;
 
@@ -241,6 +277,8 @@ mod tests {
         fs::write(segment(0, 0), []).unwrap();
         assert!(check(&dir, GroupId(0), large).is_err(), "the other group has none");
         assert!(check(&dir, GroupId(1), large).is_ok());
+        File::create(segment(1, 0)).unwrap().set_len(large).unwrap();
+        assert!(check(&dir, GroupId(0), large).is_err(), "the other group is young");
         fs::write(segment(1, 0), []).unwrap();
         assert!(check(&dir, GroupId(0), large).is_ok());
         let checkpoint = File::create(group_dir(&dir, GroupId(1)).join("checkpoint")).unwrap();

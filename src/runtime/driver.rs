@@ -180,6 +180,9 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
         }
         Output::GrowSegment { group, segment, bytes, header } => {
             // If the file exists, it is being written to and stays open.
+            if bytes.start == 0 {
+                io.files.forget(FileKey::Segment(group, segment));
+            }
             io.helper.send(FileJob::Grow { group, segment, bytes, header }, io.mailbox());
         }
         Output::RemoveSegment { group, segment } => {

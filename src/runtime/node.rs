@@ -324,6 +324,7 @@ fn shard_config(
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         auto_create_topics: config.auto_create_topics,
         default_partitions: config.default_partitions,
+        initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,
         connections_max_idle: config.connections_max_idle,
         seed: u64::from_ne_bytes(random()?),
         release: Release::this(),

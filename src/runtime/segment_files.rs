@@ -5,13 +5,17 @@
 //! also durable without a change of the file's metadata. If the journal needs the segment earlier,
 //! it gets it unfinished. All its space is allocated, but the unwritten part is slower to write.
 //!
+//! A young journal gets its segment 0 in parts, each of which is filled with zeros at once.
+//!
 //! The journals of a node are a ring. The files of removed segments become spares and are used
 //! again, so that a steady load needs no zeros.
 
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -43,13 +47,21 @@ const SPARES_MIN: u64 = 2;
 /// many segments at once, which are then needed again one by one.
 const SEGMENTS_PER_SPARE: u64 = 8;
 
+/// One block of zeros for all threads.
+static ZEROS: LazyLock<AlignedMemory> = LazyLock::new(|| {
+    let mut zeros = AlignedMemory::huge(ZERO_BLOCK_BYTES);
+    // Memory gets its huge page when it is first written.
+    zeros.bytes_mut().fill(0);
+    zeros
+});
+
 /// A job for a helper thread. The answer goes to the mailbox that was sent with it.
 #[derive(Debug)]
 pub enum FileJob {
     /// Make a segment's file.
     Create { group: GroupId, segment: SegmentId, header: Bytes },
-    /// Give a segment's file this much disk space, and make it if it doesn't exist.
-    Grow { group: GroupId, segment: SegmentId, bytes: u64, header: Bytes },
+    /// Give these bytes of a segment disk space. If they begin at 0, make its file.
+    Grow { group: GroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
     /// Keep a segment's file for reuse, or delete it. Has no answer.
     Remove { group: GroupId, segment: SegmentId },
     /// Replace a group's checkpoint.
@@ -74,6 +86,8 @@ pub struct FileHelper {
     // This has its own thread, so that a checkpoint needn't wait until a segment is filled with
     // zeros.
     checkpoints: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
+    // So has the growth of young journals, which have little space ahead.
+    parts: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
     progress: flume::Sender<Progress>,
     pub dense: DenseWorker,
 }
@@ -114,6 +128,7 @@ impl FileHelper {
         Ok(FileHelper {
             segments: start("segment-files", heard)?,
             checkpoints: start("checkpoints", flume::unbounded().1)?,
+            parts: start("segment-parts", flume::unbounded().1)?,
             progress,
             dense: DenseWorker::start(DenseFiles::new(data_dir, segment_bytes))?,
         })
@@ -135,6 +150,8 @@ impl FileHelper {
             FileJob::Checkpoint { .. } | FileJob::Mark { .. } | FileJob::MeasureDisk => {
                 &self.checkpoints
             }
+            // The file exists, and isn't removed before the answer has come.
+            FileJob::Grow { bytes, .. } if bytes.start > 0 => &self.parts,
             // These jobs must stay in order, since a group may be deleted and made again.
             FileJob::Create { .. }
             | FileJob::Grow { .. }
@@ -173,18 +190,22 @@ fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option
         FileJob::Create { group, segment, header } => {
             let path = segment_path(data_dir, group, segment);
             pace.begin(group, segment);
-            let mut create = || create_segment(&path, segment_bytes, &header, group, pace);
-            let mut made = create();
-            if made.as_ref().is_err_and(is_full) && disk_room::remove_spares(data_dir) {
-                made = create();
-            }
+            let made = before_spares(data_dir, || {
+                create_segment(&path, segment_bytes, &header, group, pace)
+            });
             let result = made.map_err(|error| failure("make", &path, &error));
             Some(ShardMail::SegmentCreated { group, segment, result })
         }
         FileJob::Grow { group, segment, bytes, header } => {
             let path = segment_path(data_dir, group, segment);
-            let result = grow_segment(&path, segment_bytes, bytes, &header)
-                .map_err(|error| failure("make", &path, &error));
+            let made = match segment {
+                SegmentId(0) => before_spares(data_dir, || {
+                    disk_room::check_part(data_dir, bytes.end - bytes.start)?;
+                    grow_segment(&path, segment_bytes, &bytes, &header, true)
+                }),
+                _ => grow_segment(&path, segment_bytes, &bytes, &header, false),
+            };
+            let result = made.map_err(|error| failure("make", &path, &error));
             Some(ShardMail::SegmentCreated { group, segment, result })
         }
         FileJob::Remove { group, segment } => {
@@ -225,6 +246,14 @@ fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option
             let space = disk(data_dir).map(|(free, total)| DiskSpace { total, free });
             Some(ShardMail::DiskMeasured { space })
         }
+    }
+}
+
+/// Calls `make`. If the disk is full, the spares give way, and it is called once more.
+fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+    match make() {
+        Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => make(),
+        made => made,
     }
 }
 
@@ -277,16 +306,29 @@ fn finish(made: io::Result<File>, header: &[u8], half_made: &Path, path: &Path) 
     named
 }
 
-/// Reserves disk space for the first `bytes` bytes of a segment. A new file still gets its full
-/// length, so that it can be read like any other.
-fn grow_segment(path: &Path, segment_bytes: u64, bytes: u64, header: &[u8]) -> io::Result<()> {
-    if path.exists() {
-        return disk_room::allocate(path, &open_direct(path, false, 0)?, bytes);
+/// Reserves disk space for a part of a segment, which has no entries. A new file still gets its
+/// full length, so that it can be read like any other.
+fn grow_segment(
+    path: &Path,
+    segment_bytes: u64,
+    part: &Range<u64>,
+    header: &[u8],
+    with_zeros: bool,
+) -> io::Result<()> {
+    let grow = |path: &Path, file: &File| {
+        disk_room::allocate(path, file, part.end)?;
+        if with_zeros {
+            write_zeros(file, part.clone(), |_| true)?;
+        }
+        file.sync_data()
+    };
+    if part.start > 0 {
+        return grow(path, &open_direct(path, false, 0)?);
     }
     let half_made = path.with_extension("tmp");
     let made = open_direct(&half_made, true, 0).and_then(|file| {
         file.set_len(segment_bytes)?;
-        disk_room::allocate(&half_made, &file, bytes).map(|()| file)
+        grow(&half_made, &file).map(|()| file)
     });
     finish(made, header, &half_made, path)
 }
@@ -315,7 +357,11 @@ fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Result<O
             renamed => renamed?,
         }
         if fs::metadata(half_made)?.len() == segment_bytes {
-            return open_direct(half_made, false, 0).map(Some);
+            let file = open_direct(half_made, false, 0)?;
+            // A segment that was restored from a backup, or never became whole, has holes.
+            if disk_room::fill_holes(half_made).is_ok() {
+                return Ok(Some(file));
+            }
         }
         fs::remove_file(half_made)?;
     }
@@ -329,7 +375,7 @@ fn zeroed_file(path: &Path, segment_bytes: u64, pace: &mut ZeroPace) -> io::Resu
     // Allocate everything now, so that it has few extents. A full disk is noticed before anything
     // is written.
     fallocate(&file, FallocateFlags::empty(), 0, segment_bytes as i64)?;
-    let written = write_zeros(&file, segment_bytes, pace)?;
+    let written = write_zeros(&file, 0..segment_bytes, |took| pace.next_block(took))?;
     if written < segment_bytes {
         tracing::debug!("{} is handed over with {written} bytes written", path.display());
     }
@@ -337,15 +383,18 @@ fn zeroed_file(path: &Path, segment_bytes: u64, pace: &mut ZeroPace) -> io::Resu
     Ok(file)
 }
 
-/// Writes zeros until the segment is full or a journal needs one. The unwritten part reads as zeros
-/// as well. Returns how many bytes were written.
-fn write_zeros(file: &File, segment_bytes: u64, pace: &mut ZeroPace) -> io::Result<u64> {
-    let zeros = AlignedMemory::zeroed(ZERO_BLOCK_BYTES);
-    let (mut at, mut took) = (0, Duration::ZERO);
-    while at < segment_bytes && pace.next_block(took) {
-        let block = (segment_bytes - at).min(ZERO_BLOCK_BYTES as u64) as usize;
+/// Writes zeros block by block while `goes_on`, which is told how long the last block took. The
+/// unwritten part reads as zeros as well. Returns where it has stopped.
+fn write_zeros(
+    file: &File,
+    bytes: Range<u64>,
+    mut goes_on: impl FnMut(Duration) -> bool,
+) -> io::Result<u64> {
+    let (mut at, mut took) = (bytes.start, Duration::ZERO);
+    while at < bytes.end && goes_on(took) {
+        let block = (bytes.end - at).min(ZERO_BLOCK_BYTES as u64) as usize;
         let began = Instant::now();
-        file.write_all_at(&zeros.bytes()[..block], at)?;
+        file.write_all_at(&ZEROS.bytes()[..block], at)?;
         at += block as u64;
         took = began.elapsed();
     }
@@ -370,6 +419,10 @@ fn remove_segment(
     let dir = group_dir(data_dir, group);
     let spare = dir.join(format!("spare-{:020}.journal", segment.0));
     let path = segment_path(data_dir, group, segment);
+    if segment == SegmentId(0) && disk_room::allocated(&path).is_some() {
+        // A spare counts as the room for a whole segment, which a young journal doesn't have.
+        return fs::remove_file(&path).and_then(|()| sync_dir(&dir));
+    }
     // On a full disk there may be no room for another name.
     fs::rename(&path, spare).or_else(|_| fs::remove_file(&path))?;
     let surplus = |names: &[String]| {
@@ -446,6 +499,22 @@ mod tests {
     }
 
     #[test]
+    fn zeros_go_into_the_new_part_only_and_a_young_segment_becomes_no_spare() {
+        let dir = new_dir("parts");
+        let (path, third) = (segment_path(&dir, GROUP, SegmentId(0)), BYTES / 3);
+        grow_segment(&path, BYTES, &(0..third), b"header", true).unwrap();
+        let file = File::options().write(true).open(&path).unwrap();
+        file.write_all_at(b"keptgone", third - 4).unwrap();
+        grow_segment(&path, BYTES, &(third..2 * third), b"header", true).unwrap();
+        let content = fs::read(&path).unwrap();
+        assert!(content.starts_with(b"header") && content.len() as u64 == BYTES);
+        assert!(content[third as usize - 4..].starts_with(b"kept\0\0\0\0"));
+        remove(&dir, 0);
+        assert!(names_in(&group_dir(&dir, GROUP)).unwrap().is_empty());
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
     fn a_long_journal_keeps_more_spares() {
         let dir = new_dir("spares");
         for n in 0..32 {
@@ -470,6 +539,7 @@ mod tests {
                 let file = File::create(segment_path(&dir, group, n)).unwrap();
                 file.write_all_at(b"old", BYTES - 3).unwrap();
             }
+            disk_room::fill_holes(&segment_path(&dir, group, SegmentId(0))).unwrap();
             for n in (0..segments - 3).map(SegmentId) {
                 remove_segment(&dir, ring, group, n).unwrap();
             }
@@ -482,6 +552,7 @@ mod tests {
         for n in 9..15 {
             create(&dir, n, b"header", &mut calm());
             assert!(fs::read(segment_path(&dir, GROUP, SegmentId(n))).unwrap().ends_with(b"old"));
+            assert_eq!(disk_room::allocated(&segment_path(&dir, GROUP, SegmentId(n))), None);
         }
         fs::remove_dir_all(&dir).unwrap();
     }
@@ -500,9 +571,9 @@ mod tests {
         assert_eq!(content.len() as u64, BYTES);
         assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
         let file = File::options().write(true).open(&path).unwrap();
-        assert_eq!(write_zeros(&file, BYTES, &mut pace).unwrap(), BYTES);
+        assert_eq!(write_zeros(&file, 0..BYTES, |took| pace.next_block(took)).unwrap(), BYTES);
         fill(5).unwrap();
-        assert_eq!(write_zeros(&file, BYTES, &mut pace).unwrap(), 0);
+        assert_eq!(write_zeros(&file, 0..BYTES, |took| pace.next_block(took)).unwrap(), 0);
         fs::remove_dir_all(&dir).unwrap();
     }
 

@@ -17,6 +17,7 @@ use crate::limits::ENTRY_ALIGN_BYTES;
 use crate::model::ids::{DenseId, GroupId, SegmentId};
 use crate::runtime::aligned::AlignedMemory;
 use crate::runtime::data_dir::{dense_path, segment_path};
+use crate::runtime::disk_room;
 
 /// How much one thread reads.
 const PIECE_BYTES: usize = 1 << 20;
@@ -29,6 +30,8 @@ pub struct DirSource {
     open: Option<OpenFile>,
     /// The buffers for the pieces, since direct reads need aligned memory.
     buffers: Vec<AlignedMemory>,
+    /// Whether the last read was of a young journal.
+    is_young: bool,
 }
 
 /// The file that was last read.
@@ -42,7 +45,12 @@ struct OpenFile {
 impl DirSource {
     /// Reads the files of this data directory.
     pub fn new(data_dir: &Path) -> DirSource {
-        DirSource { data_dir: data_dir.to_path_buf(), open: None, buffers: Vec::new() }
+        DirSource {
+            data_dir: data_dir.to_path_buf(),
+            open: None,
+            buffers: Vec::new(),
+            is_young: false,
+        }
     }
 
     fn open(&mut self, path: &Path) -> io::Result<()> {
@@ -61,7 +69,7 @@ impl DirSource {
         let whole_blocks = at.is_multiple_of(ENTRY_ALIGN_BYTES as u64)
             && into.len().is_multiple_of(ENTRY_ALIGN_BYTES);
         match &open.direct {
-            Some(direct) if whole_blocks && into.len() > PIECE_BYTES => {
+            Some(direct) if whole_blocks && into.len() >= PIECE_BYTES => {
                 read_in_pieces(direct, at, into, &mut self.buffers).map_err(fail)
             }
             _ => read_all(&open.file, at, into).map_err(fail),
@@ -77,7 +85,14 @@ impl SegmentSource for DirSource {
         at: u64,
         into: &mut [u8],
     ) -> Result<(), String> {
-        self.read_file(&segment_path(&self.data_dir, group, segment), at, into)
+        let path = segment_path(&self.data_dir, group, segment);
+        self.is_young = segment == SegmentId(0) && disk_room::allocated(&path).is_some();
+        self.read_file(&path, at, into)
+    }
+
+    /// A young journal has little to read. Large buffers would be most of its shard's memory.
+    fn window_bytes(&self) -> u64 {
+        (if self.is_young { PIECE_BYTES } else { PIECES_MAX * PIECE_BYTES }) as u64
     }
 
     fn read_dense(
@@ -100,7 +115,7 @@ fn read_in_pieces(
 ) -> io::Result<()> {
     let count = into.len().div_ceil(PIECE_BYTES).min(PIECES_MAX);
     while buffers.len() < count {
-        buffers.push(AlignedMemory::zeroed(PIECE_BYTES));
+        buffers.push(AlignedMemory::huge(PIECE_BYTES));
     }
     let mut at = at;
     for round in into.chunks_mut(PIECE_BYTES * PIECES_MAX) {

@@ -98,10 +98,12 @@ impl ZeroPace {
 
     fn hear(&mut self, Progress { group, segment, end, is_small }: Progress) {
         self.earned += if is_small { 2 * STRIDE_BYTES } else { 0 };
-        self.filling.insert(group, (end >= self.segment_bytes / 4).then_some(segment));
+        // A young journal only asks for its second segment near the middle of the first.
+        let eighths = if segment == SegmentId(0) { 5 } else { 2 };
+        self.filling.insert(group, (end >= self.segment_bytes / 8 * eighths).then_some(segment));
     }
 
-    /// Whether a journal has filled a quarter of its last segment.
+    /// Whether a journal is well into its last segment.
     fn is_any_needed(&mut self) -> bool {
         self.filling.iter_mut().any(|(group, filling)| {
             let exists = |number| segment_path(&self.data_dir, *group, SegmentId(number)).exists();

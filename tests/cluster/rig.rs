@@ -158,6 +158,7 @@ fn group_of(output: &Output<MemoryPage>) -> GroupId {
         Output::ReadJournal { group, .. }
         | Output::WriteVote { group, .. }
         | Output::CreateSegment { group, .. }
+        | Output::GrowSegment { group, .. }
         | Output::WriteCheckpoint { group, .. }
         | Output::ReadDense { group, .. }
         | Output::RemoveDense { group, .. }
@@ -202,6 +203,7 @@ impl Cluster {
                 compaction_keys: 1000,
                 auto_create_topics: false,
                 default_partitions: 1,
+                initial_rebalance_delay_ms: 3000,
                 connections_max_idle: None,
                 seed: 7 + 1000 * node as u64,
                 release: Release::this(),
@@ -537,7 +539,7 @@ impl Cluster {
             // There is always room for a part of a segment, unless the disk is completely full.
             Output::GrowSegment { group, segment, bytes, .. }
                 if this.disk_is_full
-                    || bytes == this.config.segment_bytes
+                    || bytes.end == this.config.segment_bytes
                         && this.disk.segments.len() > this.segments_max =>
             {
                 let result = Err(IoFailure::NoSpace);

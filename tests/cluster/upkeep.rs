@@ -7,6 +7,7 @@ use hutong::kafka::error_code::ErrorCode;
 use hutong::model::ids::{GroupId, SegmentId};
 use hutong::model::position::Position;
 use hutong::shard::input::Input;
+use hutong::shard::log::marker::marker;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -114,6 +115,11 @@ impl Cluster {
     /// Whether a node's disk has a marker that its group is being filled.
     pub fn is_marked(&self, node: usize) -> bool {
         self.nodes[node].disk.checkpoint.as_ref().is_some_and(|file| file.starts_with(b"HTFM"))
+    }
+
+    /// Marks the journal of a stopped node as given up, so that it needs a snapshot.
+    pub fn give_up_journal(&mut self, node: usize) {
+        self.nodes[node].disk.checkpoint = Some(marker(GroupId(0), None));
     }
 
     /// Shortens a marker to the form of earlier releases. They didn't store what was given up, but

@@ -107,6 +107,9 @@ impl Storage for ForJobs<'_> {
 
 impl Disk {
     pub fn write(&mut self, segment: SegmentId, at: u64, bytes: &[u8]) {
+        let end = at + bytes.len() as u64;
+        let has_space = self.part.is_none_or(|(of, space)| of != segment || end <= space);
+        assert!(has_space, "a write up to {end} could find the disk full: {:?}", self.part);
         for (number, block) in (at / BLOCK as u64..).zip(bytes.chunks(BLOCK)) {
             self.blocks.insert((segment.0, number), block.to_vec());
             self.lost.remove(&(segment.0, number));
@@ -187,11 +190,14 @@ impl Disk {
                 Input::SegmentCreated { group, segment, result: Ok(()) }
             }
             Output::GrowSegment { group, segment, bytes, header } => {
-                if !self.segments.contains(&segment) {
+                assert_eq!(bytes.start > 0, self.segments.contains(&segment));
+                self.part = Some((segment, bytes.end));
+                let is_zeroed = |block: u64| bytes.contains(&(block * BLOCK as u64));
+                self.blocks.retain(|(of, block), _| *of != segment.0 || !is_zeroed(*block));
+                if bytes.start == 0 {
                     self.write(segment, 0, &header);
                     self.segments.push(segment);
                 }
-                self.part = Some((segment, bytes));
                 Input::SegmentCreated { group, segment, result: Ok(()) }
             }
             Output::WriteCheckpoint { group, position, bytes } => {
@@ -201,6 +207,7 @@ impl Disk {
             Output::MarkDirectory { level } => Input::DirectoryMarked { level, result: Ok(()) },
             Output::MeasureDisk => Input::DiskMeasured { space: None },
             Output::RemoveSegment { segment, .. } => {
+                self.part.take_if(|(of, _)| *of == segment);
                 self.segments.retain(|it| *it != segment);
                 self.blocks.retain(|(of, _), _| *of != segment.0);
                 return None;

@@ -265,8 +265,17 @@ impl Broker {
 
     /// Its resident memory in bytes.
     pub fn rss(&self) -> u64 {
+        self.memory("VmRSS:")
+    }
+
+    /// The same without the program's own code, whose size depends on the build.
+    pub fn rss_of_data(&self) -> u64 {
+        self.memory("RssAnon:")
+    }
+
+    fn memory(&self, name: &str) -> u64 {
         let status = self.proc("status");
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("it runs");
+        let line = status.lines().find(|line| line.starts_with(name)).expect("it runs");
         line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
     }
 

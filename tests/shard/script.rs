@@ -568,7 +568,7 @@ impl Rig {
             {
                 Input::SegmentCreated { group, segment, result: Err(IoFailure::NoSpace) }
             }
-            Output::GrowSegment { group, segment, .. } => {
+            Output::GrowSegment { group, segment, .. } if self.full || segment.0 > 0 => {
                 Input::SegmentCreated { group, segment, result: Err(IoFailure::NoSpace) }
             }
             output => match self.disk.perform(output) {
@@ -729,6 +729,7 @@ fn open(shards: u16, disk: &mut Disk, now: Now) -> Shard<MemoryPage> {
         compaction_keys: 1000,
         auto_create_topics: false,
         default_partitions: 1,
+        initial_rebalance_delay_ms: 3000,
         connections_max_idle: Some(Duration::from_secs(3600)),
         seed: 1,
         release: Release::this(),

@@ -104,11 +104,11 @@ impl Rig {
                 JournalOutput::Write { write, segment, at, page } => {
                     self.writes.push((write, segment, at, page));
                 }
-                JournalOutput::CreateSegment { segment, header } => {
+                JournalOutput::CreateSegment { segment, header }
+                | JournalOutput::GrowSegment { segment, header, .. } => {
                     self.disk.write(segment, 0, &header);
                     self.journal.on_segment_created(segment);
                 }
-                JournalOutput::GrowSegment { .. } => unreachable!("there is space"),
                 JournalOutput::RemoveSegment { segment } => {
                     self.disk.0.remove(&segment.0);
                 }

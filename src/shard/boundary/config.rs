@@ -56,6 +56,8 @@ pub struct ShardConfig {
     pub auto_create_topics: bool,
     /// The number of partitions of a topic that is created without one.
     pub default_partitions: i32,
+    /// How long an empty consumer group waits for more members, unless the cluster has set that.
+    pub initial_rebalance_delay_ms: u32,
     /// The connection of a client that sends no request for this long is closed. `None` means
     /// never.
     pub connections_max_idle: Option<Duration>,
@@ -107,6 +109,7 @@ pub(crate) mod tests {
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             auto_create_topics: false,
             default_partitions: 1,
+            initial_rebalance_delay_ms: 3000,
             connections_max_idle: None,
             seed: 7,
             release: Release::this(),

@@ -1,5 +1,7 @@
 //! Everything that a shard can ask for.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::dense::Job;
@@ -58,10 +60,10 @@ pub enum Output<P> {
     /// Create the segment's file in its full size, with `header` at its start and zeros after that.
     /// It must be on disk and have its name. A group creates one segment at a time.
     CreateSegment { group: GroupId, segment: SegmentId, header: Bytes },
-    /// Reserve disk space for the first `bytes` bytes of the segment's file. The file may already
-    /// exist with less. If it doesn't exist, create it. The result comes as
+    /// Reserve disk space for these bytes of the segment's file. They have no entries, and may be
+    /// overwritten with zeros. If they begin at 0, create the file. The result comes as
     /// `Input::SegmentCreated`.
-    GrowSegment { group: GroupId, segment: SegmentId, bytes: u64, header: Bytes },
+    GrowSegment { group: GroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
     /// Delete the segment's file, or keep it for reuse, because nobody needs the segment any more.
     /// Segments of a group must be deleted in the order of these actions, the oldest first, so that
     /// a crash leaves no gap.

@@ -1,8 +1,9 @@
 //! What a group does on a full disk: what it may still write, and what must wait for room.
 //!
-//! A segment gets its full size when it is created. So a disk is full when it has no room for the
-//! next segment. From then on, the end of the last segment is a reserve. It is kept for entries
-//! that free space, and for entries that the group can't do without:
+//! A journal gets its space before it writes there. So a disk is full when it has no room for the
+//! next segment, or for the next part of a young journal. From then on, the end of the journal's
+//! space is a reserve. It is kept for entries that free space, and for entries that the group can't
+//! do without:
 //!
 //! | appended entry | what it must leave of the reserve |
 //! |---|---|
@@ -72,13 +73,14 @@ impl<P: Page> Log<P> {
     ///
     /// # Errors
     /// What they must wait for.
-    pub fn room_for_requests(&self, bytes: usize) -> Result<(), Blocked> {
+    pub fn room_for_requests(&mut self, bytes: usize) -> Result<(), Blocked> {
         // The reserve is respected even before it is known whether there is space for the next
         // segment.
-        self.room(match self.queue.is_empty() {
+        let needed = match self.queue.is_empty() {
             true => bytes + self.reserve() / 8,
             false => self.with_reserve(bytes),
-        })
+        };
+        self.journal.make_room(needed)
     }
 
     /// Whether record batches of this size must be refused because there is no disk space.

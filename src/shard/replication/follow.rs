@@ -254,7 +254,7 @@ impl<P: Page> Group<P> {
                 }
             }
             Work::Append { term, index, place } => {
-                if self.log.room(place.bytes as usize).is_err() {
+                if self.log.journal.make_room(place.bytes as usize).is_err() {
                     self.following.blocked = Some(work);
                 } else {
                     self.append_staged(term, index, place, now, is_deleted)?;

@@ -84,7 +84,7 @@ fn open_journal<P: Page>(
     let mut journal = Journal::new(
         group,
         config.node,
-        recovered.segments.with_last(last_bytes),
+        recovered.segments.with_last(last_bytes, recovered.tail.append),
         recovered.tail,
         config.journal_cache_bytes,
     );

@@ -46,6 +46,7 @@ impl<P: Page> Shard<P> {
     pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_, P> {
         Coordination {
             now,
+            initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
             groups: &mut self.groups,

@@ -109,6 +109,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         checkpoint_bytes: plan.checkpoint_bytes,
         auto_create_topics: false,
         default_partitions: 1,
+        initial_rebalance_delay_ms: 3000,
         connections_max_idle: Some(Duration::from_secs(600)),
         seed: seed.wrapping_add(u64::from(shard.0)),
         release: releases::newest(),

@@ -97,6 +97,7 @@ impl<P: Page> Admin<'_, P> {
                     advertised_listeners: self.cluster.own_listeners(),
                     data_directory: self.config.data_directory.clone(),
                     num_partitions: self.config.default_partitions,
+                    initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
                     auto_create_topics: self.config.auto_create_topics,
                 };
                 let catalog = &self.control.catalog;

@@ -96,6 +96,8 @@ enum Reply {
 /// The parts of the shard that the handlers need.
 pub struct Coordination<'a, P> {
     pub now: Now,
+    /// What the node was started with. A setting of the cluster overrides it.
+    pub initial_rebalance_delay_ms: u32,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
     pub groups: &'a mut Groups<P>,
@@ -248,7 +250,8 @@ impl<P: Page> Coordination<'_, P> {
         decide: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T,
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
-        let (settings, modern) = (group_settings(config), modern_settings(config));
+        let settings = group_settings(config, self.initial_rebalance_delay_ms);
+        let modern = modern_settings(config);
         let topics = &Known(self.catalog, self.rights);
         let env = Env { now: self.now.time, topics, settings: &modern };
         let store = &group_of(self.groups, home).consumer_groups;
@@ -378,10 +381,12 @@ fn group_of<P: Page>(groups: &Groups<P>, home: GroupId) -> &Group<P> {
     groups.get(home).expect("coordinators go with their groups")
 }
 
-fn group_settings(config: &ConsumerGroupConfig) -> GroupSettings {
+fn group_settings(config: &ConsumerGroupConfig, delay_ms: u32) -> GroupSettings {
     let millis = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     GroupSettings {
-        initial_rebalance_delay: millis(config.initial_rebalance_delay_ms),
+        initial_rebalance_delay: millis(
+            config.initial_rebalance_delay_ms.unwrap_or(delay_ms.into()),
+        ),
         session_timeout_min: millis(config.session_timeout_ms_min),
         session_timeout_max: millis(config.session_timeout_ms_max),
         members_max: usize::try_from(config.members_max)

@@ -63,6 +63,7 @@ pub type JobId = usize;
 pub struct Chunks<P> {
     /// The least recently used chunk comes first.
     kept: VecDeque<Chunk<P>>,
+    kept_max: usize,
     reads: FxHashMap<(GroupId, ReadId), Reading>,
     next_read: u64,
     /// Chunks that should be read ahead.
@@ -99,7 +100,7 @@ struct Reading {
 impl<P> Default for Chunks<P> {
     fn default() -> Self {
         let (kept, reads) = (VecDeque::new(), FxHashMap::default());
-        Chunks { kept, reads, next_read: 1, wanted: Vec::new() }
+        Chunks { kept, kept_max: READ_CHUNKS_KEPT, reads, next_read: 1, wanted: Vec::new() }
     }
 }
 
@@ -161,6 +162,9 @@ impl<P: Page> Chunks<P> {
         wanted_by: For,
         outputs: &mut VecDeque<Output<P>>,
     ) {
+        // A node with a small cache is meant to take little memory.
+        let like_cache = journal.cache_bytes_max() / READ_CHUNK_BYTES;
+        self.kept_max = like_cache.clamp(READ_CHUNKS_KEPT / 2, READ_CHUNKS_KEPT);
         let (reader, ahead) = match wanted_by {
             For::Job(reader) => (Some(reader), 0),
             For::Later(later) => (None, later.ahead),
@@ -224,7 +228,7 @@ impl<P: Page> Chunks<P> {
             let (position, ahead) = (chunk.end, chunk.ahead + 1);
             self.wanted.push(Ahead { group, position, ahead });
         }
-        if self.kept.len() >= READ_CHUNKS_KEPT {
+        if self.kept.len() >= self.kept_max {
             self.kept.pop_front();
         }
         self.kept.push_back(chunk);
