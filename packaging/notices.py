@@ -7,7 +7,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-NOTICE_NAME = re.compile(r"(licen[cs]e|copying|copyright|notice)(?!.*\.(rs|c|h|py)$)", re.IGNORECASE)
+NOTICE_NAME = re.compile(r"(?i)(licen[cs]e|copying|copyright|notice)(?!.*\.(rs|c|h|py)$)")
 
 
 def output(command: str) -> str:

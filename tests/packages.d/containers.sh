@@ -51,18 +51,17 @@ test_image() {
 }
 
 test_compose() {
-    local service up compose=(docker-compose --host unix:///run/engine.sock --project-name shop)
+    local service compose=(docker-compose --host unix:///run/engine.sock --project-name shop)
     compose+=(--file docs/examples/compose.yaml)
     step "compose: clients inside and outside"
     load_image
     podman system service --time 0 unix:///run/engine.sock &
     service=$!
     eventually "${compose[@]}" ps
-    "${compose[@]}" up --detach &
-    up=$!
+    "${compose[@]}" up --detach hutong
     # Podman leaves the timing of health checks to systemd, which doesn't run here.
     eventually podman healthcheck run shop_hutong_1
-    wait "$up"
+    "${compose[@]}" up --detach --no-recreate
     prints 0 podman wait shop_client_1
     echo inside | podman run --rm --interactive --network shop_default "$image" \
         produce orders --bootstrap hutong:19092
@@ -78,6 +77,7 @@ start_pod() {
     install -d -o 9092 "$work/pods/data-$1"
     yq --yaml-output --arg node "$1" --arg folder "$work/pods" "$(<tests/packages.d/pod.jq)" \
         docs/examples/kubernetes.yaml | podman kube play --network "pods:$aliases" - >/dev/null
+    podman pod inspect --format '{{.ID}}' "hutong-$1" >>"$work/pod-ids"
 }
 
 is_ready() {

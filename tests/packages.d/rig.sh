@@ -95,7 +95,11 @@ end_containers() {
 }
 
 remove_work() {
+    local group groups=()
+    [[ ! -f $work/pod-ids ]] || mapfile -t groups <"$work/pod-ids"
     rm -rf "$work"
     # Podman leaves these control groups behind. The kernel keeps any that is in use.
-    rmdir /sys/fs/cgroup/{,*/}libpod_parent{/conmon,} 2>/dev/null || true
+    for group in "${groups[@]}" conmon ""; do
+        rmdir /sys/fs/cgroup/{,*/}libpod_parent/"$group" 2>/dev/null || true
+    done
 }
