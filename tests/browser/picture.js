@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import { createServer } from "node:net";
+import { setPriority } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { launch, serve, stopAll, times } from "./rig.js";
 
@@ -32,21 +33,29 @@ const flags = `--shards 1 --cluster-id shop --peers ${peers}`;
 const [node] = await Promise.all(
   addresses.map((address, at) => serve(`${flags} --node-id ${at + 1} --listen ${address}`)),
 );
-const timers = Object.entries(TOPICS).map(([topic, [partitions, rate, group]]) => {
+const timers = Object.entries(TOPICS).map(([topic, [partitions, rate, group]], at) => {
   node.run(`topic create ${topic} --partitions ${partitions}`);
   node.start(`consume ${topic} --group ${group}`);
   const { stdin } = node.start(`produce ${topic} -K \t`);
   const wave = () => 0.5 + Math.random() + 0.3 * Math.sin(Date.now() / (4000 + rate) + rate);
-  return setInterval(() => stdin.write(times((rate * wave()) / 20, record).join("")), 50);
+  // The producers must not send in step.
+  const period = 130 + 37 * at;
+  return setInterval(
+    () => stdin.write(times((rate * wave() * period) / 1000, record).join("")),
+    period,
+  );
 });
 
+// The browser and the nodes may have to share few CPUs.
+setPriority(15);
 const browser = await launch();
 const page = await browser.newPage({
   viewport: { width: 1200, height: 600 },
   deviceScaleFactor: 1.5,
 });
 await page.goto(node.url);
-await sleep(75_000);
+await sleep(70_000);
+await page.locator(".total path:not(.grid)[d^='M0 ']").first().waitFor({ timeout: 120_000 });
 process.stdout.write(await page.screenshot({ fullPage: true }));
 await browser.close();
 timers.forEach(clearInterval);

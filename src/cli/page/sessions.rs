@@ -30,6 +30,8 @@ struct Session {
 struct Idle {
     token: String,
     cluster: Cluster,
+    /// How often the node had reloaded its certificates. The cluster only trusts those of then.
+    reloads: u64,
     since: Instant,
 }
 
@@ -70,17 +72,19 @@ impl Sessions {
     }
 
     /// Takes connections that the same visitor has used before.
-    pub fn take_cluster(&mut self, identity: &Identity) -> Option<Cluster> {
+    pub fn take_cluster(&mut self, identity: &Identity, reloads: u64) -> Option<Cluster> {
+        self.idle.retain(|idle| idle.reloads == reloads);
         let at = self.idle.iter().rposition(|idle| idle.token == identity.token)?;
         Some(self.idle.remove(at).cluster)
     }
 
     /// Keeps connections for the visitor's next request.
-    pub fn keep_cluster(&mut self, identity: &Identity, cluster: Cluster, now: Instant) {
+    pub fn keep_cluster(&mut self, identity: &Identity, cluster: Cluster, reloads: u64) {
         if self.idle.len() >= PAGE_IDLE_CLUSTERS_MAX {
             self.idle.remove(0);
         }
-        self.idle.push(Idle { token: identity.token.clone(), cluster, since: now });
+        let token = identity.token.clone();
+        self.idle.push(Idle { token, cluster, reloads, since: Instant::now() });
     }
 
     /// Drops what is too old. Returns whether anything is left.

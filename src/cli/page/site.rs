@@ -127,12 +127,13 @@ impl Shared {
         };
         let user = if mechanism == Mechanism::OauthBearer { "" } else { form.text("user") };
         let login = Login::of(mechanism, user, Secret::new(form.text("password")));
+        let (reloads, _) = self.entrance.facts.security.tls.reloads();
         let cluster = self.entrance.connect(login.clone())?;
         let token = BASE64_URL_SAFE_NO_PAD.encode(random::<32>().map_err(anyhow::Error::msg)?);
         let identity = Identity { token: token.clone(), user: user.to_owned(), login };
-        let (mut sessions, now) = (lock(&self.sessions), Instant::now());
-        sessions.keep_cluster(&identity, cluster, now);
-        sessions.open(identity, now);
+        let mut sessions = lock(&self.sessions);
+        sessions.keep_cluster(&identity, cluster, reloads);
+        sessions.open(identity, Instant::now());
         Ok(json!({ "token": token }))
     }
 
@@ -140,7 +141,8 @@ impl Shared {
     fn ask(&self, identity: &Identity, handler: Handler, form: &Form) -> Result<Value> {
         let pulses = || lock(&self.pulses).now(&self.entrance.facts);
         let visit = |cluster| Visitor::new(cluster, &pulses, self.began);
-        let kept = lock(&self.sessions).take_cluster(identity);
+        let (reloads, _) = self.entrance.facts.security.tls.reloads();
+        let kept = lock(&self.sessions).take_cluster(identity, reloads);
         // The broker closes a connection whose user was deleted. A new login then tells why.
         let visitor = match kept.map(visit) {
             Some(Ok(visitor)) => Ok(visitor),
@@ -151,7 +153,7 @@ impl Shared {
         }
         let mut visitor = visitor?;
         let answer = handler(&mut visitor, form);
-        lock(&self.sessions).keep_cluster(identity, visitor.cluster, Instant::now());
+        lock(&self.sessions).keep_cluster(identity, visitor.cluster, reloads);
         answer
     }
 }

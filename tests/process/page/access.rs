@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::PAGE;
@@ -16,9 +17,9 @@ fn with_page(flags: &str) -> Vec<&str> {
     flags.split_whitespace().chain(PAGE).collect()
 }
 
-/// Makes the files for a listener with SASL_SSL. Returns its flags, and the options of its admin.
-/// Every password is `pw`, in the file of that name.
-fn secured(dir: &Scratch) -> (String, String) {
+/// Makes the files for a listener with SASL_SSL. Returns its flags, the options of its admin, and
+/// its CA. Every password is `pw`, in the file of that name.
+fn secured(dir: &Scratch) -> (String, String, Ca) {
     let (ca, path) = (Ca::new(&dir.path, "clients"), dir.path.display());
     let own = ca.issue("broker");
     fs::write(dir.path.join("pw"), "pw").unwrap();
@@ -27,13 +28,13 @@ fn secured(dir: &Scratch) -> (String, String) {
          --bootstrap-user admin --bootstrap-password-file {path}/pw",
         own.certificate, own.key
     );
-    (flags, format!("--ssl-ca {} --user admin --password-file {path}/pw", ca.path()))
+    (flags, format!("--ssl-ca {} --user admin --password-file {path}/pw", ca.path()), ca)
 }
 
 #[test]
 fn acls_decide_what_a_visitor_sees() {
     let dir = Scratch::new();
-    let (flags, as_admin) = secured(&dir);
+    let (flags, as_admin, _) = secured(&dir);
     let broker = Broker::start(2, &with_page(&flags));
     let run = |line: &str| hutong(&broker, &format!("{line} {as_admin}"));
     let file = format!("{}/pw", dir.path.display());
@@ -78,7 +79,7 @@ fn acls_decide_what_a_visitor_sees() {
 #[test]
 fn one_node_shows_all_nodes_of_a_secured_cluster() {
     let dir = Scratch::new();
-    let (flags, as_admin) = secured(&dir);
+    let (flags, as_admin, clients) = secured(&dir);
     let ca = Ca::new(&dir.path, "nodes");
     let own = ca.issue("node");
     let (ca, certificate, key) = (ca.path(), own.certificate, own.key);
@@ -104,6 +105,21 @@ fn one_node_shows_all_nodes_of_a_secured_cluster() {
     wait_until("the node is shown as down", PATIENCE, || {
         column(&browsers[0].get("nodes")["rows"], "up") == json!([true, true, false])
     });
+
+    // With a certificate from another CA, the node distrusts the others until it has their CA.
+    let (node, own) = (&mut nodes.all[2], Ca::new(&dir.path, "other").issue("third"));
+    node.set_flag("--ssl-certificate", &own.certificate);
+    node.set_flag("--ssl-key", &own.key);
+    node.restart();
+    let mut browser = Browser::at(node);
+    assert_eq!(browser.log_in("admin", "pw"), 200);
+    wait_until("distrust", PATIENCE, || {
+        browser.send("GET", "groups", "").1.contains("certificate")
+    });
+    let chain = [&own.certificate, clients.path()].map(|path| fs::read(path).unwrap());
+    fs::write(&own.certificate, chain.concat()).unwrap();
+    node.signal(Signal::SIGHUP);
+    assert_eq!(browser.status("groups"), 200);
 }
 
 #[test]
@@ -132,7 +148,7 @@ fn visit_from_afar(network: &Network) {
         }
     };
     refuses(&start("--listeners PLAINTEXT://127.0.0.1:9092"), "takes no clients at this address");
-    let (flags, _) = secured(&dir);
+    let (flags, ..) = secured(&dir);
     refuses(&start(&flags), "password would cross the network");
     let meant = start(&format!("{flags} --insecure"));
     wait_until("the login works", PATIENCE, || Browser::at(&meant).log_in("admin", "pw") == 200);

@@ -6,8 +6,7 @@ use std::time::Instant;
 use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
-use super::{Form, Result, Visitor, cut, fitting};
-use crate::cli::cluster::Cluster;
+use super::{Form, Problem, Result, Visitor, cut, fitting};
 use crate::cli::group::consumer_group::group;
 use crate::cli::group::coordinator::{Committed, committed};
 use crate::cli::group::list::{ListArgs, groups_of_all};
@@ -23,6 +22,12 @@ type Partition = (TopicName, i32);
 
 /// The groups that fit the filter. The lag is null for those that there was no time for.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    // Without a majority, brokers that are down are named too, and each would be waited for.
+    let named = visitor.cluster.metadata(Some(&[]))?.brokers;
+    let up = visitor.brokers_up();
+    if named.iter().any(|broker| !up.contains(&broker.node_id)) {
+        return Err(Problem::Unavailable("this node reaches no majority of its cluster".into()));
+    }
     let (cluster, fits) = (&mut visitor.cluster, form.filter());
     let listed = groups_of_all(cluster, &ListArgs::default())?.into_iter();
     let states: BTreeMap<_, _> = listed.map(|(_, it)| (it.group_id.0, it.group_state)).collect();
@@ -40,7 +45,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let problem =
         (all.len() < groups.len()).then_some("there are too many offsets: use the filter");
     all.resize_with(groups.len(), Committed::new);
-    let ends = ends(cluster, all.iter().flat_map(Committed::keys))?;
+    let ends = ends(visitor, all.iter().flat_map(Committed::keys))?;
     let rows = groups.iter().zip(&all).map(|((id, state), committed)| {
         let topics: BTreeSet<&str> = committed.keys().map(|(topic, _)| topic.as_str()).collect();
         json!({
@@ -64,7 +69,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let owned = owned.flat_map(|(at, it)| it.partitions.iter().map(move |key| (key, Some(at))));
     let mut owners: BTreeMap<_, _> = committed.keys().map(|key| (key, None)).collect();
     owners.extend(owned.take(PAGE_PARTITIONS_MAX));
-    let ends = ends(cluster, owners.keys().copied())?;
+    let ends = ends(visitor, owners.keys().copied())?;
     let mut owners: Vec<_> = owners.into_iter().collect();
     owners.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
     let omitted = cut(&mut owners, PAGE_ROWS_MAX);
@@ -92,11 +97,11 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }))
 }
 
-fn ends<'a>(cluster: &mut Cluster, of: impl Iterator<Item = &'a Partition>) -> Result<Offsets> {
+fn ends<'a>(visitor: &mut Visitor<'_>, of: impl Iterator<Item = &'a Partition>) -> Result<Offsets> {
     let names: BTreeSet<&str> = of.map(|(topic, _)| topic.as_str()).collect();
     let names: Vec<String> = names.into_iter().take(PAGE_ROWS_MAX).map(str::to_owned).collect();
-    let topics = cluster.metadata(Some(&names))?.topics;
-    Ok(offsets(cluster, &topics[..fitting(&topics)]))
+    let topics = visitor.topics(Some(&names))?;
+    Ok(offsets(&mut visitor.cluster, &topics[..fitting(&topics)]))
 }
 
 fn known<'a>(ends: &'a Offsets, partition: &Partition) -> Option<&'a Ends> {

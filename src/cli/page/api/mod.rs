@@ -5,6 +5,7 @@ mod nodes;
 mod records;
 mod topics;
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -64,7 +65,7 @@ impl<'a> Visitor<'a> {
         self.described.cluster_authorized_operations & (1 << Operation::Describe.code()) != 0
     }
 
-    /// The only data that doesn't come over the visitor's connections, so the right is checked here.
+    /// Only these don't come over the visitor's connections, so the right is checked here.
     fn pulses(&self) -> Result<ByNode> {
         Ok(if self.may_describe_cluster() { (self.pulses)()? } else { ByNode::new() })
     }
@@ -73,10 +74,27 @@ impl<'a> Visitor<'a> {
         (at - self.epoch).as_secs_f64()
     }
 
+    fn brokers_up(&self) -> BTreeSet<i32> {
+        self.described.brokers.iter().filter(|it| !it.is_fenced).map(|it| *it.broker_id).collect()
+    }
+
+    /// These topics, or all. A cluster without a majority still names a leader that is down. It
+    /// counts as none here, so that nothing waits for it.
+    fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<MetadataResponseTopic>> {
+        let up = self.brokers_up();
+        let mut topics = self.cluster.metadata(names)?.topics;
+        for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            if !up.contains(&partition.leader_id) {
+                partition.leader_id.0 = -1;
+            }
+        }
+        Ok(topics)
+    }
+
     /// The topic that a query names, with its partitions in order.
     fn topic(&mut self, form: &Form) -> Result<MetadataResponseTopic> {
         let missing = || Problem::Missing("there is no such topic".into());
-        let mut topics = self.cluster.metadata(Some(&[form.text("topic").to_owned()]))?.topics;
+        let mut topics = self.topics(Some(&[form.text("topic").to_owned()]))?;
         let mut topic = topics.pop().ok_or_else(missing)?;
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         match ErrorCode(topic.error_code) {

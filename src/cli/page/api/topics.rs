@@ -47,7 +47,7 @@ impl Measured {
 
 /// The topics that fit the filter. A sum is null if one of its partitions is unknown.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (mut topics, fits) = (visitor.cluster.metadata(None)?.topics, form.filter());
+    let (mut topics, fits) = (visitor.topics(None)?, form.filter());
     topics.retain(|topic| fits(&name(topic)));
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     let max = fitting(&topics).min(PAGE_ROWS_MAX);

@@ -17,11 +17,11 @@ function picture(kind, width, height, paths) {
 /** A small line from zero to the largest sample. */
 export function sparkline(samples) {
   const known = samples.filter((sample) => sample != null);
-  const [top, left] = [Math.max(1, ...known), SAMPLES - known.length];
-  const points = known.map((sample, at) => `${left + at},${(19 - (18 * sample) / top).toFixed(1)}`);
+  const [top, width] = [Math.max(1, ...known), Math.max(0, known.length - 1)];
+  const points = known.map((sample, at) => `${at},${(19 - (18 * sample) / top).toFixed(1)}`);
   const line = svg("polyline", { points: points.join(" ") });
-  const area = svg("polygon", { points: [`${left},20`, ...points, `${SAMPLES - 1},20`].join(" ") });
-  return picture("sparkline", SAMPLES - 1, 20, [area, line]);
+  const area = svg("polygon", { points: ["0,20", ...points, `${width},20`].join(" ") });
+  return picture("sparkline", width, 20, [area, line]);
 }
 
 /** A column for each sample and a row for each bucket, from 1 µs up to 10^`decades` µs. */

@@ -82,7 +82,10 @@ export class Table {
     this.#page = Math.max(0, Math.min(page, Math.ceil(rows.length / pageRows) - 1));
     const first = this.#page * pageRows;
     const end = Math.min(first + pageRows, rows.length);
-    const cells = (row) => columns.map(({ cell, style }) => h("td", { class: style }, cell(row)));
+    const cells = (row) =>
+      columns.map(({ title, cell, style }) =>
+        h("td", { class: style, "data-title": title }, cell(row)),
+      );
     patch(
       this.#body,
       rows.slice(first, end).map((row) => h("tr", {}, cells(row))),

@@ -64,8 +64,7 @@ export function latency() {
       panels,
       stages.map((stage) => panel(stage, decades)),
     );
-    const legend =
-      "A column for each refresh, the newest at the right. Stronger colour means more requests.";
+    const legend = "Produce requests, the newest at the right. Stronger colour means more of them.";
     say(note, longest > 0 ? legend : "The pictures fill as records are produced.");
   }
 
@@ -79,5 +78,5 @@ export function latency() {
     draw();
   }
 
-  return { element: card("Produce latency by stage", node, panels, note), show };
+  return { element: card("Latency by stage", node, panels, note), show };
 }

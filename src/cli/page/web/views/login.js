@@ -32,7 +32,10 @@ export function login(mechanisms) {
   function submit(event) {
     event.preventDefault();
     say(alert, "");
-    logIn(new FormData(event.target)).catch((error) => say(alert, sentence(error.message)));
+    logIn(new FormData(event.target)).catch((error) => {
+      // Kafka's error code, in brackets at the end, tells a visitor nothing more.
+      say(alert, sentence(error.message.split(" (SASL_")[0]));
+    });
   }
 
   adapt();

@@ -18,8 +18,8 @@ const COLUMNS = [
   { title: "Node", key: "node", cell: (row) => row.node },
   { title: "State", cell: state },
   { title: "Address", cell: (row) => visible(row.address) },
-  { title: "Release", cell: (row) => visible(row.pulse?.release ?? UNKNOWN), style: "wide" },
-  numbers("Shards", "shards", count, "wide"),
+  { title: "Release", cell: (row) => visible(row.pulse?.release ?? UNKNOWN) },
+  numbers("Shards", "shards"),
   figure("Groups led", ({ pulse }) => pulse && `${pulse.led} of ${pulse.groups}`),
   figure("Clients", ({ pulse }) => count(pulse?.connections)),
   numbers("Produced", "produced", speed),
@@ -35,6 +35,7 @@ export function nodeProblem({ rows }) {
 
 export function nodes(_, signal) {
   const table = new Table({ title: "Nodes", columns: COLUMNS, empty: "No node is known yet." });
+  table.element.classList.add("stacked");
   const addRates = nodeRates();
   const alert = poll(signal, async () => {
     const answer = await get("nodes", { disks: true }, signal);

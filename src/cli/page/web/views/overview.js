@@ -30,7 +30,7 @@ function tiles({ cluster, topics, records, produced, fetched }) {
     tile(
       "Nodes up",
       `${up} of ${up + down}`,
-      down ? badge(`${down} down`, "bad") : muted(visible(cluster.cluster)),
+      down ? badge(`${down} down`, "bad") : muted(`cluster ${visible(cluster.cluster)}`),
     ),
   ];
 }
