@@ -6,8 +6,8 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 seconds=${1:-5}
 command -v strace >/dev/null || { echo "strace isn't installed: apt-get install strace" >&2; exit 2; }
-cargo build --release --quiet -p hutong -p hutong-load
-bin=${CARGO_TARGET_DIR:-target}/release
+cargo build --profile dist --quiet -p hutong -p hutong-load
+bin=${CARGO_TARGET_DIR:-target}/dist
 data=$(mktemp -d)
 broker='' load=''
 stop() {

@@ -4,8 +4,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 seconds=${1:-5}
-cargo build --release -p hutong -p hutong-load
-bin=${CARGO_TARGET_DIR:-target}/release
+# shellcheck source=benches/built.sh
+source benches/built.sh
 data=$(mktemp -d)
 broker=
 stop() {

@@ -18,7 +18,7 @@ impl Tools {
     /// names a broker, that one is taken, with the tools beside it.
     ///
     /// # Errors
-    /// A sentence: they can't be built, or this program itself isn't a release build.
+    /// A sentence: they can't be built.
     pub fn build() -> anyhow::Result<Tools> {
         if let Some(broker) = std::env::var_os("HUTONG_BIN").filter(|name| !name.is_empty()) {
             let broker = std::path::absolute(broker).context("HUTONG_BIN names no file")?;
@@ -26,12 +26,9 @@ impl Tools {
             return Ok(Tools { folder, are_of_tree: false });
         }
         let me = std::env::current_exe().context("can't tell where this program is")?;
-        let folder = me.parent().context("a program lies in a folder")?.to_owned();
-        if cfg!(debug_assertions) {
-            bail!("a dev build would measure dev builds: cargo run --release -p hutong-compare");
-        }
+        let folder = me.parent().context("a program lies in a folder")?.with_file_name("dist");
         let status = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["build", "--release", "--quiet"])
+            .args(["build", "--profile", "dist", "--quiet"])
             .args(["-p", "hutong", "-p", "hutong-load", "-p", "hutong-hist"])
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .status()
