@@ -1,0 +1,214 @@
+//! What goes wrong on a disk: failed and torn writes, crashes, flipped bits, and broken promises.
+
+use hutong::limits::ENTRY_ALIGN_BYTES;
+use hutong::model::ids::GroupId;
+use hutong::journal::format::ENTRY_HEADER_BYTES;
+use hutong::journal::page::{MemoryPage, Page};
+use hutong::model::position::Position;
+use hutong::shard::input::{Input, IoFailure};
+
+use crate::dense::files::DenseFiles;
+use crate::lie::Lie;
+use crate::random::Random;
+use crate::disk::{Disk, Done, Journal, Operation};
+
+/// The unit that a disk writes atomically.
+const SECTOR_BYTES: usize = 512;
+
+impl Disk {
+    /// Reports a journal write before it is done, if the disk lies about that.
+    pub fn early_report(&mut self, operation: u64) -> Option<Done> {
+        if self.lie != Lie::AcknowledgesEarly {
+            return None;
+        }
+        match self.operations.get(&operation)? {
+            Operation::Journal(journal) => {
+                let (group, write) = (journal.group, journal.write);
+                Some(Done { group, input: Input::JournalWritten { group, write, result: Ok(()) } })
+            }
+            _ => None,
+        }
+    }
+
+    /// Lets an operation fail, which may leave a partial write. `None` if the operation can't fail
+    /// or isn't reported.
+    pub fn fail(&mut self, operation: u64, random: &mut Random) -> Option<Done> {
+        if self.operations.get(&operation)?.is_silent() {
+            return self.complete(operation, false);
+        }
+        if self.helper.front() == Some(&operation) {
+            self.helper.pop_front();
+        }
+        let error = || IoFailure::Failed("input/output error".to_string());
+        let (group, input) = match self.operations.remove(&operation)? {
+            Operation::Journal(journal) => {
+                let (group, write) = (journal.group, journal.write);
+                self.tear(&journal, random);
+                (group, Input::JournalWritten { group, write, result: Err(error()) })
+            }
+            Operation::Vote { group, at, page } => {
+                self.tear_vote(group, at, &page, random);
+                (group, Input::VoteWritten { group, result: Err(error()) })
+            }
+            Operation::Read { group, read, .. } => {
+                (group, Input::JournalRead { group, read, result: Err(error()) })
+            }
+            Operation::Checkpoint { group, position, .. } => {
+                (group, Input::CheckpointWritten { group, position, result: Err(error()) })
+            }
+            Operation::Create { group, segment, .. } => {
+                (group, Input::SegmentCreated { group, segment, result: Err(error()) })
+            }
+            Operation::CreateGroup { group, .. } => {
+                (group, Input::GroupCreated { group, result: Err(error()) })
+            }
+            Operation::Mark { group, level } => {
+                (group, Input::DirectoryMarked { level, result: Err(error()) })
+            }
+            silent => unreachable!("{silent:?} was looked at before"),
+        };
+        Some(Done { group, input })
+    }
+
+    /// The node is killed. Each operation in progress is completed, lost, or done in part.
+    pub fn crash(&mut self, random: &mut Random) {
+        let mut helper_goes_on = true;
+        // Sometimes all operations have the same fate, and sometimes each has its own. Both must be
+        // survived.
+        let fate = random.below(4);
+        for (_, operation) in std::mem::take(&mut self.operations) {
+            let done = match fate {
+                0 => false,
+                1 => true,
+                _ => random.chance(50),
+            };
+            match operation {
+                Operation::Journal(journal) if done => {
+                    self.apply_journal(&journal);
+                }
+                Operation::Journal(journal) if random.chance(60) => self.tear(&journal, random),
+                Operation::Journal(_) | Operation::Read { .. } => {}
+                Operation::Vote { group, at, page, .. } => self.tear_vote(group, at, &page, random),
+                Operation::Checkpoint { group, bytes, .. } if done => {
+                    self.files(group).checkpoint = Some(bytes.to_vec());
+                }
+                Operation::Checkpoint { .. } => {}
+                Operation::Mark { level, .. } if done => self.mark(level),
+                Operation::Mark { .. } => {}
+                Operation::Create { .. }
+                | Operation::Remove { .. }
+                | Operation::CreateGroup { .. }
+                | Operation::RemoveGroup { .. }
+                | Operation::Remember { .. } => {
+                    helper_goes_on &= done;
+                    if helper_goes_on {
+                        self.carry_out(operation, false);
+                    }
+                }
+            }
+        }
+        self.helper.clear();
+        self.break_promise(random);
+    }
+
+    fn tear(&mut self, journal: &Journal, random: &mut Random) {
+        let new = journal.page.bytes();
+        let file = self.files(journal.group).segments.get_mut(&journal.segment.0);
+        let Some(file) = file else { return };
+        let mut torn = vec![0; new.len()];
+        file.read(journal.at, &mut torn);
+        let sectors = (new.len() / SECTOR_BYTES) as u64;
+        let (low, high) = (random.below(sectors), random.below(sectors));
+        let shape = random.below(4);
+        for (number, (old, new)) in
+            (0..).zip(torn.chunks_mut(SECTOR_BYTES).zip(new.chunks(SECTOR_BYTES)))
+        {
+            let written = match shape {
+                0 => number < low,
+                1 => number > low,
+                2 => number < low.min(high) || number > low.max(high),
+                _ => random.chance(50),
+            };
+            if written {
+                old.copy_from_slice(new);
+            }
+        }
+        file.write(journal.at, &MemoryPage::from(torn));
+    }
+
+    fn tear_vote(&mut self, group: GroupId, at: u64, page: &MemoryPage, random: &mut Random) {
+        let bytes = match random.below(3) {
+            0 => return,
+            1 => page.bytes(),
+            _ => &page.bytes()[..SECTOR_BYTES * random.between(0, 7) as usize],
+        };
+        let bytes = bytes.to_vec();
+        self.apply_vote(group, at, &bytes);
+    }
+
+    fn break_promise(&mut self, random: &mut Random) {
+        match self.lie {
+            Lie::DropsWritten | Lie::TearsWritten => {
+                let Some(journal) = self.last_reported.take() else { return };
+                let Some(file) = self.files(journal.group).segments.get_mut(&journal.segment.0)
+                else {
+                    return;
+                };
+                file.write(journal.at, &MemoryPage::from(journal.before.clone()));
+                if self.lie == Lie::TearsWritten {
+                    self.tear(&journal, random);
+                }
+            }
+            Lie::LosesSegment => {
+                for files in self.groups.values_mut() {
+                    files.segments.pop_last();
+                }
+            }
+            Lie::ForgetsVote => {
+                for files in self.groups.values_mut() {
+                    files.vote.clear();
+                }
+            }
+            _ => {}
+        }
+        self.last_reported = None;
+    }
+
+    /// Flips a bit in old data, somewhere in these bytes of a journal. Returns false if the segment
+    /// doesn't exist any more.
+    pub fn rot(
+        &mut self,
+        group: GroupId,
+        position: Position,
+        bytes: u32,
+        random: &mut Random,
+    ) -> bool {
+        let (segment, at) = (position.0 / self.segment_bytes, position.0 % self.segment_bytes);
+        let Some(file) = self.files(group).segments.get_mut(&segment) else { return false };
+        // The header is small, but damage to it matters most, above all to the entry's size. So it
+        // is hit often.
+        let byte = match random.below(3) {
+            0 => 8 + random.below(4),
+            1 => random.below(ENTRY_HEADER_BYTES as u64),
+            _ => random.below(u64::from(bytes)),
+        };
+        let bit = random.below(8);
+        let align = ENTRY_ALIGN_BYTES as u64;
+        let block = (at + byte) / align * align;
+        let mut found = vec![0; ENTRY_ALIGN_BYTES];
+        file.read(block, &mut found);
+        found[(at + byte - block) as usize] ^= 1 << bit;
+        file.write(block, &MemoryPage::from(found));
+        true
+    }
+
+    /// Loses all data and all operations in progress.
+    pub fn wipe(&mut self) {
+        self.groups.clear();
+        self.dense = DenseFiles::default();
+        self.known_nodes.clear();
+        self.operations.clear();
+        self.helper.clear();
+        self.last_reported = None;
+    }
+}

@@ -1,0 +1,256 @@
+//! The disk: it completes operations late and out of order, and after a crash it only keeps what it
+//! has promised.
+//!
+//! A write that was reported as complete is on disk for good. After any other write, including a
+//! failed one, each 512-byte sector may be old or new. Segments and checkpoints are renamed into
+//! place, so they appear completely or not at all. A [`Lie`] breaks these promises on purpose, to
+//! test the checkers.
+
+mod begin;
+mod complete;
+mod faults;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use hutong::journal::page::MemoryPage;
+use hutong::journal::source::{GroupFiles, SegmentSource};
+use hutong::model::ids::{DenseId, GroupId, ReadId, SegmentId, WriteId};
+use hutong::model::position::Position;
+use hutong::model::release::Level;
+use hutong::shard::NodeAddress;
+use hutong::shard::input::Input;
+use hutong::shard::log::checkpoint;
+use hutong::shard::log::marker::is_marker;
+
+use crate::dense::files::DenseFiles;
+use crate::lie::Lie;
+use crate::segment::Segment;
+
+/// All files of a node.
+#[derive(Debug)]
+pub struct Disk {
+    segment_bytes: u64,
+    groups: BTreeMap<u32, Files>,
+    pub dense: DenseFiles,
+    /// The nodes of the cluster, as this node last stored them.
+    known_nodes: Vec<NodeAddress>,
+    /// The level that the data directory is marked for.
+    marked: Level,
+    operations: BTreeMap<u64, Operation>,
+    next_operation: u64,
+    /// Operations that a single helper thread carries out in order. Other operations run in
+    /// parallel.
+    helper: VecDeque<u64>,
+    lie: Lie,
+    /// The last journal write that was reported as complete, with the data that it has replaced.
+    last_reported: Option<Journal>,
+}
+
+#[derive(Debug, Default)]
+struct Files {
+    segments: BTreeMap<u64, Segment>,
+    /// Removed segments with their former numbers.
+    spares: VecDeque<(u64, Segment)>,
+    vote: Vec<u8>,
+    checkpoint: Option<Vec<u8>>,
+    /// Whether other nodes hold the group now, so that only its vote is left.
+    is_gone: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Journal {
+    group: GroupId,
+    write: WriteId,
+    segment: SegmentId,
+    at: u64,
+    page: MemoryPage,
+    before: Vec<u8>,
+}
+
+#[derive(Debug)]
+enum Operation {
+    Journal(Journal),
+    Vote {
+        group: GroupId,
+        at: u64,
+        page: MemoryPage,
+    },
+    Read {
+        group: GroupId,
+        read: ReadId,
+        segment: SegmentId,
+        at: u64,
+        bytes: usize,
+    },
+    Checkpoint {
+        group: GroupId,
+        position: Position,
+        bytes: Bytes,
+    },
+    Create {
+        group: GroupId,
+        segment: SegmentId,
+        header: Bytes,
+    },
+    Remove {
+        group: GroupId,
+        segment: SegmentId,
+    },
+    CreateGroup {
+        group: GroupId,
+        checkpoint: Bytes,
+    },
+    RemoveGroup {
+        group: GroupId,
+        checkpoint: Bytes,
+    },
+    Remember {
+        nodes: Vec<NodeAddress>,
+    },
+    /// The shard that runs this group has asked for it.
+    Mark {
+        group: GroupId,
+        level: Level,
+    },
+}
+
+impl Operation {
+    /// Whether its completion isn't reported.
+    fn is_silent(&self) -> bool {
+        use Operation::{Remember, Remove, RemoveGroup};
+        matches!(self, Remove { .. } | RemoveGroup { .. } | Remember { .. })
+    }
+}
+
+/// The input that reports a completed operation.
+#[derive(Debug)]
+pub struct Done {
+    pub group: GroupId,
+    pub input: Input<MemoryPage>,
+}
+
+impl Disk {
+    /// An empty disk.
+    pub fn new(segment_bytes: u64, groups: impl Iterator<Item = u32>, lie: Lie) -> Disk {
+        Disk {
+            segment_bytes,
+            groups: groups.map(|group| (group, Files::default())).collect(),
+            dense: DenseFiles::default(),
+            known_nodes: Vec::new(),
+            marked: Level::FIRST,
+            operations: BTreeMap::new(),
+            next_operation: 0,
+            helper: VecDeque::new(),
+            lie,
+            last_reported: None,
+        }
+    }
+
+    fn files(&mut self, group: GroupId) -> &mut Files {
+        self.groups.get_mut(&group.0).expect("a group of this node")
+    }
+
+    /// Marks the disk for a level, unless it is already marked for a later one.
+    pub fn mark(&mut self, level: Level) {
+        self.marked = level.max(self.marked);
+    }
+
+    /// The level that the disk is marked for.
+    pub fn marked(&self) -> Level {
+        self.marked
+    }
+
+    /// The groups that this node has.
+    pub fn groups_here(&self) -> impl Iterator<Item = GroupId> + use<'_> {
+        let here = self.groups.iter().filter(|(_, files)| !files.is_gone);
+        here.map(|(group, _)| GroupId(*group))
+    }
+
+    /// The stored nodes of the cluster. The list is empty if none were ever stored.
+    pub fn known_nodes(&self) -> &[NodeAddress] {
+        &self.known_nodes
+    }
+
+    /// Adds groups without any data.
+    pub fn begin_with(&mut self, groups: &[GroupId]) {
+        self.groups.extend(groups.iter().map(|group| (group.0, Files::default())));
+    }
+
+    /// Whether any group has no segment at all.
+    pub fn lacks_segments(&self) -> bool {
+        self.groups.values().any(|files| !files.is_gone && files.segments.is_empty())
+    }
+
+    /// Writes an entry at once and for good, because the node's process doesn't run yet.
+    pub fn mend(&mut self, group: GroupId, segment: SegmentId, at: u64, bytes: &[u8]) {
+        if let Some(file) = self.files(group).segments.get_mut(&segment.0) {
+            file.write(at, &MemoryPage::from(bytes.to_vec()));
+        }
+    }
+
+    /// The entry at a position, if there is a complete one.
+    pub fn entry(&self, group: GroupId, position: Position) -> Option<Vec<u8>> {
+        let (segment, at) = (position.0 / self.segment_bytes, position.0 % self.segment_bytes);
+        self.groups.get(&group.0)?.segments.get(&segment)?.entry(at, position)
+    }
+
+    /// The position from which a start reads a group's journal.
+    pub fn read_from(&self, group: GroupId) -> Position {
+        let checkpoint = self.groups.get(&group.0).and_then(|files| files.checkpoint.as_ref());
+        let decoded = checkpoint.and_then(|bytes| checkpoint::decode(bytes).ok());
+        decoded.map_or(Position(0), |checkpoint| checkpoint.applied.end)
+    }
+
+    /// Whether a group's journal was discarded, and the snapshot for it isn't complete yet.
+    pub fn is_given_up(&self, group: GroupId) -> bool {
+        let checkpoint = self.groups.get(&group.0).and_then(|files| files.checkpoint.as_ref());
+        checkpoint.is_some_and(|bytes| is_marker(bytes))
+    }
+
+    /// The files of a group that a start finds.
+    pub fn group_files(&self, group: GroupId) -> GroupFiles {
+        let files = &self.groups[&group.0];
+        GroupFiles {
+            segments: files.segments.keys().copied().map(SegmentId).collect(),
+            dense: self.dense.list(group),
+            vote: files.vote.clone(),
+            checkpoint: files.checkpoint.clone(),
+            ..GroupFiles::new(group)
+        }
+    }
+
+    /// The number of operations in progress.
+    pub fn operations(&self) -> usize {
+        self.operations.len()
+    }
+}
+
+impl SegmentSource for Disk {
+    fn read(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        let file = self.files(group).segments.get(&segment.0).ok_or("no such file")?;
+        file.read(at, into);
+        Ok(())
+    }
+
+    fn read_dense(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        self.dense.read((group, file), at, into)
+    }
+
+    /// Small enough for a CPU's cache, because most of the data is zeros.
+    fn window_bytes(&self) -> u64 {
+        256 << 10
+    }
+}
