@@ -28,6 +28,7 @@
 //! so it asks them what they lack and gives them that (`give_held`).
 
 use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES};
+use crate::journal::reader::{Behind, scan};
 use crate::journal::recovery::Truncation;
 use crate::journal::segments::Segments;
 use crate::journal::source::SegmentSource;
@@ -311,23 +312,24 @@ pub fn held(
     place: JournalPlace,
 ) -> Option<(Position, Vec<u8>)> {
     let layout = layout(segment_bytes);
-    let group = place.group;
+    let follows =
+        |it: &EntryHead| place.previous_crc.is_none_or(|crc| crc == it.header.previous_crc);
     let places = places_behind(&layout, place.at);
     let places = &places[..1 + usize::from(place.previous_crc.is_some())];
     places.iter().find_map(|&position| {
         let (segment, byte) = layout.locate(position);
-        let mut read = |bytes: usize| {
-            let mut into = vec![0; bytes];
-            let fits = byte + bytes as u64 <= segment_bytes;
-            (fits && source.read(group, segment, byte, &mut into).is_ok()).then_some(into)
-        };
-        let head = read(ENTRY_ALIGN_BYTES).and_then(|block| EntryHead::read(&block, position))?;
-        let follows = place.previous_crc.is_none_or(|crc| crc == head.header.previous_crc);
-        if head.entry_bytes() > ENTRY_BYTES_MAX || !follows {
-            return None;
+        let room = (segment_bytes - byte).min(ENTRY_BYTES_MAX as u64);
+        let until = Position(position.0.checked_add(room)?);
+        // A `Window` would read ahead, and fail at a bad sector behind the entry.
+        let mut bytes = Vec::new();
+        loop {
+            match scan(&bytes, position, until, follows) {
+                (end, _) if end > position => return Some((position, bytes)),
+                (_, Behind::More(needed)) if needed as u64 <= room => bytes.resize(needed, 0),
+                _ => return None,
+            }
+            source.read(place.group, segment, byte, &mut bytes).ok()?;
         }
-        let bytes = read(head.entry_bytes())?;
-        Entry::read(&bytes, position).is_some().then_some((position, bytes))
     })
 }
 
