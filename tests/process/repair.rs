@@ -167,6 +167,7 @@ fn the_scrub_of_a_node_that_comes_back_mends_what_has_rotted() {
     let (said, code) = verify(&[&away_dir, "--against", &other]);
     assert_eq!(code, 0, "{said}");
     assert_eq!(said.matches("are equal, positions 4096 to").count(), 3, "{said}");
+    assert!(said.contains("Only journal entries were compared"), "{said}");
     for number in [5, 20, 21] {
         flip(&find(&nodes.all[away].data_dir(), number));
     }
@@ -233,6 +234,7 @@ fn what_can_not_be_compared_is_told_in_a_sentence() {
     let address = broker.address();
     let (said, code) = verify(&["--node", &address, "--against", &address]);
     assert_eq!(code, 0, "a node is equal to itself: {said}");
+    assert!(said.contains("Only journal entries were compared"), "{said}");
     let stranger = Broker::start(1, &[]);
     let (said, code) = verify(&["--node", &address, "--against", &stranger.address()]);
     assert_eq!((code, said.lines().count()), (1, 1), "{said}");

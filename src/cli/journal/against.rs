@@ -17,6 +17,11 @@ use crate::model::position::Position;
 use crate::runtime::journal_client::JournalClient;
 use crate::shard::peers::repair_wire::{EntrySum, JournalPlace};
 
+/// The last lines of a comparison. Without them, "equal" would seem to cover all stored records.
+pub const SCOPE: &str = "Only journal entries were compared. Settled records were not: each node \
+                         settles and compacts by itself.\n\
+                         'hutong journal verify DIR' checks those of a stopped node.\n";
+
 /// Connects to the node at an address that the user has typed. The node must belong to the cluster
 /// with this id, unless the id is empty.
 ///
@@ -216,7 +221,7 @@ impl Compared {
             (Some(from), _) => {
                 format!("entries {entries} are equal, positions {from} to {equal_to}")
             }
-            (None, _) => "there is nothing that both have".to_owned(),
+            (None, _) => "there is no entry that both have".to_owned(),
         };
         let told = match &self.verdict {
             Verdict::Equal => same,
@@ -254,6 +259,7 @@ impl Compared {
         };
         json!({
             "against": self.against,
+            "compared": "journal entries",
             "verdict": verdict,
             "entries": self.entries,
             "from": self.from.map(|position| position.0),

@@ -6,8 +6,8 @@ use super::super::output::{human_bytes, human_count};
 use super::inspect::{full_name, topic_partition};
 use super::settled::{Settled, missing_to_text};
 use super::walk::BadPlace;
+use crate::dense::Block;
 use crate::dense::shelf::Flaw;
-use crate::dense::{Block, Directory};
 use crate::journal::source::SegmentSource;
 use crate::kafka::record_batch;
 use crate::model::ids::{DenseId, PartitionKey};
@@ -53,21 +53,21 @@ impl Blocks {
     ) -> Blocks {
         let files = &settled.state.files;
         let mut all = Blocks { shown: only.map(|_| Vec::new()), ..Blocks::default() };
-        let mut extent = Vec::new();
-        for &(file, bytes) in files.dense.iter().filter(|it| only.is_none_or(|only| only == it.0)) {
+        let is_wanted = |file| only.is_none_or(|only| only == file);
+        for (_, bytes) in files.dense.iter().filter(|(file, _)| is_wanted(*file)) {
             all.files += 1;
             all.bytes += bytes;
-            let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
-            // The shelf knows already what is wrong with a directory.
-            let Ok(directory) = Directory::read(files.group, file, bytes, &mut read) else {
-                continue;
-            };
-            for (key, block) in directory.blocks {
-                let (at, bytes) = block.extent();
-                extent.resize(bytes, 0);
-                let checked = read(at, &mut extent).and_then(|()| check(key, &block, &extent));
-                all.add(settled, (key, block), checked.map(|()| &extent[..]));
+        }
+        let mut extent = Vec::new();
+        for &(key, block) in settled.written.iter().filter(|(_, block)| is_wanted(block.file)) {
+            let (at, bytes) = block.extent();
+            extent.resize(bytes, 0);
+            let read = source.read_dense(files.group, block.file, at, &mut extent);
+            let checked = read.and_then(|()| check(key, &block, &extent));
+            if checked.is_err() {
+                settled.shelf.set_flaw(key, &block, Flaw::Rotten);
             }
+            all.add(settled, (key, block), checked.map(|()| &extent[..]));
         }
         all.missing = settled.missing_to_json();
         all.bad = all.bad.or_else(|| settled.problem());
@@ -76,14 +76,12 @@ impl Blocks {
 
     fn add(
         &mut self,
-        settled: &mut Settled<'_>,
+        settled: &Settled<'_>,
         (key, block): (PartitionKey, Block),
         extent: Result<&[u8], String>,
     ) {
         self.blocks += 1;
-        let near = settled.shelf.blocks_from(key, block.first).iter();
-        let near = near.take_while(|it| it.first < block.next);
-        let needed: Vec<Block> = near.filter(|it| it.place() == block.place()).copied().collect();
+        let needed: Vec<&Block> = settled.shelf.parts_of(key, &block).collect();
         let (first, last, mut held) = (block.first.0, block.next.0 - 1, None::<Count>);
         match extent {
             Ok(extent) => {
@@ -92,7 +90,6 @@ impl Blocks {
             }
             Err(why) => {
                 self.damaged += 1;
-                settled.shelf.set_flaw(key, &block, Flaw::Rotten);
                 let (name, at) = (full_name(settled.catalog, key), block.at);
                 let harm = if needed.is_empty() { "; it is no longer needed" } else { "" };
                 let what = format!(

@@ -211,7 +211,7 @@ fn segments(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec<V
 }
 
 fn partitions(settled: &Settled<'_>, contents: &Contents) -> Vec<Value> {
-    let Settled { state, catalog, shelf } = settled;
+    let Settled { state, catalog, shelf, .. } = settled;
     let mut partitions = state.sorted_partitions();
     partitions.sort_by_key(|partition| topic_partition(catalog, partition.key));
     let described = partitions.into_iter().map(|partition| {

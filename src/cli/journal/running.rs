@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::super::FoundBad;
 use super::super::output::{print, print_json};
-use super::against::{Against, Compared, check_kept, connect};
+use super::against::{Against, Compared, SCOPE, check_kept, connect};
 use crate::cli::login::Login;
 use crate::model::ids::GroupId;
 use crate::model::position::Position;
@@ -41,7 +41,7 @@ pub fn compare(node: &str, against: &str, login: &Login, json: bool) -> Result<(
         let groups: Vec<Value> = walked.iter().map(Walked::to_json).collect();
         print_json(&json!({ "node": node, "ok": is_ok, "groups": groups }))?;
     } else {
-        print(&walked.iter().map(Walked::to_text).collect::<String>())?;
+        print(&(walked.iter().map(Walked::to_text).collect::<String>() + SCOPE))?;
     }
     if is_ok { Ok(()) } else { Err(FoundBad.into()) }
 }

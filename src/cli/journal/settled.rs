@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::inspect::{full_name, topic_partition};
 use super::stopped::GroupState;
 use super::walk::BadPlace;
-use crate::dense::{Class, Shelf};
+use crate::dense::{Block, Class, Shelf};
 use crate::journal::source::SegmentSource;
 use crate::metadata::Catalog;
 use crate::model::ids::PartitionKey;
@@ -19,6 +19,8 @@ pub struct Settled<'a> {
     pub catalog: &'a Catalog,
     /// Without the blocks that are no longer needed.
     pub shelf: Shelf,
+    /// All blocks, in the order in which they lie in the files.
+    pub written: Vec<(PartitionKey, Block)>,
 }
 
 impl<'a> Settled<'a> {
@@ -28,12 +30,13 @@ impl<'a> Settled<'a> {
         catalog: &'a Catalog,
         source: &mut dyn SegmentSource,
     ) -> Settled<'a> {
-        let mut shelf = Shelf::open(&state.files, source);
+        let mut written = Vec::new();
+        let mut shelf = Shelf::open_with(&state.files, source, |it| written.extend(&it.blocks));
         // Without its journal nobody knows where a group's partitions begin.
         if state.recovered.is_ok() {
             shelf.trim(|key| Some(state.partitions.by_key(key)?.log_start()));
         }
-        Settled { state, catalog, shelf }
+        Settled { state, catalog, shelf, written }
     }
 
     /// The offsets that neither the journal nor a block has.

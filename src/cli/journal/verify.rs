@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::super::FoundBad;
 use super::super::output::{human_bytes, human_count, print, print_json};
-use super::against::{Against, Compared, check_kept, connect};
+use super::against::{Against, Compared, SCOPE, check_kept, connect};
 use super::blocks::Blocks;
 use super::running;
 use super::settled::Settled;
@@ -123,7 +123,8 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
             "groups": groups,
         }))?;
     } else {
-        print(&checked.iter().map(Checked::to_text).collect::<String>())?;
+        let scope = if remote.is_some() { SCOPE } else { "" };
+        print(&(checked.iter().map(Checked::to_text).collect::<String>() + scope))?;
     }
     match checked.iter().all(Checked::is_ok) {
         true => Ok(()),
