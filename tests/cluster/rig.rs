@@ -59,6 +59,9 @@ struct Node {
     /// The writes in progress, the oldest first.
     writes: VecDeque<Output<MemoryPage>>,
     inputs: VecDeque<Input<MemoryPage>>,
+    /// Which outputs aren't carried out for now. They wait in `hanging`.
+    hangs: fn(&Output<MemoryPage>) -> bool,
+    hanging: Vec<Output<MemoryPage>>,
     cut_off: bool,
     /// How far its time of day is ahead of the other nodes'.
     ahead_ms: i64,
@@ -104,6 +107,8 @@ impl Node {
             segments_max: usize::MAX,
             writes: VecDeque::new(),
             inputs: VecDeque::new(),
+            hangs: |_| false,
+            hanging: Vec::new(),
             cut_off: false,
             ahead_ms: 0,
             log: Vec::new(),
@@ -328,6 +333,7 @@ impl Cluster {
         assert!(this.shard.is_none(), "it was killed");
         // Removes what is left if the node has stopped by itself.
         this.writes.clear();
+        this.hanging.clear();
         this.inputs.clear();
         let mut files = this.files();
         files.iter_mut().for_each(|files| files.wants_snapshot = wants_snapshot);
@@ -387,7 +393,15 @@ impl Cluster {
         self.nodes[node].disk_stalls = stalls;
     }
 
-    /// Sets how long a node's journal reads take.
+    /// Lets these outputs of a node hang, and all others continue.
+    pub fn hang(&mut self, node: usize, hangs: fn(&Output<MemoryPage>) -> bool) {
+        self.nodes[node].hangs = hangs;
+        for output in std::mem::take(&mut self.nodes[node].hanging) {
+            self.perform(node, output);
+        }
+    }
+
+    /// Sets how long a node's journal reads and jobs take.
     pub fn slow_reads(&mut self, node: usize, milliseconds: u64) {
         self.nodes[node].read_ms = milliseconds;
     }
@@ -405,6 +419,11 @@ impl Cluster {
     /// The dense files of group 0 on a node's disk.
     pub fn dense_files(&mut self, node: usize) -> &mut BTreeMap<DenseId, Vec<u8>> {
         &mut self.nodes[node].disk.dense
+    }
+
+    /// The number of segments of group 0 on a node's disk.
+    pub fn segment_count(&self, node: usize) -> u64 {
+        self.nodes[node].disk.segments.len() as u64
     }
 
     /// The number of groups on a node.
@@ -516,6 +535,7 @@ impl Cluster {
     fn perform(&mut self, node: usize, output: Output<MemoryPage>) {
         let this = &mut self.nodes[node];
         match output {
+            output if (this.hangs)(&output) => this.hanging.push(output),
             Output::WriteJournal { .. } | Output::MarkDirectory { .. } => {
                 this.writes.push_back(output);
             }
@@ -562,7 +582,8 @@ impl Cluster {
             }
             Output::Fatal { reason } => panic!("node {node}: {reason}"),
             output => {
-                let is_slow = matches!(output, Output::ReadJournal { .. }) && this.read_ms > 0;
+                let is_slow = matches!(output, Output::ReadJournal { .. } | Output::RunJob(_))
+                    && this.read_ms > 0;
                 let done = this.disk_of(group_of(&output)).perform(output);
                 match is_slow {
                     true => {

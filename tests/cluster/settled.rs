@@ -3,6 +3,8 @@
 use hutong::kafka::compact;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use hutong::limits::JOURNAL_TIMES_MAX;
+use hutong::shard::output::Output;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
 
@@ -101,6 +103,26 @@ fn a_journal_stays_short_and_small_files_are_merged() {
 }
 
 #[test]
+fn a_producer_that_is_faster_than_settling_is_slowed_and_loses_nothing() {
+    let mut cluster = cluster(1, &[]);
+    // A segment is filled in about 6 ms, and settled in 20 ms.
+    cluster.slow_reads(0, 20);
+    for offset in 0..400 {
+        assert_eq!(cluster.produce_value(0, "t", -1, &[b'x'; 16 << 10]), Outcome::At(offset));
+        // The others take a burst, or are prepared.
+        let segments = cluster.segment_count(0);
+        assert!(segments <= JOURNAL_TIMES_MAX + 16, "{segments} segments at offset {offset}");
+    }
+    assert_eq!(cluster.said(0, "faster than settling"), 1);
+    let asked_at = cluster.now_ms();
+    cluster.create_topic("other", 1);
+    assert!(cluster.now_ms() - asked_at <= 5);
+    cluster.run_ms(5000);
+    assert!(cluster.rests(0) && cluster.segment_count(0) <= 5);
+    assert_eq!(offsets(&mut cluster), Vec::from_iter(0..400));
+}
+
+#[test]
 fn retention_by_size_counts_settled_records() {
     let mut cluster = cluster(1, &[("retention.bytes", "107000")]);
     fill(&mut cluster, 1000);
@@ -192,6 +214,61 @@ fn an_old_file_does_not_bring_back_a_value_whose_tombstone_is_gone() {
     *cluster.dense_files(0) = old;
     bring_back(&mut cluster);
     assert_eq!(offsets(&mut cluster), [1, 149]);
+}
+
+/// That member would find the value in its journal again, if it lost a file and started anew.
+#[test]
+fn a_tombstone_stays_while_the_checkpoint_of_a_member_leads_to_its_value() {
+    for member in [0, 1] {
+        let mut cluster = cluster(3, COMPACTED);
+        cluster.hang(member, |output| matches!(output, Output::WriteCheckpoint { .. }));
+        put(&mut cluster, "deleted", true);
+        put(&mut cluster, "deleted", false);
+        // No segment gets full, so only the tombstone is a reason for a checkpoint.
+        fill(&mut cluster, 2);
+        cluster.run_ms(60_000);
+        assert_eq!(offsets(&mut cluster), [1, 2, 3], "member {member}");
+        cluster.hang(member, |_| false);
+        cluster.run_ms(30_000);
+        assert!(!offsets(&mut cluster).contains(&1), "member {member}");
+    }
+}
+
+/// Node 0 loses the file with a tombstone. The block before the gap may be rotten, too.
+fn no_value_is_served_before_a_gap(is_rotten: bool) {
+    // The lag keeps the files apart.
+    let mut cluster = cluster(3, &[COMPACTED[0], ("min.compaction.lag.ms", "3600000")]);
+    put(&mut cluster, "deleted", true);
+    fill(&mut cluster, 34);
+    put(&mut cluster, "deleted", false);
+    fill(&mut cluster, 64);
+    cluster.kill(0);
+    let files = cluster.dense_files(0);
+    let ids: Vec<_> = files.keys().copied().collect();
+    files.remove(&ids[2]);
+    files.get_mut(&ids[1]).unwrap()[7] ^= u8::from(is_rotten);
+    cluster.reconfigure(0, |config| config.scrub_bytes_per_second = 1 << 20);
+    // So nobody gives node 0 what it lacks.
+    (1..3).for_each(|other| cluster.hang(other, |output| matches!(output, Output::RunJob(_))));
+    bring_back(&mut cluster);
+    // The scrub only gets its turns between the questions.
+    cluster.run_ms(40_000);
+    assert_eq!(cluster.said(0, "damaged block in dense file"), usize::from(is_rotten));
+    assert_eq!(cluster.fetch(0, "t", 0), Outcome::Error(ErrorCode::KAFKA_STORAGE_ERROR));
+    assert_eq!(cluster.fetch(0, "t", 50), Outcome::At(100));
+    (1..3).for_each(|other| cluster.hang(other, |_| false));
+    cluster.run_ms(15_000);
+    assert_eq!(offsets(&mut cluster), Vec::from_iter(0..100));
+}
+
+#[test]
+fn compacted_records_before_a_lost_file_wait_until_it_is_replaced() {
+    no_value_is_served_before_a_gap(false);
+}
+
+#[test]
+fn a_rotten_block_does_not_hide_the_lost_file_behind_it() {
+    no_value_is_served_before_a_gap(true);
 }
 
 #[test]
