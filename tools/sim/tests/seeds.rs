@@ -31,7 +31,8 @@ fn all_pass_with(seeds: impl Iterator<Item = u64>, nodes: usize, settles: bool) 
 }
 
 /// Seeds that have probably never been run before. They depend on the source code, so each change
-/// leads to new ones. Without a change, they give the same results as before.
+/// leads to new ones. Without a change, they give the same results as before. A few are enough
+/// here, because `tests/full` runs two thousand seeds.
 fn fresh(count: u64) -> impl Iterator<Item = u64> {
     let mut source = DefaultHasher::new();
     let simulator = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -55,7 +56,7 @@ fn read(at: &Path, into: &mut DefaultHasher) {
 
 #[test]
 fn fixed_seeds_of_one_node_pass() {
-    all_pass(1..9, 1);
+    all_pass(1..5, 1);
 }
 
 #[test]
@@ -71,7 +72,7 @@ fn fixed_seeds_of_three_nodes_pass_and_do_everything_to_dense_files() {
 
 #[test]
 fn fixed_seeds_of_five_nodes_pass() {
-    all_pass(1..5, 5);
+    all_pass(1..3, 5);
 }
 
 #[test]
@@ -129,17 +130,17 @@ fn seeds_with_small_journals_that_once_found_something_pass() {
 
 #[test]
 fn fresh_seeds_of_one_node_pass() {
-    all_pass(fresh(9), 1);
+    all_pass(fresh(3), 1);
 }
 
 #[test]
 fn fresh_seeds_of_three_nodes_pass() {
-    all_pass(fresh(10), 3);
+    all_pass(fresh(3), 3);
 }
 
 #[test]
 fn fresh_seeds_of_five_nodes_pass() {
-    all_pass(fresh(2), 5);
+    all_pass(fresh(1), 5);
 }
 
 #[test]
