@@ -119,11 +119,10 @@ impl Host {
         (passed * RATE).div_ceil(u128::from(self.clock_rate)) as u64
     }
 
-    /// Ends all faults.
+    /// Ends all faults but a full disk.
     pub fn heal(&mut self, now: u64) {
         self.stalled_until = self.stalled_until.min(now);
         self.paused_until = self.paused_until.min(now);
-        self.full_until = 0;
         self.slow_until = 0;
         self.failing_until = 0;
     }

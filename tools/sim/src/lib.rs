@@ -14,7 +14,7 @@
 //! - `access` has the settings of runs with security.
 //! - `clients`, `replies` and `group_replies` are the load.
 //! - `checkers` has the rules that must always hold.
-//! - `lie` plants bugs, to test the checkers.
+//! - `lie` plants bugs, to test the checkers. `provoke` makes them show soon.
 
 pub mod access;
 pub mod carry;
@@ -32,6 +32,7 @@ pub mod membership;
 pub mod network;
 pub mod node;
 pub mod plan;
+mod provoke;
 pub mod random;
 mod releases;
 pub mod replies;

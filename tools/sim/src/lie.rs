@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use hutong::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
 use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::BatchHeader;
 use hutong::limits::FRAME_BYTES_MAX;
 use hutong::model::qos::Qos;
 use hutong::shard::peers::wire::Request;
@@ -74,6 +75,12 @@ pub enum Lie {
     NeverSettles,
     /// The shard takes new blocks for much older than they are, so they expire at once.
     BackdatesBlocks,
+    /// Segments leave no room for a dense file, so nothing is settled on a full disk.
+    KeepsNoReserve,
+    /// A compacted block begins with a batch that counts no records.
+    KeepsEmptyBatch,
+    /// A fetch of an offset that was compacted away brings nothing, instead of the next record.
+    StopsAtGap,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -105,6 +112,12 @@ pub fn on_the_way(lie: Lie, received: Bytes) -> Bytes {
 pub fn acks(lie: Lie, acks: i16) -> i16 {
     let durable = Qos::from_acks(acks, Qos::Flushed, Qos::Durable) == Some(Qos::Durable);
     if lie == Lie::ReleasesEarly && durable { 3 } else { acks }
+}
+
+/// The batches that a consumer gets for a fetch from this offset.
+pub fn served(lie: Lie, from: i64, batches: &[u8]) -> &[u8] {
+    let is_gap = || BatchHeader::read(batches).is_some_and(|first| first.base_offset > from);
+    if lie == Lie::StopsAtGap && is_gap() { &[] } else { batches }
 }
 
 /// The offset with which a consumer group's commit reaches the node.

@@ -15,7 +15,7 @@ pub const SECOND: u64 = 1000 * MS;
 const SEGMENT_BYTES_SMALL: u64 = 12 << 20;
 /// Even smaller, for runs with small batches. A node that is away for seconds then lacks whole
 /// segments.
-const SEGMENT_BYTES_TINY: u64 = 3 << 20;
+pub(crate) const SEGMENT_BYTES_TINY: u64 = 3 << 20;
 /// Just enough for a full entry and the reserve for a full disk.
 const SEGMENT_BYTES_LEAST: u64 = 3 << 19;
 /// More than a run writes.
@@ -113,7 +113,7 @@ pub struct Plan {
 #[derive(Clone, Debug)]
 pub struct Settling {
     /// The size of each node's journals. Empty if they are larger than a run can fill.
-    journal_bytes: Vec<u64>,
+    pub(crate) journal_bytes: Vec<u64>,
     pub compaction_keys: usize,
     /// The number of compacted topics.
     pub topics: u32,
@@ -308,7 +308,7 @@ impl Plan {
 }
 
 /// A time that no run reaches.
-const RARE: u64 = 1_000_000 * SECOND;
+pub(crate) const RARE: u64 = 1_000_000 * SECOND;
 
 /// With this probability, a number of seconds between `low` and `high`. Otherwise never.
 fn or_rare(random: &mut Random, percent: u64, low: u64, high: u64) -> u64 {

@@ -16,6 +16,7 @@ use crate::checkers::{FetchedPart, deadlines, name, responses};
 use crate::connection::{Asked, PartitionId, Reply, SentBatch, What};
 use crate::events::Event;
 use crate::host::Place;
+use crate::lie;
 use crate::plan::{MS, SECOND};
 use crate::wire;
 use crate::world::World;
@@ -274,7 +275,7 @@ impl World {
                 quiet = false;
                 continue;
             }
-            let batches = part.records.as_deref().unwrap_or_default();
+            let batches = lie::served(self.lie, *from, part.records.as_deref().unwrap_or_default());
             let is_keyed = self.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some());
             let checked = FetchedPart {
                 partition: *partition,

@@ -1,5 +1,7 @@
 //! A segment file. Its blocks refer to the written pages, so a write copies nothing.
 
+use std::ops::Range;
+
 use hutong::journal::format::{Entry, EntryHead};
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::limits::ENTRY_ALIGN_BYTES;
@@ -9,12 +11,20 @@ use hutong::model::position::Position;
 #[derive(Debug)]
 pub struct Segment {
     blocks: Vec<Option<(MemoryPage, u32)>>,
+    /// How many of its first bytes have space on disk.
+    pub space: u64,
 }
 
 impl Segment {
-    /// A file with this many blocks of zeros.
+    /// A file with this many blocks of zeros, and no space yet.
     pub fn new(blocks: u64) -> Segment {
-        Segment { blocks: vec![None; blocks as usize] }
+        Segment { blocks: vec![None; blocks as usize], space: 0 }
+    }
+
+    /// Overwrites these bytes with zeros. They must be aligned.
+    pub fn clear(&mut self, bytes: &Range<u64>) {
+        let block = |byte: u64| byte as usize / ENTRY_ALIGN_BYTES;
+        self.blocks[block(bytes.start)..block(bytes.end)].fill(None);
     }
 
     /// Its size.

@@ -55,24 +55,19 @@ impl World {
                 operation?
             }
             Output::WriteVote { group, at, page } => disk.write_vote(group, at, page)?,
-            Output::CreateSegment { group, segment, header }
-            | Output::GrowSegment { group, segment, header, .. } => {
-                disk.create_segment(group, segment, header)?
+            Output::CreateSegment { group, segment, header } => {
+                disk.create_segment(group, segment, 0..self.plan.segment_bytes, header)?
+            }
+            Output::GrowSegment { group, segment, bytes, header } => {
+                disk.create_segment(group, segment, bytes, header)?
             }
             Output::RemoveSegment { group, segment } => {
                 self.removes(node, group, segment);
                 self.hosts[node].disk.remove_segment(group, segment)
             }
             Output::WriteCheckpoint { group, position, bytes } => {
-                self.trace.event(self.now, &[4, position.0], || {
-                    format!("  group {group} checkpoint at {position}")
-                });
-                self.report.checkpoints += 1;
-                if is_marker(&bytes) {
-                    self.report.snapshots += 1;
-                    self.checks.compaction.repaired.insert((node, group));
-                }
-                disk.write_checkpoint(group, position, bytes)?
+                self.saves(node, group, position, is_marker(&bytes));
+                self.hosts[node].disk.write_checkpoint(group, position, bytes)?
             }
             Output::CreateGroup { group, checkpoint } => {
                 self.trace.event(self.now, &[11, u64::from(group.0)], || {
@@ -111,6 +106,16 @@ impl World {
             other => return Err(format!("{other:?}, which nobody asked for")),
         }
         Ok(())
+    }
+
+    fn saves(&mut self, node: usize, group: GroupId, position: Position, awaits_snapshot: bool) {
+        let told = || format!("  group {group} checkpoint at {position}");
+        self.trace.event(self.now, &[4, position.0], told);
+        self.report.checkpoints += 1;
+        if awaits_snapshot {
+            self.report.snapshots += 1;
+            self.checks.compaction.repaired.insert((node, group));
+        }
     }
 
     fn removes_group(&mut self, node: usize, group: GroupId) -> Result<(), String> {

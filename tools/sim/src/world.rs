@@ -35,6 +35,8 @@ use crate::{Options, Report};
 pub enum Phase {
     /// There are faults.
     Faults,
+    /// The only faults left are full disks, which must get emptier.
+    Emptying,
     /// The faults have stopped, and everything in progress must finish.
     Settling,
     /// The work on dense files must finish, which may take longer.
@@ -91,14 +93,7 @@ impl World {
         if options.settles && (must_dwell || random.chance(80)) {
             plan.settles(&mut random, must_dwell);
         }
-        if options.lie == Lie::BackdatesBlocks {
-            // This bug only shows if records with a retention time leave the journal early.
-            (plan.retained_percent, plan.settling.topics, plan.think) = (100, 0, 5 * MS);
-        }
-        if options.lie == Lie::SaysAllIsWell {
-            // This bug only shows in such groups.
-            plan.mixed_groups = 2;
-        }
+        plan.provoke(options.lie);
         let mut trace = Trace::new(options.print);
         let seed = options.seed;
         trace.event(0, &[seed], || format!("seed {seed}: {plan:?}"));
@@ -331,7 +326,7 @@ impl World {
 
     fn heal(&mut self) {
         self.trace.event(self.now, &[99], || "faults stop".into());
-        self.phase = Phase::Settling;
+        self.phase = Phase::Emptying;
         self.healed_at = self.now;
         for node in 0..self.hosts.len() {
             let was_paused = self.hosts[node].paused_until > self.now;
@@ -345,11 +340,29 @@ impl World {
             }
         }
         self.heal_network();
+        if self.keep_disks_full() {
+            // By then, the nodes that were down have found out that their disks are full.
+            self.events.push(self.now + 5 * SECOND, Event::Check);
+        } else {
+            self.make_room();
+        }
+    }
+
+    /// Ends the last fault.
+    fn make_room(&mut self) {
+        (self.phase, self.healed_at) = (Phase::Settling, self.now);
+        for host in &mut self.hosts {
+            (host.full_until, host.full_last) = (0, host.full_last.min(self.now));
+        }
         self.events.push(self.now + liveness::SETTLE, Event::Check);
     }
 
     fn check(&mut self) -> Result<(), String> {
         match self.phase {
+            Phase::Emptying => match self.waste_on_full_disks() {
+                Some(why) => return self.check_again("freeing space", self.healed_at, &why),
+                None => self.make_room(),
+            },
             Phase::Settling => {
                 if let Err(why) = self.members_at_rest() {
                     return self.check_again("a change's coming into force", self.healed_at, &why);
@@ -467,7 +480,8 @@ impl World {
     /// Whether every node must know everything that was true at this time, because the faults had
     /// stopped long before.
     pub fn is_calm_since(&self, at: u64) -> bool {
-        !self.is_cluster() || self.phase != Phase::Faults && at > self.healed_at + liveness::SETTLE
+        let has_faults = matches!(self.phase, Phase::Faults | Phase::Emptying);
+        !self.is_cluster() || !has_faults && at > self.healed_at + liveness::SETTLE
     }
 }
 

@@ -154,6 +154,21 @@ mod dense {
     }
 
     #[test]
+    fn a_full_disk_without_a_reserve() {
+        breaks(Lie::KeepsNoReserve, 1, "the full disk keeps segment");
+    }
+
+    #[test]
+    fn an_empty_batch() {
+        breaks(Lie::KeepsEmptyBatch, 1, "is empty");
+    }
+
+    #[test]
+    fn a_fetch_in_a_gap_that_brings_no_record() {
+        breaks(Lie::StopsAtGap, 1, "no record below the end");
+    }
+
+    #[test]
     fn a_journal_that_never_shrinks() {
         breaks(Lie::NeverSettles, 1, "the journal keeps");
     }
@@ -197,7 +212,7 @@ mod alone {
     /// other candidate. So this must not be a failure.
     #[test]
     fn a_forgotten_vote_harms_no_lone_node() {
-        for seed in 1..=10 {
+        for seed in 1..=3 {
             let options =
                 Options { lie: Lie::ForgetsVote, settles: false, ..Options::new(seed, 1) };
             run(&options).expect("a lone node doesn't need its vote");

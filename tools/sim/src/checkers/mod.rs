@@ -5,13 +5,15 @@
 //! each turn. `responses`, `deadlines` and `liveness` check when clients get responses. `placement`
 //! isn't a rule. It tells the others which group holds a partition. `access` checks passwords,
 //! rights and quotas. `compaction` and `shelves` compare dense files with the committed records,
-//! which `ledger` knows. `retention` checks the age of deleted records.
+//! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
+//! node frees space without help.
 
 pub mod access;
 pub mod compaction;
 pub mod consensus;
 pub mod deadlines;
 pub mod durability;
+pub mod full_disks;
 pub mod groups;
 pub mod idempotence;
 pub mod ledger;

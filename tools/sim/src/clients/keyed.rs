@@ -243,7 +243,7 @@ impl Reader {
     ) -> Option<u64> {
         let think = match world.phase {
             Phase::Faults => 150 * MS,
-            Phase::Settling | Phase::Tidying => SECOND,
+            Phase::Emptying | Phase::Settling | Phase::Tidying => SECOND,
             _ if self.is_done() => return None,
             _ => 10 * MS,
         };

@@ -1,7 +1,7 @@
 //! Plants bugs in settling, compaction and pulls, by falsifying jobs, files and reports.
 
 use hutong::dense::jobs::{Done, Task};
-use hutong::dense::{Job, Report};
+use hutong::dense::{Class, Directory, Job, Report};
 use hutong::kafka::record_batch;
 use hutong::model::position::Offset;
 use hutong::model::time::Wallclock;
@@ -15,6 +15,8 @@ use crate::world::World;
 const LEFT_OUT: i64 = 10;
 /// The last byte of a batch's leader epoch.
 const EPOCH_AT: usize = 15;
+/// The first byte of a batch's number of records.
+const COUNT_AT: usize = 57;
 
 impl World {
     /// Falsifies a job before its first step.
@@ -55,15 +57,22 @@ impl World {
 
     /// Falsifies a file after it was checked.
     pub(super) fn bend_file(&mut self, node: usize, name: Name) {
-        if self.lie != Lie::SealsWithoutHead {
+        if !matches!(self.lie, Lie::SealsWithoutHead | Lie::KeepsEmptyBatch) {
             return;
         }
         let dense = &mut self.hosts[node].disk.dense;
-        let blocks = dense.directory(name).map_or(Vec::new(), |directory| directory.blocks);
+        let Some(Directory { blocks, class, .. }) = dense.directory(name) else { return };
         let Some(file) = dense.files.get_mut(&name) else { return };
         for (key, block) in blocks.into_iter().filter(|(_, block)| block.bytes > 0) {
             let (batches, rest) = file[block.at as usize..].split_at_mut(block.bytes as usize);
-            batches[EPOCH_AT] ^= 1;
+            if self.lie == Lie::SealsWithoutHead {
+                batches[EPOCH_AT] ^= 1;
+            } else if class == Class::Compacted {
+                let (first, head) = record_batch::batches(batches).next().expect("it has bytes");
+                batches[COUNT_AT..][..4].fill(0);
+                // This makes the batch's own checksum anew.
+                record_batch::set_max_timestamp(&mut batches[first], head.max_timestamp);
+            }
             let seal = block.seal(key, batches);
             rest[..seal.len()].copy_from_slice(&seal);
         }

@@ -192,7 +192,8 @@ impl Storage for JobDisk<'_> {
     }
 
     fn discard(&mut self, group: GroupId, file: DenseId) {
-        self.disk.dense.unfinished.remove(&(group, file));
+        let begun = self.disk.dense.unfinished.remove(&(group, file));
+        self.disk.dense.reserve += begun.map_or(0, |(bytes, _)| bytes.len() as u64);
         self.discarded = Some((group, file));
     }
 }

@@ -149,6 +149,9 @@ impl World {
         let wallclock = self.clocks(node).wallclock;
         let host = &mut self.hosts[node];
         let (disk, is_full) = (&mut host.disk, host.full_until > self.now);
+        if self.lie == Lie::KeepsNoReserve {
+            disk.dense.reserve = 0;
+        }
         let mut disk =
             JobDisk { disk, is_full, calls, has_failed: false, finished: vec![], discarded: None };
         let report = job.step(&mut disk, wallclock);

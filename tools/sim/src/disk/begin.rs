@@ -1,5 +1,7 @@
 //! Begins the disk's operations, and checks that the core may ask for them.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::limits::{ENTRY_ALIGN_BYTES, JOURNAL_WRITES_IN_FLIGHT_MAX, REPAIRS_IN_FLIGHT_MAX};
@@ -56,8 +58,9 @@ impl Disk {
         if out >= out_max && self.lie != Lie::AcknowledgesEarly {
             return Err(format!("{out} journal writes of group {group} are out already"));
         }
-        if !self.files(group).segments.contains_key(&segment.0) {
-            return Err(format!("a write to segment {segment}, which isn't there"));
+        let space = self.files(group).segments.get(&segment.0).map_or(0, |file| file.space);
+        if at + bytes > space {
+            return Err(format!("a write at {at} leaves the {space} bytes of segment {segment}"));
         }
         let before = Vec::new();
         Ok(self.begin(Operation::Journal(Journal { group, write, segment, at, page, before })))
@@ -106,7 +109,7 @@ impl Disk {
         Ok(self.begin(Operation::Checkpoint { group, position, bytes }))
     }
 
-    /// Starts to create a segment.
+    /// Starts to create a segment, or a part of one.
     ///
     /// # Errors
     /// If another segment is being created.
@@ -114,10 +117,11 @@ impl Disk {
         &mut self,
         group: GroupId,
         segment: SegmentId,
+        part: Range<u64>,
         header: Bytes,
     ) -> Result<u64, String> {
         self.alone(|other| matches!(other, Operation::Create { group: of, .. } if *of == group))?;
-        let operation = self.begin(Operation::Create { group, segment, header });
+        let operation = self.begin(Operation::Create { group, segment, part, header });
         self.helper.push_back(operation);
         Ok(operation)
     }

@@ -1,9 +1,11 @@
 //! Completes the disk's operations: changes the files, and makes the reports.
 
+use std::ops::Range;
+
 use bytes::Bytes;
+use hutong::journal::page::{MemoryPage, Page};
 use hutong::limits::ENTRY_ALIGN_BYTES;
 use hutong::model::ids::{GroupId, SegmentId};
-use hutong::journal::page::{MemoryPage, Page};
 use hutong::model::position::Position;
 use hutong::model::release::Level;
 use hutong::replica::vote::VOTE_FILE_BYTES;
@@ -56,16 +58,17 @@ impl Disk {
                 Some(Done { group, input: Input::JournalRead { group, read, result } })
             }
             Operation::Checkpoint { group, position, bytes } => {
+                let full = full && !self.has_room_for_checkpoints;
                 let result = if full { Err(IoFailure::NoSpace) } else { Ok(()) };
                 if !full && lie != Lie::KeepsOldCheckpoint {
                     self.files(group).checkpoint = Some(bytes.to_vec());
                 }
                 Some(Done { group, input: Input::CheckpointWritten { group, position, result } })
             }
-            Operation::Create { group, segment, header } => {
+            Operation::Create { group, segment, part, header } => {
                 let result = if full { Err(IoFailure::NoSpace) } else { Ok(()) };
                 if !full {
-                    self.apply_create(group, segment, &header);
+                    self.apply_create(group, segment, &part, &header);
                 }
                 Some(Done { group, input: Input::SegmentCreated { group, segment, result } })
             }
@@ -139,28 +142,39 @@ impl Disk {
         vote[at as usize..at as usize + bytes.len()].copy_from_slice(bytes);
     }
 
-    fn apply_create(&mut self, group: GroupId, segment: SegmentId, header: &Bytes) {
+    fn apply_create(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        part: &Range<u64>,
+        header: &Bytes,
+    ) {
         let blocks = self.segment_bytes / ENTRY_ALIGN_BYTES as u64;
+        let is_whole = part.end == self.segment_bytes;
         let files = self.files(group);
-        // The segment only needed more space, which isn't simulated.
-        if files.segments.contains_key(&segment.0) {
+        if part.start > 0 {
+            let file = files.segments.get_mut(&segment.0).expect("only a file that exists grows");
+            file.clear(part);
+            file.space = file.space.max(part.end);
             return;
         }
         // A reused segment keeps its old contents, as in the runtime. One with the same number or a
         // higher one isn't used, because its old entries would be at their right places.
-        let usable = files.spares.iter().position(|(number, _)| *number < segment.0);
+        let usable = files.spares.iter().position(|(number, _)| is_whole && *number < segment.0);
         let spare = usable.and_then(|at| files.spares.remove(at)).map(|(_, file)| file);
         let mut file = spare.unwrap_or_else(|| Segment::new(blocks));
         file.write(0, &MemoryPage::from(header.to_vec()));
+        file.space = part.end;
         files.segments.insert(segment.0, file);
     }
 
     fn apply_remove(&mut self, group: GroupId, segment: SegmentId) {
         let files = self.files(group);
-        if let Some(file) = files.segments.remove(&segment.0)
-            && files.spares.len() < SPARES_MAX
-        {
+        let Some(file) = files.segments.remove(&segment.0) else { return };
+        if files.spares.len() < SPARES_MAX {
             files.spares.push_back((segment.0, file));
         }
+        // Spares count as room, too.
+        self.dense.reserve += self.segment_bytes;
     }
 }

@@ -1,16 +1,16 @@
 //! What goes wrong on a disk: failed and torn writes, crashes, flipped bits, and broken promises.
 
-use hutong::limits::ENTRY_ALIGN_BYTES;
-use hutong::model::ids::GroupId;
 use hutong::journal::format::ENTRY_HEADER_BYTES;
 use hutong::journal::page::{MemoryPage, Page};
+use hutong::limits::ENTRY_ALIGN_BYTES;
+use hutong::model::ids::GroupId;
 use hutong::model::position::Position;
 use hutong::shard::input::{Input, IoFailure};
 
 use crate::dense::files::DenseFiles;
+use crate::disk::{Disk, Done, Journal, Operation};
 use crate::lie::Lie;
 use crate::random::Random;
-use crate::disk::{Disk, Done, Journal, Operation};
 
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;

@@ -11,6 +11,7 @@ mod complete;
 mod faults;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use hutong::journal::page::MemoryPage;
@@ -27,12 +28,18 @@ use crate::dense::files::DenseFiles;
 use crate::lie::Lie;
 use crate::segment::Segment;
 
+/// A start doesn't count on this much of an incomplete segment's space, as in the runtime.
+const UNSURE_BYTES: u64 = 64 << 10;
+
 /// All files of a node.
 #[derive(Debug)]
 pub struct Disk {
     segment_bytes: u64,
     groups: BTreeMap<u32, Files>,
     pub dense: DenseFiles,
+    /// Whether checkpoints fit on the full disk. A node leaves room for them, but other programs
+    /// may take it.
+    pub has_room_for_checkpoints: bool,
     /// The nodes of the cluster, as this node last stored them.
     known_nodes: Vec<NodeAddress>,
     /// The level that the data directory is marked for.
@@ -91,6 +98,8 @@ enum Operation {
     Create {
         group: GroupId,
         segment: SegmentId,
+        /// The bytes that get space. If they begin at 0, the file is new.
+        part: Range<u64>,
         header: Bytes,
     },
     Remove {
@@ -137,6 +146,7 @@ impl Disk {
             segment_bytes,
             groups: groups.map(|group| (group, Files::default())).collect(),
             dense: DenseFiles::default(),
+            has_room_for_checkpoints: false,
             known_nodes: Vec::new(),
             marked: Level::FIRST,
             operations: BTreeMap::new(),
@@ -186,6 +196,7 @@ impl Disk {
     pub fn mend(&mut self, group: GroupId, segment: SegmentId, at: u64, bytes: &[u8]) {
         if let Some(file) = self.files(group).segments.get_mut(&segment.0) {
             file.write(at, &MemoryPage::from(bytes.to_vec()));
+            file.space = file.space.max(at + bytes.len() as u64);
         }
     }
 
@@ -211,7 +222,10 @@ impl Disk {
     /// The files of a group that a start finds.
     pub fn group_files(&self, group: GroupId) -> GroupFiles {
         let files = &self.groups[&group.0];
+        let space = files.segments.last_key_value().map(|(_, last)| last.space);
+        let part = space.filter(|space| *space < self.segment_bytes);
         GroupFiles {
+            last_segment_bytes: part.map(|space| space.saturating_sub(UNSURE_BYTES)),
             segments: files.segments.keys().copied().map(SegmentId).collect(),
             dense: self.dense.list(group),
             vote: files.vote.clone(),

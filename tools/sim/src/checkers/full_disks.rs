@@ -1,0 +1,65 @@
+//! Checks that a full disk gets emptier by itself.
+//!
+//! A disk that is full when the faults stop stays so. It only has the room that a node leaves for
+//! checkpoints and for one dense file. Each group that lacks a segment must then give back all
+//! segments but the one in use, and the dense files whose records have expired.
+
+use hutong::journal::page::MemoryPage;
+use hutong::model::ids::DenseId;
+use hutong::model::release::Level;
+use hutong::shard::replication::Group;
+
+use crate::checkers::liveness::PATIENCE;
+use crate::plan::SECOND;
+use crate::world::World;
+
+/// A dense file may be a little larger than the segment whose records it takes.
+const MARGIN_BYTES: u64 = 256 << 10;
+
+impl World {
+    /// Keeps the full disks full for longer than the check waits. Returns whether there are any.
+    pub(crate) fn keep_disks_full(&mut self) -> bool {
+        if !self.plan.settling.is_on() || self.checks.consensus.level() == Level::FIRST {
+            return false;
+        }
+        let until = self.now + PATIENCE + 10 * SECOND;
+        for host in self.hosts.iter_mut().filter(|host| host.full_until > self.now) {
+            (host.full_until, host.full_last) = (until, until);
+            host.disk.has_room_for_checkpoints = true;
+            host.disk.dense.reserve = self.plan.segment_bytes + MARGIN_BYTES;
+        }
+        self.hosts.iter().any(|host| host.full_until == until)
+    }
+
+    /// Something on a full disk that its node should remove.
+    pub(crate) fn waste_on_full_disks(&self) -> Option<String> {
+        self.replicas().find_map(|(node, group)| {
+            let host = &self.hosts[node];
+            let is_full = host.full_until > self.now && group.space_deadline().is_some();
+            // Repairs and snapshots need room, and a node may need them before it can serve.
+            if !is_full || !host.is_ready() || host.is_damaged() || group.is_filling() {
+                return None;
+            }
+            let first = group.journal.locate(group.journal.start()).0;
+            let waste = match group.applied().end.0 > (first.0 + 1) * self.plan.segment_bytes {
+                true => format!("segment {first}"),
+                false => format!("the expired dense file {}", self.expired_file(group)?),
+            };
+            Some(format!("node {node}, group {}: the full disk keeps {waste}", group.id))
+        })
+    }
+
+    /// A file of a leader in which `retention.ms` has ended all records.
+    fn expired_file(&self, group: &Group<MemoryPage>) -> Option<DenseId> {
+        let now = self.clocks(0).wallclock.0 - self.clock_slack_ms();
+        let mut expired: Vec<DenseId> = group.settled.shelf.files().keys().copied().collect();
+        for (key, blocks) in group.settled.shelf.partitions() {
+            let retention_ms = self.history(key).and_then(|(topic, _)| topic.retention_ms);
+            let oldest = retention_ms.map_or(i64::MIN, |ms| now - ms);
+            for kept in blocks.iter().skip_while(|block| block.max_timestamp < oldest) {
+                expired.retain(|file| *file != kept.file);
+            }
+        }
+        expired.first().copied().filter(|_| group.is_serving())
+    }
+}

@@ -1,0 +1,77 @@
+//! The circumstances in which each planted bug shows soon.
+//!
+//! Some bugs show in only one ordinary run of dozens, and each change of the core makes that
+//! another one. So a run with a planted bug has much of what the bug needs, and little else.
+
+use crate::lie::Lie;
+use crate::plan::{MS, Plan, RARE, SECOND, SEGMENT_BYTES_TINY};
+
+impl Plan {
+    /// Changes the plan so that most seeds find this bug.
+    pub(crate) fn provoke(&mut self, lie: Lie) {
+        if lie == Lie::Honest {
+            return;
+        }
+        self.calm_down();
+        match lie {
+            Lie::AcknowledgesEarly | Lie::DropsWritten | Lie::TearsWritten | Lie::LosesSegment => {
+                (self.crash_every, self.write) = (2 * SECOND, 30 * MS);
+            }
+            Lie::KeepsOldCheckpoint => {
+                (self.segment_bytes, self.checkpoint_bytes) = (SEGMENT_BYTES_TINY, 1 << 20);
+                (self.retained_percent, self.think) = (100, 5 * MS);
+            }
+            Lie::ReadsWrong => self.journal_cache_bytes = 64 << 10,
+            Lie::CountsVoteTwice | Lie::ForgetsVote => {
+                self.unseat_leaders();
+                (self.groups, self.power_percent, self.write) = (5, 50, 30 * MS);
+                self.vote_crash_percent = if lie == Lie::ForgetsVote { 40 } else { 0 };
+            }
+            Lie::SkipsTruncation | Lie::ReleasesEarly => {
+                self.unseat_leaders();
+                self.producers = 4;
+            }
+            Lie::KeepsPlace => {
+                self.unseat_leaders();
+                (self.groups, self.wipe_at) = (3, 5 * SECOND);
+            }
+            Lie::ForgetsCommit | Lie::GivesTwice => {
+                (self.consumer_groups, self.modern_groups) = (2, 1);
+            }
+            Lie::SaysAllIsWell => (self.mixed_groups, self.faults_for) = (2, 60 * SECOND),
+            Lie::ForgetsDenseFile => self.settling.crash_percent = 10,
+            Lie::DropsTombstonesAlone | Lie::ForgetsMembersThatAreDown => {
+                (self.crash_every, self.restart) = (20 * SECOND, 20 * SECOND);
+                (self.settling.topics, self.power_percent) = (2, 0);
+            }
+            Lie::PullsTooLittle => {
+                (self.settling.damage_every, self.scrub_bytes_per_second) = (SECOND, 8 << 20);
+            }
+            Lie::BackdatesBlocks => {
+                // Records with a retention time must leave the journal early.
+                (self.retained_percent, self.settling.topics, self.think) = (100, 0, 5 * MS);
+            }
+            Lie::KeepsNoReserve => (self.full_every, self.retained_percent) = (4 * SECOND, 0),
+            _ => {}
+        }
+    }
+
+    /// Leaves a light load on one group, and no faults of nodes, disks or the network.
+    fn calm_down(&mut self) {
+        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
+        (self.producers, self.consumers, self.think, self.fat) = (1, 1, 50 * MS, false);
+        (self.groups, self.spares, self.clean_percent, self.vote_crash_percent) = (1, 0, 0, 0);
+        (self.write, self.read, self.scrub_bytes_per_second) = (MS, 2 * MS, 0);
+        [self.crash_every, self.stall_every, self.full_every, self.fail_every] = [RARE; 4];
+        [self.step_every, self.cut_every, self.pause_every] = [RARE; 3];
+        [self.change_every, self.wipe_at] = [RARE; 2];
+        (self.settling.fail_percent, self.settling.crash_percent) = (0, 0);
+        self.settling.journal_bytes.fill(0);
+    }
+
+    /// Causes many elections, among nodes whose logs differ.
+    fn unseat_leaders(&mut self) {
+        (self.crash_every, self.restart, self.faults_for) = (2 * SECOND, 5 * MS, 60 * SECOND);
+        (self.cut_every, self.cut_for, self.network) = (SECOND, SECOND, 3 * MS);
+    }
+}
