@@ -35,7 +35,6 @@ pub mod cache;
 pub mod entry_starts;
 pub mod flush;
 pub mod format;
-mod limits;
 pub mod page;
 pub mod reader;
 pub mod recovery;

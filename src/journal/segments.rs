@@ -17,8 +17,10 @@
 use std::ops::Range;
 
 use crate::journal::format::SEGMENT_HEADER_BYTES;
-use crate::journal::limits::{YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES, YOUNG_STEP_BYTES_MAX};
-use crate::limits::{ENTRY_ALIGN_BYTES, SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
+use crate::limits::{
+    ENTRY_ALIGN_BYTES, SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES,
+    YOUNG_STEP_BYTES_MAX,
+};
 use crate::model::ids::SegmentId;
 use crate::model::position::Position;
 

@@ -14,7 +14,7 @@ use anyhow::Result;
 use super::position::Offsets;
 use super::printer::Printer;
 use crate::cli::records::Fetched;
-use crate::cli::records::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
+use crate::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 
 /// How long a write to a full pipe may delay a rebalance or the end, and how often it is looked at.
 const WRITE_GRACE: Duration = Duration::from_secs(2);

@@ -11,10 +11,10 @@ use super::ConsumeArgs;
 use super::progress::Progress;
 use crate::cli::client::{Connection, check};
 use crate::cli::cluster::Dialer;
-use crate::cli::records::limits::CONSOLE_FETCH_BYTES;
 use crate::cli::records::retry::is_final;
 use crate::cli::records::{FetchOptions, Fetched, fetch};
 use crate::kafka::error_code::ErrorCode;
+use crate::limits::CONSOLE_FETCH_BYTES;
 
 /// How long a broker waits for records. It is less than the least `--timeout`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);

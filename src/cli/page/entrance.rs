@@ -2,12 +2,12 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use super::limits::PAGE_BROKER_TIMEOUT;
 use super::problem::{Problem, Result};
 use crate::cli::client::{ClientError, Endpoint};
 use crate::cli::cluster::Cluster;
 use crate::cli::login::Login;
 use crate::config::security::{ClientAuth, ListenerSecurity, Security};
+use crate::limits::PAGE_BROKER_TIMEOUT;
 use crate::model::ids::{NodeId, ShardId, broker_id};
 use crate::runtime::metrics::NodeFacts;
 use crate::runtime::metrics::http::Route;

@@ -10,7 +10,6 @@ mod assets;
 mod entrance;
 mod form;
 mod hosts;
-mod limits;
 mod problem;
 mod sessions;
 mod site;

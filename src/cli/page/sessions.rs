@@ -4,12 +4,12 @@ use std::time::Instant;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 
-use super::limits::{
+use crate::cli::cluster::Cluster;
+use crate::cli::login::Login;
+use crate::limits::{
     PAGE_CONNECTION_IDLE, PAGE_IDLE_CLUSTERS_MAX, PAGE_SESSION_IDLE, PAGE_SESSION_LIFETIME,
     PAGE_SESSIONS_MAX, PAGE_USER_SESSIONS_MAX,
 };
-use crate::cli::cluster::Cluster;
-use crate::cli::login::Login;
 
 /// Who a visitor is. The default is anonymous.
 #[derive(Clone, Default)]

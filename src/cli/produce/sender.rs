@@ -17,12 +17,12 @@ use crate::cli::cluster::{Cluster, topic};
 use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, print};
 use crate::cli::records::leaders::Leaders;
-use crate::cli::records::limits::CONSOLE_BATCH_BYTES_MAX;
 use crate::cli::records::now_ms;
 use crate::cli::records::retry::{Patience, is_final};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::partitioner::partition_of_key;
 use crate::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
+use crate::limits::CONSOLE_BATCH_BYTES_MAX;
 
 /// The last version of Produce that names topics. Later ones take their ids.
 const PRODUCE_BY_NAME: i16 = 12;

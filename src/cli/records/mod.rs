@@ -4,7 +4,6 @@
 
 pub mod escapes;
 pub mod leaders;
-pub mod limits;
 pub mod retry;
 #[cfg(test)]
 mod tests;

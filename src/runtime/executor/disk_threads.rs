@@ -17,7 +17,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::unistd::Pid;
 
 use super::backend::{Completion, DiskRequest};
-use super::limits::{DISK_READERS_MAX, DISK_THREADS_MAX, DISK_WRITERS_MAX};
+use crate::limits::{DISK_READERS_MAX, DISK_THREADS_MAX, DISK_WRITERS_MAX};
 
 /// A disk thread does nothing but system calls.
 const STACK_BYTES: usize = 128 << 10;

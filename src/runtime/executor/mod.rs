@@ -8,7 +8,6 @@
 mod backend;
 mod choice;
 mod disk_threads;
-mod limits;
 mod operations;
 mod poller;
 mod remote;

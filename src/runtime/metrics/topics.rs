@@ -4,13 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use crate::limits::METRICS_TOPICS_MAX;
 use crate::runtime::metrics::collect::Page;
 use crate::runtime::metrics::lag::{PERIOD, Shard, TIMEOUT};
 use crate::runtime::metrics::{Question, ask, families};
 use crate::shard::report::topics::{TopicSize, TopicsFrom};
-
-/// How many topics have lines of their own. Each line is a time series that somebody must store.
-const TOPICS_MAX: usize = 2000;
 
 /// The last result, and when it was made.
 #[derive(Debug, Default)]
@@ -30,10 +28,10 @@ impl Topics {
     }
 
     fn of(all: BTreeMap<String, TopicSize>) -> Topics {
-        let omitted = all.len().saturating_sub(TOPICS_MAX);
+        let omitted = all.len().saturating_sub(METRICS_TOPICS_MAX);
         let mut largest: Vec<_> = all.into_iter().collect();
         largest.sort_by_key(|(_, size)| Reverse(size.bytes));
-        largest.truncate(TOPICS_MAX);
+        largest.truncate(METRICS_TOPICS_MAX);
         Topics { largest, omitted, at: Some(Instant::now()) }
     }
 
@@ -79,8 +77,8 @@ mod tests {
     #[test]
     fn the_smallest_topics_are_only_counted() {
         let topic = |bytes: u64| (bytes.to_string(), TopicSize { bytes, ..TopicSize::default() });
-        let topics = Topics::of((0..TOPICS_MAX as u64 + 3).map(topic).collect());
-        assert_eq!((topics.largest.len(), topics.omitted), (TOPICS_MAX, 3));
+        let topics = Topics::of((0..METRICS_TOPICS_MAX as u64 + 3).map(topic).collect());
+        assert_eq!((topics.largest.len(), topics.omitted), (METRICS_TOPICS_MAX, 3));
         assert!(topics.largest.iter().all(|(_, size)| size.bytes >= 3));
     }
 }

@@ -10,10 +10,8 @@ use super::{Form, Problem, Result, Visitor, cut, fitting};
 use crate::cli::group::consumer_group::group;
 use crate::cli::group::coordinator::{Committed, committed};
 use crate::cli::group::list::{ListArgs, groups_of_all};
-use crate::cli::page::limits::{
-    PAGE_GROUPS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME,
-};
 use crate::cli::topic::offsets::{Ends, Offsets, offsets};
+use crate::limits::{PAGE_GROUPS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME};
 
 /// How many of its topics a group names in the list.
 const TOPICS_NAMED: usize = 3;

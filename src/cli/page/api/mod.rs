@@ -13,11 +13,11 @@ use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use serde_json::Value;
 
 use super::form::Form;
-use super::limits::PAGE_PARTITIONS_MAX;
 use super::problem::{Problem, Result};
 use crate::cli::client::explained;
 use crate::cli::cluster::Cluster;
 use crate::kafka::error_code::ErrorCode;
+use crate::limits::PAGE_PARTITIONS_MAX;
 use crate::runtime::metrics::pulses::ByNode;
 use crate::security::acl::Operation;
 

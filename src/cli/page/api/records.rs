@@ -16,15 +16,15 @@ use serde_json::{Value, json};
 use super::{Form, Problem, Result, Visitor, lacks};
 use crate::cli::client::explained;
 use crate::cli::cluster::Cluster;
-use crate::cli::page::limits::{
-    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
-    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_KEY_BYTES_MAX, PAGE_PREVIEW_BYTES,
-    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
-};
 use crate::cli::records::{FetchOptions, Record, fetch};
 use crate::cli::topic::list::name;
 use crate::cli::topic::offsets::{at_time, offsets};
 use crate::kafka::error_code::ErrorCode;
+use crate::limits::{
+    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
+    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_KEY_BYTES_MAX, PAGE_PREVIEW_BYTES,
+    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
+};
 use crate::security::acl::Operation;
 
 /// The beginning of a key, a value or a header.

@@ -7,11 +7,11 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor, cut, fitting, lacks};
-use crate::cli::page::limits::PAGE_ROWS_MAX;
 use crate::cli::topic::describe;
 use crate::cli::topic::list::{name, replicas};
 use crate::cli::topic::offsets::{Ends, Offsets, offsets};
 use crate::cli::topic::sizes::Sizes;
+use crate::limits::PAGE_ROWS_MAX;
 use crate::model::ids::BROKERS_PER_NODE;
 use crate::security::acl::Operation;
 

@@ -8,9 +8,9 @@ use nix::libc;
 use nix::sys::stat::Mode;
 
 use super::*;
+use crate::limits::DISK_WRITERS_MAX;
 use crate::runtime::direct_file::DirectFile;
 use crate::runtime::disk_memory::DiskBuffer;
-use crate::runtime::executor::limits::DISK_WRITERS_MAX;
 
 /// A file of zeros that is deleted when this is dropped.
 struct Scratch(std::path::PathBuf);

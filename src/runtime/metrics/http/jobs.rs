@@ -7,10 +7,8 @@ use std::sync::Arc;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use super::Response;
+use crate::limits::HTTP_JOBS_MAX;
 use crate::runtime::host;
-
-/// The most answers that are worked on at the same time.
-const JOBS_MAX: u64 = 4;
 
 /// Work that may block.
 pub type Job = Box<dyn FnOnce() -> Response + Send>;
@@ -41,7 +39,7 @@ impl Jobs {
 
     /// Whether another job may start.
     pub fn has_room(&self) -> bool {
-        self.running < JOBS_MAX
+        self.running < HTTP_JOBS_MAX
     }
 
     /// Starts a job. It keeps its place until it ends, even if its client goes.

@@ -2,10 +2,7 @@
 
 use std::net::IpAddr;
 
-/// The largest request, with its headers and its body.
-const REQUEST_BYTES_MAX: usize = 16 << 10;
-/// The most headers of a request.
-const HEADERS_MAX: usize = 128;
+use crate::limits::{HTTP_HEADERS_MAX, HTTP_REQUEST_BYTES_MAX};
 
 /// The two ends of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -32,14 +29,14 @@ impl Request {
     pub(super) fn parse(bytes: &[u8], route: Route) -> Result<Option<Request>, Response> {
         let bad = || Response::error(400, "this port speaks HTTP/1.1\n");
         let too_large = |status| {
-            let why = format!("a request may have {REQUEST_BYTES_MAX} bytes\n");
+            let why = format!("a request may have {HTTP_REQUEST_BYTES_MAX} bytes\n");
             Response::error(status, why)
         };
-        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS_MAX];
         let mut head = httparse::Request::new(&mut headers);
-        let head_bytes = match head.parse(&bytes[..bytes.len().min(REQUEST_BYTES_MAX)]) {
+        let head_bytes = match head.parse(&bytes[..bytes.len().min(HTTP_REQUEST_BYTES_MAX)]) {
             Ok(httparse::Status::Complete(head_bytes)) => head_bytes,
-            Ok(_) if bytes.len() < REQUEST_BYTES_MAX => return Ok(None),
+            Ok(_) if bytes.len() < HTTP_REQUEST_BYTES_MAX => return Ok(None),
             Ok(_) => return Err(too_large(431)),
             Err(_) => return Err(bad()),
         };
@@ -58,7 +55,7 @@ impl Request {
         };
         let length = request.header("content-length").map_or(Ok(0), str::parse::<usize>);
         let length = length.map_err(|_| bad())?;
-        if length > REQUEST_BYTES_MAX - head_bytes {
+        if length > HTTP_REQUEST_BYTES_MAX - head_bytes {
             return Err(too_large(413));
         }
         Ok(bytes[head_bytes..].get(..length).map(|body| Request { body: body.to_vec(), ..request }))
