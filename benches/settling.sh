@@ -11,6 +11,7 @@
 #     partition   what is read from the disk for one partition of 10,000
 #     compaction  its speed on one CPU, and its memory
 #     start       after kill -9, and the memory for what is settled
+# DISK_MB=250 lets a cgroup limit reads and writes to that many MB/s each, like a cloud's disk. That takes root.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -31,6 +32,16 @@ fail() {
 hash curl kcat || fail 'install them: apt-get install curl kcat'
 # shellcheck source=benches/secured.sh
 source benches/secured.sh
+if [[ -n ${DISK_MB:-} ]]; then
+    # shellcheck source=benches/own_disks.sh
+    source benches/own_disks.sh
+    make_cgroup
+    trap 'remove_disks; rm -rf "$data"' EXIT
+    limit_disk . rbps $((DISK_MB * 1000000))
+    limit_disk . wbps $((DISK_MB * 1000000))
+    (DISK_MB='' on_disk benches/settling.sh "$@")
+    exit
+fi
 port=$(free_ports)
 export HUTONG_BOOTSTRAP=127.0.0.1:$port
 # Segments have their default size if two of them fit in the journal.
