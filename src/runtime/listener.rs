@@ -38,7 +38,7 @@ const BURST_PAUSE: Duration = Duration::from_millis(5);
 const IN_USE_TRIES: u32 = 10;
 const IN_USE_PAUSE: Duration = Duration::from_millis(100);
 /// How often to search for a sequence of free ports if the system may choose them.
-const PORT_TRIES: usize = 64;
+const PORT_TRIES: usize = 1000;
 
 /// The sockets to which clients and other nodes connect.
 #[derive(Debug)]
@@ -79,13 +79,14 @@ pub fn bind_all(addresses: &[SocketAddr], shards: u16) -> Result<Doors> {
     Err(last.context(format!("found no {shards} free ports in a row")))
 }
 
-/// Binds the ports on each address. The first address must be free, and with `all` the others, too.
-fn bind_rows(addresses: &[SocketAddr], shards: u16, all: bool) -> Result<Doors, Refused> {
+/// Binds the ports on each address. The first address must be free. If the system has `chosen` the
+/// ports, all must be free at once: other ports are found sooner than these are released.
+fn bind_rows(addresses: &[SocketAddr], shards: u16, chosen: bool) -> Result<Doors, Refused> {
     let mut doors = Doors { addresses: Vec::new(), sockets: Vec::new() };
     doors.sockets.resize_with(shards.into(), Vec::new);
     let mut not_here = None;
     for address in addresses {
-        match bind_row(*address, shards) {
+        match bind_row(*address, shards, chosen) {
             Ok((row, first)) => {
                 doors.addresses.push(first);
                 doors.sockets.iter_mut().zip(row).for_each(|(of_shard, socket)| {
@@ -96,7 +97,7 @@ fn bind_rows(addresses: &[SocketAddr], shards: u16, all: bool) -> Result<Doors, 
             Err(refused) if matches!(refused.why, Errno::EADDRNOTAVAIL | Errno::EAFNOSUPPORT) => {
                 not_here.get_or_insert(refused);
             }
-            Err(refused) if all || doors.addresses.is_empty() => return Err(refused),
+            Err(refused) if chosen || doors.addresses.is_empty() => return Err(refused),
             Err(refused) => {
                 tracing::warn!("{refused}. Until then clients that try this address end up there");
             }
@@ -108,7 +109,11 @@ fn bind_rows(addresses: &[SocketAddr], shards: u16, all: bool) -> Result<Doors, 
     }
 }
 
-fn bind_row(address: SocketAddr, shards: u16) -> Result<(Vec<OwnedFd>, SocketAddr), Refused> {
+fn bind_row(
+    address: SocketAddr,
+    shards: u16,
+    chosen: bool,
+) -> Result<(Vec<OwnedFd>, SocketAddr), Refused> {
     let mut sockets = Vec::new();
     let mut first = address;
     for shard in 0..shards {
@@ -118,7 +123,8 @@ fn bind_row(address: SocketAddr, shards: u16) -> Result<(Vec<OwnedFd>, SocketAdd
             return Err(Refused { at: first, shard, why: Errno::EADDRINUSE });
         };
         let at = SocketAddr::new(address.ip(), port);
-        let (socket, bound) = bind_patiently(at).map_err(|why| Refused { at, shard, why })?;
+        let tried = if chosen { bind_one(at) } else { bind_patiently(at) };
+        let (socket, bound) = tried.map_err(|why| Refused { at, shard, why })?;
         if shard == 0 {
             first = bound;
         }
