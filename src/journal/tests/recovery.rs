@@ -133,6 +133,9 @@ impl Rig {
             leader: NODE,
             appended_at: Wallclock(0),
         };
+        // A young journal has to grow first.
+        let _ = self.journal.make_room(bytes as usize + 8192);
+        self.carry();
         let fill = self.index as u8;
         let appended = self.journal.append(stamp, &[run], |into| into.fill(fill));
         self.carry();
