@@ -38,6 +38,8 @@ impl<P: Page> Shard<P> {
         let catalog = self.groups.iter().find(|group| group.id == CATALOG_GROUP);
         if catalog.is_some_and(Group::is_current) && !self.control.has_catalog() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
+            // The next turn creates that user, and no event may be coming to cause one.
+            self.again |= self.lacks_first_user();
         }
         if !self.control.has_catalog() {
             return;
