@@ -140,14 +140,6 @@ fn a_fresh_broker_is_ready_soon_and_takes_little_while_nothing_happens() {
     let began = Instant::now();
     let broker = Broker::start(1, &[]);
     let ready = began.elapsed();
-    // The broker still makes segments ahead of need. The measurement begins when that is done.
-    let segments = || std::fs::read_dir(broker.data_dir().join("group-0")).unwrap().count();
-    crate::broker::wait_until("three segments", Duration::from_secs(60), || {
-        // Three segments and the vote are four files. A checkpoint comes later.
-        let names = std::fs::read_dir(broker.data_dir().join("group-0")).unwrap();
-        let half_made = names.flatten().any(|e| e.path().extension().is_some_and(|e| e == "tmp"));
-        segments() >= 4 && !half_made
-    });
     let before = broker.cpu_time();
     std::thread::sleep(IDLE);
     let used = broker.cpu_time() - before;
