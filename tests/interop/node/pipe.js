@@ -43,5 +43,6 @@ export async function main(actions) {
     console.error(inspect(error, { depth: 8 }))
     process.exit(1)
   }
-  process.exit(0)
+  // An exit would drop the lines that still wait for a full pipe.
+  process.stdout.write('', () => process.exit(0))
 }
