@@ -378,16 +378,16 @@ fn a_node_that_waits_gives_what_it_has_to_one_that_runs() {
     nodes.all.iter_mut().for_each(Broker::kill);
     lose_checkpoints(&nodes.all[waits]);
     flip(&find(&nodes.all[waits].data_dir(), 20));
+    // A search is slow. Between two of them, the scrub would mend one node from the other.
+    let dirs = [leads, runs].map(|node| nodes.all[node].data_dir());
+    let places = [20, 25].map(|number| dirs.each_ref().map(|dir| find(dir, number)));
     for node in [leads, runs] {
         nodes.all[node].spawn();
     }
     wait_until("both are ready", CHANGE_TIMEOUT, || {
         [leads, runs].iter().all(|node| ready(&nodes.all[*node]) == 2)
     });
-    for node in [leads, runs] {
-        let dir = nodes.all[node].data_dir();
-        [20, 25].iter().for_each(|number| flip(&find(&dir, *number)));
-    }
+    places.iter().flatten().for_each(flip);
     let before = ready(&nodes.all[waits]);
     nodes.all[waits].spawn();
     // A fetch finds the damage, if the scrub hasn't found it yet.

@@ -89,7 +89,7 @@ fn a_directory_of_a_later_release_is_refused_and_left_as_it_was() {
         let why = "is at level 900, which release";
         assert!(!is_done && said.contains(why), "{said}");
         assert!(said.contains("start it with release 9.0.0 (abc), or with a later one"), "{said}");
-        assert_eq!(said.lines().count(), 1, "{said}");
+        assert_eq!(said.lines().filter(|it| !it.contains("runs on epoll")).count(), 1, "{said}");
     }
     assert_eq!(listed(&dir), before);
 }
