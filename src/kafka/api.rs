@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use super::bounds;
 use super::header::RequestHeader;
-use super::produce::{PRODUCE_FLEXIBLE_FROM, PRODUCE_KEY};
+use super::produce::{PRODUCE_FLEXIBLE_FROM, PRODUCE_KEY, PRODUCE_VERSION_MAX};
 use super::topic_id_requests::{self, TOPIC_IDS_FROM};
 use super::wire::{begin_frame, end_frame};
 use crate::model::release::Level;
@@ -25,6 +25,8 @@ const OFFSET_FETCH_KEY: i16 = 9;
 
 /// Kafka's tools recognize the consumer protocol (KIP-848) by level 1 of this feature.
 pub const GROUP_VERSION: &str = "group.version";
+/// Clients speak the second version of transactions (KIP-890) at level 2 of this feature.
+pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The feature that tells Kafka's tools the cluster's level.
 pub const LEVEL_FEATURE: &str = "hutong.level";
 /// The first version of ApiVersions that lists features.
@@ -62,7 +64,7 @@ pub const APIS: &[ApiRange] = &[
         name: "Produce",
         min: 0,
         accepted_min: 3,
-        max: 11,
+        max: PRODUCE_VERSION_MAX,
         flexible_from: PRODUCE_FLEXIBLE_FROM,
     },
     range(1, "Fetch", 4, 16, 12),
@@ -84,6 +86,12 @@ pub const APIS: &[ApiRange] = &[
     range(21, "DeleteRecords", 0, 2, 2),
     range(22, "InitProducerId", 0, 5, 2),
     range(23, "OffsetForLeaderEpoch", 2, 4, 4),
+    // Later versions are for Kafka's own brokers, yet some clients would send them.
+    range(24, "AddPartitionsToTxn", 0, 3, 3),
+    range(25, "AddOffsetsToTxn", 0, 4, 3),
+    range(26, "EndTxn", 0, 5, 3),
+    range(27, "WriteTxnMarkers", 1, 1, 1),
+    range(28, "TxnOffsetCommit", 0, 5, 3),
     range(29, "DescribeAcls", 1, 3, 2),
     range(30, "CreateAcls", 1, 3, 2),
     range(31, "DeleteAcls", 1, 3, 2),
@@ -103,6 +111,9 @@ pub const APIS: &[ApiRange] = &[
     range(55, "DescribeQuorum", 0, 2, 0),
     range(57, "UpdateFeatures", 0, 2, 0),
     range(60, "DescribeCluster", 0, 2, 0),
+    range(61, "DescribeProducers", 0, 0, 0),
+    range(65, "DescribeTransactions", 0, 0, 0),
+    range(66, "ListTransactions", 0, 2, 0),
     range(68, "ConsumerGroupHeartbeat", 0, 1, 0),
     range(69, "ConsumerGroupDescribe", 0, 1, 0),
     range(75, "DescribeTopicPartitions", 0, 0, 0),
@@ -225,6 +236,11 @@ requests! {
     21 DeleteRecords DeleteRecordsRequest,
     22 InitProducerId InitProducerIdRequest,
     23 OffsetForLeaderEpoch OffsetForLeaderEpochRequest,
+    24 AddPartitionsToTxn AddPartitionsToTxnRequest,
+    25 AddOffsetsToTxn AddOffsetsToTxnRequest,
+    26 EndTxn EndTxnRequest,
+    27 WriteTxnMarkers WriteTxnMarkersRequest,
+    28 TxnOffsetCommit TxnOffsetCommitRequest,
     29 DescribeAcls DescribeAclsRequest,
     30 CreateAcls CreateAclsRequest,
     31 DeleteAcls DeleteAclsRequest,
@@ -244,6 +260,9 @@ requests! {
     55 DescribeQuorum DescribeQuorumRequest,
     57 UpdateFeatures UpdateFeaturesRequest,
     60 DescribeCluster DescribeClusterRequest,
+    61 DescribeProducers DescribeProducersRequest,
+    65 DescribeTransactions DescribeTransactionsRequest,
+    66 ListTransactions ListTransactionsRequest,
     68 ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest,
     69 ConsumerGroupDescribe ConsumerGroupDescribeRequest,
     75 DescribeTopicPartitions DescribeTopicPartitionsRequest,
@@ -358,28 +377,47 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
         .with_error_code(if offered { error } else { unsupported })
         .with_api_keys(ranges.collect());
     if offered && version >= FEATURES_FROM {
-        let newest = Level::NEWEST.0 as i16;
-        let of_cluster = level.map(|level| (LEVEL_FEATURE, (1, newest), level as i16));
-        let features = [Some((GROUP_VERSION, (0, 1), 1)), of_cluster].into_iter().flatten();
-        for (name, (min, max), finalized) in features {
-            let name = StrBytes::from_static_str(name);
-            response.supported_features.push(
-                SupportedFeatureKey::default()
-                    .with_name(name.clone())
-                    .with_min_version(min)
-                    .with_max_version(max),
-            );
-            response.finalized_features.push(
-                FinalizedFeatureKey::default()
-                    .with_name(name)
-                    .with_max_version_level(finalized)
-                    .with_min_version_level(finalized),
-            );
+        add_feature(&mut response, GROUP_VERSION, (0, 1), 1);
+        if let Some(level) = level {
+            add_feature(&mut response, LEVEL_FEATURE, (1, Level::NEWEST.0 as i16), level as i16);
         }
-        // It rises whenever they change, and only the level does.
+        // The epoch rises whenever the features change. Of these two, only the level does.
         response.finalized_features_epoch = level.map_or(0, i64::from);
     }
     response
+}
+
+/// Adds `transaction.version` to a response that lists features. `epoch` becomes the epoch of all
+/// features, so it must rise whenever one of them changes.
+pub fn add_transaction_version(response: &mut ApiVersionsResponse, finalized: i16, epoch: i64) {
+    if !response.supported_features.is_empty() {
+        add_feature(response, TRANSACTION_VERSION, (0, 2), finalized);
+        response.finalized_features_epoch = epoch;
+    }
+}
+
+fn add_feature(
+    response: &mut ApiVersionsResponse,
+    name: &'static str,
+    (min, max): (i16, i16),
+    finalized: i16,
+) {
+    let name = StrBytes::from_static_str(name);
+    response.supported_features.push(
+        SupportedFeatureKey::default()
+            .with_name(name.clone())
+            .with_min_version(min)
+            .with_max_version(max),
+    );
+    // Level 0 means "off", and Kafka leaves it out.
+    if finalized > 0 {
+        response.finalized_features.push(
+            FinalizedFeatureKey::default()
+                .with_name(name)
+                .with_max_version_level(finalized)
+                .with_min_version_level(finalized),
+        );
+    }
 }
 
 /// Whether Kafka accepts this software name or version of a client (ApiVersions v3 and later). It

@@ -33,6 +33,7 @@ const JOIN_GROUP_KEY: i16 = 11;
 const SYNC_GROUP_KEY: i16 = 14;
 const DELETE_RECORDS_KEY: i16 = 21;
 const OFFSET_FOR_LEADER_EPOCH_KEY: i16 = 23;
+const TXN_OFFSET_COMMIT_KEY: i16 = 28;
 
 /// Whether a request of this API lists all partitions of its client.
 fn names_partitions(api_key: i16) -> bool {
@@ -45,7 +46,9 @@ fn names_partitions(api_key: i16) -> bool {
 /// The longest body of a request.
 fn body_bytes_max(api_key: i16) -> usize {
     match api_key {
-        JOIN_GROUP_KEY | SYNC_GROUP_KEY | OFFSET_COMMIT_KEY => GROUP_FRAME_BYTES_MAX,
+        JOIN_GROUP_KEY | SYNC_GROUP_KEY | OFFSET_COMMIT_KEY | TXN_OFFSET_COMMIT_KEY => {
+            GROUP_FRAME_BYTES_MAX
+        }
         key if names_partitions(key) => PARTITIONS_FRAME_BYTES_MAX,
         _ => SMALL_FRAME_BYTES_MAX,
     }
@@ -55,7 +58,7 @@ fn body_bytes_max(api_key: i16) -> usize {
 fn element_bytes_max(api_key: i16) -> usize {
     match api_key {
         // A commit may include all partitions of a topic.
-        OFFSET_COMMIT_KEY => 2 * SMALL_FRAME_BYTES_MAX,
+        OFFSET_COMMIT_KEY | TXN_OFFSET_COMMIT_KEY => 2 * SMALL_FRAME_BYTES_MAX,
         key if names_partitions(key) => PARTITIONS_FRAME_BYTES_MAX,
         _ => SMALL_FRAME_BYTES_MAX,
     }
@@ -152,9 +155,9 @@ impl<'a> Walk<'a> {
                 let count = self.elements(nullable, bytes_min)?;
                 (0..count).try_for_each(|_| self.string(false))
             }
-            Kind::Int32s => {
-                let count = self.array(false, 4)?;
-                self.reader.take(count * 4).map(drop)
+            Kind::Integers(bytes) => {
+                let count = self.array(false, bytes)?;
+                self.reader.take(count * bytes).map(drop)
             }
             Kind::Bytes => {
                 let count = self.array(false, 1)?;
@@ -212,7 +215,9 @@ impl<'a> Walk<'a> {
             Kind::Fixed(bytes) => bytes,
             Kind::String { .. } => length(2),
             Kind::OptionalStruct(_) => 1,
-            Kind::Strings { .. } | Kind::Int32s | Kind::Bytes | Kind::Structs { .. } => length(4),
+            Kind::Strings { .. } | Kind::Integers(_) | Kind::Bytes | Kind::Structs { .. } => {
+                length(4)
+            }
             // This never appears as the element of an array.
             Kind::Inline(_) => 0,
         };

@@ -21,7 +21,7 @@ pub const PRODUCE_KEY: i16 = 0;
 /// only compresses if a broker advertises version 0, and no client sends them.
 pub const PRODUCE_VERSION_MIN: i16 = 3;
 /// The highest version that is accepted. It is the last one that names topics.
-pub const PRODUCE_VERSION_MAX: i16 = 11;
+pub const PRODUCE_VERSION_MAX: i16 = 12;
 /// The first version in the flexible encoding.
 pub(super) const PRODUCE_FLEXIBLE_FROM: i16 = 9;
 

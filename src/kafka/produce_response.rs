@@ -66,7 +66,7 @@ pub struct ProduceResponseEncoder<'a> {
 }
 
 impl<'a> ProduceResponseEncoder<'a> {
-    /// Begins a frame at the end of `out`. Versions 3 to 11.
+    /// Begins a frame at the end of `out`. Versions 3 to 12.
     #[inline]
     pub fn begin(
         out: &'a mut Vec<u8>,

@@ -29,7 +29,8 @@ pub(super) enum Kind {
     Strings {
         nullable: bool,
     },
-    Int32s,
+    /// An array of integers with this many bytes each.
+    Integers(usize),
     /// A byte string, not null.
     Bytes,
     Structs {
@@ -75,7 +76,8 @@ const STRING: Field = Field::new(Kind::String { nullable: false });
 const NULLABLE_STRING: Field = Field::new(Kind::String { nullable: true });
 const STRINGS: Field = Field::new(Kind::Strings { nullable: false });
 const NULLABLE_STRINGS: Field = Field::new(Kind::Strings { nullable: true });
-const INT32S: Field = Field::new(Kind::Int32s);
+const INT32S: Field = Field::new(Kind::Integers(4));
+const INT64S: Field = Field::new(Kind::Integers(8));
 const BYTES: Field = Field::new(Kind::Bytes);
 
 const fn array(element: &'static Struct) -> Field {
@@ -112,6 +114,11 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         21 => &DELETE_RECORDS,
         22 => &INIT_PRODUCER_ID,
         23 => &OFFSET_FOR_LEADER_EPOCH,
+        24 => &ADD_PARTITIONS_TO_TXN,
+        25 => &ADD_OFFSETS_TO_TXN,
+        26 => &END_TXN,
+        27 => &WRITE_TXN_MARKERS,
+        28 => &TXN_OFFSET_COMMIT,
         29 => &DESCRIBE_ACLS,
         30 => &CREATE_ACLS,
         31 => &DELETE_ACLS,
@@ -131,6 +138,9 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         55 => &DESCRIBE_QUORUM,
         57 => &UPDATE_FEATURES,
         60 => &DESCRIBE_CLUSTER,
+        61 => &DESCRIBE_PRODUCERS,
+        65 => &DESCRIBE_TRANSACTIONS,
+        66 => &LIST_TRANSACTIONS,
         68 => &CONSUMER_GROUP_HEARTBEAT,
         69 => &CONSUMER_GROUP_DESCRIBE,
         75 => &DESCRIBE_TOPIC_PARTITIONS,
@@ -265,6 +275,36 @@ static INIT_PRODUCER_ID: Struct = fields(&[NULLABLE_STRING, INT32, INT64.since(3
 static OFFSET_FOR_LEADER_EPOCH: Struct = fields(&[INT32.since(3), array(&OFFSET_FOR_TOPIC)]);
 static OFFSET_FOR_TOPIC: Struct = fields(&[STRING, array(&OFFSET_FOR_PARTITION)]);
 static OFFSET_FOR_PARTITION: Struct = fields(&[INT32, INT32, INT32]);
+
+static ADD_PARTITIONS_TO_TXN: Struct = fields(&[STRING, INT64, INT16, array(&TOPIC_PARTITIONS)]);
+static TOPIC_PARTITIONS: Struct = fields(&[STRING, INT32S]);
+
+static ADD_OFFSETS_TO_TXN: Struct = fields(&[STRING, INT64, INT16, STRING]);
+
+static END_TXN: Struct = fields(&[STRING, INT64, INT16, BOOL]);
+
+static WRITE_TXN_MARKERS: Struct = fields(&[array(&TXN_MARKER)]);
+static TXN_MARKER: Struct = fields(&[INT64, INT16, BOOL, array(&TOPIC_PARTITIONS), INT32]);
+
+static TXN_OFFSET_COMMIT: Struct = fields(&[
+    STRING,
+    STRING,
+    INT64,
+    INT16,
+    INT32.since(3),
+    STRING.since(3),
+    NULLABLE_STRING.since(3),
+    array(&TXN_OFFSET_TOPIC),
+]);
+static TXN_OFFSET_TOPIC: Struct = fields(&[STRING, array(&TXN_OFFSET_PARTITION)]);
+static TXN_OFFSET_PARTITION: Struct = fields(&[INT32, INT64, INT32.since(2), NULLABLE_STRING]);
+
+static DESCRIBE_PRODUCERS: Struct = fields(&[array(&TOPIC_PARTITIONS)]);
+
+static DESCRIBE_TRANSACTIONS: Struct = fields(&[STRINGS]);
+
+static LIST_TRANSACTIONS: Struct =
+    fields(&[STRINGS, INT64S, INT64.since(1), NULLABLE_STRING.since(2)]);
 
 static DESCRIBE_ACLS: Struct = fields(ACL_FILTER);
 static CREATE_ACLS: Struct = fields(&[array(&ACL_CREATION)]);

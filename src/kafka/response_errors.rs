@@ -2,18 +2,21 @@
 //! them.
 
 use kafka_protocol::messages::{
-    AlterClientQuotasResponse, AlterConfigsResponse, AlterUserScramCredentialsResponse,
-    ApiVersionsResponse, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse,
-    CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse,
-    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeAclsResponse,
+    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, AlterClientQuotasResponse,
+    AlterConfigsResponse, AlterUserScramCredentialsResponse, ApiVersionsResponse,
+    ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse, CreateAclsResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse, DeleteGroupsResponse,
+    DeleteRecordsResponse, DeleteTopicsResponse, DescribeAclsResponse,
     DescribeClientQuotasResponse, DescribeClusterResponse, DescribeConfigsResponse,
-    DescribeGroupsResponse, DescribeLogDirsResponse, DescribeQuorumResponse,
-    DescribeTopicPartitionsResponse, DescribeUserScramCredentialsResponse, FindCoordinatorResponse,
+    DescribeGroupsResponse, DescribeLogDirsResponse, DescribeProducersResponse,
+    DescribeQuorumResponse, DescribeTopicPartitionsResponse, DescribeTransactionsResponse,
+    DescribeUserScramCredentialsResponse, EndTxnResponse, FindCoordinatorResponse,
     HeartbeatResponse, IncrementalAlterConfigsResponse, InitProducerIdResponse, JoinGroupResponse,
     LeaveGroupResponse, ListGroupsResponse, ListOffsetsResponse,
-    ListPartitionReassignmentsResponse, MetadataResponse, OffsetCommitResponse,
-    OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse,
-    SaslAuthenticateResponse, SaslHandshakeResponse, SyncGroupResponse, UpdateFeaturesResponse,
+    ListPartitionReassignmentsResponse, ListTransactionsResponse, MetadataResponse,
+    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetForLeaderEpochResponse,
+    SaslAuthenticateResponse, SaslHandshakeResponse, SyncGroupResponse, TxnOffsetCommitResponse,
+    UpdateFeaturesResponse, WriteTxnMarkersResponse,
 };
 
 /// A response with error codes, for the whole or for its parts.
@@ -42,6 +45,10 @@ macro_rules! error_codes {
 }
 
 error_codes! {
+    AddOffsetsToTxnResponse { error_code }
+    AddPartitionsToTxnResponse {
+        ; results_by_topic_v3_and_below / results_by_partition => partition_error_code
+    }
     AlterClientQuotasResponse { ; entries => error_code }
     AlterConfigsResponse { ; responses => error_code }
     AlterUserScramCredentialsResponse { ; results => error_code }
@@ -61,12 +68,15 @@ error_codes! {
     DescribeConfigsResponse { ; results => error_code }
     DescribeGroupsResponse { ; groups => error_code }
     DescribeLogDirsResponse { error_code; results => error_code }
+    DescribeProducersResponse { ; topics / partitions => error_code }
     DescribeQuorumResponse { error_code; topics / partitions => error_code }
     DescribeTopicPartitionsResponse {
         ; topics => error_code
         ; topics / partitions => error_code
     }
+    DescribeTransactionsResponse { ; transaction_states => error_code }
     DescribeUserScramCredentialsResponse { error_code; results => error_code }
+    EndTxnResponse { error_code }
     FindCoordinatorResponse { error_code; coordinators => error_code }
     HeartbeatResponse { error_code }
     IncrementalAlterConfigsResponse { ; responses => error_code }
@@ -76,6 +86,7 @@ error_codes! {
     ListGroupsResponse { error_code }
     ListOffsetsResponse { ; topics / partitions => error_code }
     ListPartitionReassignmentsResponse { error_code }
+    ListTransactionsResponse { error_code }
     MetadataResponse { ; topics => error_code; topics / partitions => error_code }
     OffsetCommitResponse { ; topics / partitions => error_code }
     OffsetDeleteResponse { error_code; topics / partitions => error_code }
@@ -88,7 +99,16 @@ error_codes! {
     SaslAuthenticateResponse { error_code }
     SaslHandshakeResponse { error_code }
     SyncGroupResponse { error_code }
+    TxnOffsetCommitResponse { ; topics / partitions => error_code }
     UpdateFeaturesResponse { error_code; results => error_code }
+}
+
+impl ErrorCodes for WriteTxnMarkersResponse {
+    fn error_codes(&self, found: &mut dyn FnMut(i16)) {
+        for marker in &self.markers {
+            error_codes!(@ marker.topics, found, error_code, partitions);
+        }
+    }
 }
 
 #[cfg(test)]

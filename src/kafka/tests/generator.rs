@@ -46,9 +46,9 @@ impl Generator<'_> {
                 let count = self.count(nullable);
                 (0..count).for_each(|_| self.string(false));
             }
-            Kind::Int32s => {
+            Kind::Integers(bytes) => {
                 let count = self.count(false);
-                (0..count * 4).for_each(|byte| self.out.push(byte as u8));
+                (0..count * bytes).for_each(|byte| self.out.push(byte as u8));
             }
             Kind::Bytes => {
                 let count = self.count(false);

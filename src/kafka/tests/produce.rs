@@ -65,7 +65,7 @@ fn requests_of_all_versions_are_walked() {
         ("empty", &[]),
         (&long, &[Some(&[9; 500])]),
     ];
-    for version in 3..=11 {
+    for version in 3..=12 {
         for count in 0..=topics.len() {
             let request = crate_request(&topics[..count], version % 2 == 0);
             let frame = frame(0, version, &body(&request, version));
@@ -88,7 +88,7 @@ fn requests_of_all_versions_are_walked() {
 #[test]
 fn truncations_and_leftovers_are_refused() {
     let request = crate_request(&[("a", &[Some(b"abc"), None]), ("b", &[Some(b"")])], true);
-    for version in 3..=11 {
+    for version in 3..=12 {
         let body = body(&request, version);
         let whole = frame(0, version, &body);
         for length in 0..whole.len() {
@@ -110,7 +110,7 @@ fn the_twelve_bytes_that_abort_others_are_refused() {
 
 #[test]
 fn advertised_versions_that_are_not_taken_are_refused() {
-    for version in [-1, 0, 1, 2, 12] {
+    for version in [-1, 0, 1, 2, 13] {
         let refused = decode(&frame(0, version, &[0; 40])).map(drop);
         let error = DecodeError::UnsupportedVersion { api_key: 0, api_version: version };
         assert_eq!(refused, Err(error));
@@ -198,7 +198,7 @@ fn by_crate(version: i16, topics: &[TopicOutcomes<'_>], endpoints: bool) -> Vec<
 
 #[test]
 fn single_responses_equal_the_crates() {
-    for version in 3..=11 {
+    for version in 3..=12 {
         for outcome in outcomes() {
             let mut out = b"before".to_vec();
             encode_single_response(&mut out, version, 77, b"orders", 5, &outcome, ENDPOINTS);
@@ -220,7 +220,7 @@ fn responses_for_many_partitions_equal_the_crates() {
         TopicOutcomes { topic: b"none", partitions: &[] },
         TopicOutcomes { topic: name.as_bytes(), partitions: &partitions[..2] },
     ];
-    for version in 3..=11 {
+    for version in 3..=12 {
         for count in 0..=topics.len() {
             let mut out = b"before".to_vec();
             encode_response(&mut out, version, 77, &topics[..count], ENDPOINTS);
@@ -232,7 +232,7 @@ fn responses_for_many_partitions_equal_the_crates() {
 
 #[test]
 fn a_template_says_what_the_encoder_says() {
-    for version in 3..=11 {
+    for version in 3..=12 {
         for topic in ["t", "orders", &"t".repeat(200)] {
             let template = ResponseTemplate::new(version, topic.as_bytes());
             let outcome = PartitionOutcome {

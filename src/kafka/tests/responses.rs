@@ -3,7 +3,9 @@
 use kafka_protocol::messages::{ApiVersionsResponse, MetadataResponse, ResponseHeader};
 use kafka_protocol::protocol::Decodable;
 
-use super::super::api::{APIS, api_versions_response, encode_response, is_valid_software_name};
+use super::super::api::{
+    APIS, add_transaction_version, api_versions_response, encode_response, is_valid_software_name,
+};
 use super::super::error_code::ErrorCode;
 use super::super::header::RequestHeader;
 use super::frame;
@@ -26,11 +28,25 @@ fn api_versions_lists_the_table_and_no_tagged_fields() {
         assert!(body.is_empty());
         assert_eq!(read, response);
         assert_eq!(read.api_keys.len(), APIS.len());
-        assert_eq!((read.api_keys[0].min_version, read.api_keys[0].max_version), (0, 11));
+        assert_eq!((read.api_keys[0].min_version, read.api_keys[0].max_version), (0, 12));
         if version >= 3 {
             assert_eq!(out.last(), Some(&0), "no tagged fields");
         }
     }
+}
+
+#[test]
+fn the_transaction_version_is_told_only_to_clients_that_can_read_features() {
+    let with_feature = |version| {
+        let mut response = api_versions_response(version, 0, Some(2));
+        add_transaction_version(&mut response, 2, 7);
+        response
+    };
+    assert_eq!(with_feature(3), api_versions_response(3, 0, Some(2)));
+    let response = with_feature(4);
+    let last = response.finalized_features.last().expect("a feature");
+    assert_eq!((last.name.as_str(), last.max_version_level), ("transaction.version", 2));
+    assert_eq!(response.finalized_features_epoch, 7);
 }
 
 #[test]

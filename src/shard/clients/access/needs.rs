@@ -12,7 +12,7 @@ pub struct Needs {
     pub group: Option<Operation>,
     pub transactional_id: Option<Operation>,
     pub cluster: Option<Operation>,
-    /// A right on the cluster that stands for the one on each topic or group.
+    /// A right on the cluster that stands for each of the others.
     pub or_cluster: Option<Operation>,
 }
 
@@ -55,6 +55,11 @@ needs! {
     DeleteRecords { topic: Delete }
     InitProducerId { transactional_id: Write, cluster: IdempotentWrite }
     OffsetForLeaderEpoch { topic: Describe, or_cluster: ClusterAction }
+    AddPartitionsToTxn { transactional_id: Write, topic: Write }
+    AddOffsetsToTxn { transactional_id: Write, group: Read }
+    EndTxn { transactional_id: Write }
+    WriteTxnMarkers { cluster: Alter, or_cluster: ClusterAction }
+    TxnOffsetCommit { transactional_id: Write, group: Read, topic: Read }
     DescribeAcls { cluster: Describe }
     CreateAcls { cluster: Alter }
     DeleteAcls { cluster: Alter }
@@ -74,6 +79,9 @@ needs! {
     DescribeQuorum { cluster: Describe }
     UpdateFeatures { cluster: Alter }
     DescribeCluster {}
+    DescribeProducers { topic: Read }
+    DescribeTransactions { transactional_id: Describe, topic: Describe }
+    ListTransactions { transactional_id: Describe }
     ConsumerGroupHeartbeat { group: Read, topic: Describe }
     ConsumerGroupDescribe { group: Describe, topic: Describe }
     DescribeTopicPartitions { topic: Describe }

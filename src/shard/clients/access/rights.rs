@@ -97,6 +97,11 @@ impl<'a> Rights<'a> {
         self.for_api(ApiKey::Metadata).has(ResourceKind::Topic, name)
     }
 
+    /// Whether the client may know of a transactional id.
+    pub fn may_describe_transaction(self, id: &str) -> bool {
+        self.for_api(ApiKey::DescribeTransactions).has(ResourceKind::TransactionalId, id)
+    }
+
     /// The bits of all operations that the client may do on a resource.
     pub fn operations(self, kind: ResourceKind, name: &str) -> u16 {
         let Access { authorizer, open_without_acl, acls, .. } = self.access;
