@@ -74,6 +74,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
         RunKind::Coordinator => json!({
             "kind": "consumer groups", "bytes": run.bytes, "records": coordinator_records(data),
         }),
+        RunKind::Transactions => json!({ "kind": "transactions", "bytes": run.bytes }),
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({
             "kind": "command", "bytes": run.bytes,

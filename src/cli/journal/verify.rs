@@ -29,6 +29,7 @@ use crate::replica::vote::VoteFile;
 use crate::runtime::journal_client::JournalClient;
 use crate::shard::log::checkpoint::{self, Checkpoint};
 use crate::shard::peers::repair_wire::EntrySum;
+use crate::transactions;
 
 #[derive(Debug, Args)]
 #[command(
@@ -248,6 +249,9 @@ impl Checked {
                     .map(drop)
                     .map_err(|error| format!("a command that can't be read: {error}")),
                 RunKind::LogStart => Ok(()),
+                RunKind::Transactions => transactions::Record::decode_all(entry.data(data))
+                    .try_for_each(|record| record.map(drop))
+                    .map_err(|error| format!("a transaction record that can't be read: {error}")),
                 RunKind::Members => Members::decode(&mut entry.data(data))
                     .map(drop)
                     .map_err(|error| error.to_string()),
