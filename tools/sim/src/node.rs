@@ -110,6 +110,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         auto_create_topics: false,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,
+        producer_epoch_max: hutong::limits::PRODUCER_EPOCH_MAX,
         connections_max_idle: Some(Duration::from_secs(600)),
         seed: seed.wrapping_add(u64::from(shard.0)),
         release: releases::newest(),
