@@ -1,6 +1,6 @@
 //! Tests of three nodes with one shard each, through their inputs and outputs: who leads, when
-//! records are acknowledged, and what is left when a node dies. `cluster/rig.rs` has the network
-//! and the disks, and `cluster/clients.rs` the clients.
+//! records are acknowledged, and what is left when a node dies. `cluster/rig` has the network,
+//! the disks and the clients.
 
 #[path = "cluster/answers.rs"]
 mod answers;
@@ -24,7 +24,7 @@ mod membership;
 mod older_copies;
 #[path = "cluster/releases.rs"]
 mod releases;
-#[path = "cluster/rig.rs"]
+#[path = "cluster/rig/mod.rs"]
 #[allow(dead_code, reason = "consumer groups ask for more: `consumer_protocol.rs`")]
 mod rig;
 #[path = "cluster/segment_end.rs"]

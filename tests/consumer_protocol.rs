@@ -1,7 +1,7 @@
 //! Tests KIP-848 consumer groups on a shard. The cases are written in a small language, which
 //! `script` explains. Each scenario has its own file.
 
-#[path = "cluster/rig.rs"]
+#[path = "cluster/rig/mod.rs"]
 #[allow(dead_code, reason = "it can do more than groups need")]
 mod rig;
 #[path = "consumer_protocol/script.rs"]

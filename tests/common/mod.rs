@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, ENTRY_BYTES_MAX};
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, ENTRY_BYTES_MAX, PRODUCER_EPOCH_MAX};
 use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
 use hutong::model::position::Term;
 use hutong::model::release::{Level, Release};
@@ -71,6 +71,7 @@ pub fn config() -> ShardConfig {
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         journal_bytes: u64::MAX,
         compaction_keys: 1000,
+        producer_epoch_max: PRODUCER_EPOCH_MAX,
         auto_create_topics: true,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,

@@ -18,7 +18,8 @@ use hutong::shard::start::last_node::{Alone, GroupAlone, LastNode};
 use hutong::shard::start::open::damage_at_start;
 
 use super::disk::Disk;
-use super::{BLOCK, Cluster, Disks, Node};
+use super::disks::Disks;
+use super::{BLOCK, Cluster, Node};
 
 /// Another node that gets the questions. If it doesn't run, it waits to be repaired itself.
 struct Asked<'a> {

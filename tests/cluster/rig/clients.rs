@@ -1,6 +1,6 @@
 //! Requests of clients to the nodes, and their results.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::{self, Producer, build_batch};
 use hutong::model::ids::ConnectionId;
@@ -86,6 +86,19 @@ impl Cluster {
         connection
     }
 
+    /// Sends a request on a connection that is open.
+    pub fn send_on<R: Request>(
+        &mut self,
+        node: usize,
+        on: ConnectionId,
+        version: i16,
+        request: &R,
+    ) {
+        let header = RequestHeader::default().with_request_api_key(R::KEY);
+        let frames = request_frame(&header.with_request_api_version(version), request).into();
+        self.nodes[node].inputs.push_back(Input::Frames { connection: on, frames });
+    }
+
     /// Whether the node has closed a client's connection.
     pub fn hung_up(&self, node: usize, connection: ConnectionId) -> bool {
         self.hung_up.contains(&(node, connection))
@@ -94,8 +107,13 @@ impl Cluster {
     pub(super) fn take_answer(&mut self, node: usize, connection: ConnectionId) -> Option<Bytes> {
         let whose = |(at, of, _): &(usize, ConnectionId, Bytes)| (*at, *of) == (node, connection);
         let at = self.answers.iter().position(whose)?;
-        // The length is left out.
-        Some(self.answers.remove(at).2.slice(4..))
+        let frames = &mut self.answers[at].2;
+        let length = frames.get_u32() as usize;
+        let answer = frames.split_to(length);
+        if frames.is_empty() {
+            self.answers.remove(at);
+        }
+        Some(answer)
     }
 
     pub fn create_topic(&mut self, name: &str, partitions: i32) {

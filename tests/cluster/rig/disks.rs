@@ -1,0 +1,199 @@
+//! The disks of the nodes: what they do for a shard, and how they get slow or full.
+
+use std::collections::BTreeMap;
+
+use hutong::journal::page::{MemoryPage, Page};
+use hutong::journal::source::{GroupFiles, SegmentSource};
+use hutong::metadata::placement::replicas;
+use hutong::model::ids::{DenseId, GroupId, SegmentId, shard_of_group};
+use hutong::shard::input::{Input, IoFailure};
+use hutong::shard::output::Output;
+
+use super::disk::Disk;
+use super::{Cluster, MILLISECOND, Node};
+
+impl Node {
+    pub(super) fn disk_of(&mut self, group: GroupId) -> &mut Disk {
+        match group {
+            GroupId(0) => &mut self.disk,
+            group => self.more.entry(group).or_default(),
+        }
+    }
+
+    /// The files that a start finds. Removed groups aren't started.
+    pub(super) fn files(&mut self) -> Vec<GroupFiles> {
+        let config = &self.config;
+        for group in (1..config.groups).map(GroupId) {
+            if replicas(group, &config.formed).contains(&config.node) {
+                self.more.entry(group).or_default();
+            }
+        }
+        let more = self.more.iter().map(|(group, disk)| (*group, disk));
+        let all = [(GroupId(0), &self.disk)].into_iter().chain(more);
+        let own = all.filter(|(group, _)| shard_of_group(*group, config.shards) == config.shard);
+        let there = own.filter(|(group, _)| !self.left.contains_key(group));
+        there.map(|(group, disk)| GroupFiles { group, ..disk.files() }).collect()
+    }
+}
+
+/// All disks of a node, for a start.
+pub(super) struct Disks<'a>(pub(super) &'a mut Node);
+
+impl SegmentSource for Disks<'_> {
+    fn read(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        self.0.disk_of(group).read(group, segment, at, into)
+    }
+
+    fn read_dense(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), String> {
+        self.0.disk_of(group).read_dense(group, file, at, into)
+    }
+}
+
+/// The group whose disk an output needs, or group 0 if it needs none.
+fn group_of(output: &Output<MemoryPage>) -> GroupId {
+    match output {
+        Output::ReadJournal { group, .. }
+        | Output::WriteVote { group, .. }
+        | Output::CreateSegment { group, .. }
+        | Output::GrowSegment { group, .. }
+        | Output::WriteCheckpoint { group, .. }
+        | Output::ReadDense { group, .. }
+        | Output::RemoveDense { group, .. }
+        | Output::RemoveSegment { group, .. } => *group,
+        Output::RunJob(job) => job.group,
+        _ => GroupId(0),
+    }
+}
+
+impl Cluster {
+    /// Lets a node's journal writes hang, or continue.
+    pub fn stall_disk(&mut self, node: usize, stalls: bool) {
+        self.nodes[node].disk_stalls = stalls;
+    }
+
+    /// Sets how long a node's journal reads and jobs take.
+    pub fn slow_reads(&mut self, node: usize, milliseconds: u64) {
+        self.nodes[node].read_ms = milliseconds;
+    }
+
+    /// Sets whether a node's disk has no room for more groups and segments.
+    pub fn fill_disk(&mut self, node: usize, is_full: bool) {
+        self.nodes[node].disk_is_full = is_full;
+    }
+
+    /// Sets how many segments a node's disk has room for.
+    pub fn limit_disk(&mut self, node: usize, segments: usize) {
+        self.nodes[node].segments_max = segments;
+    }
+
+    /// The dense files of group 0 on a node's disk.
+    pub fn dense_files(&mut self, node: usize) -> &mut BTreeMap<DenseId, Vec<u8>> {
+        &mut self.nodes[node].disk.dense
+    }
+
+    /// The number of segments of group 0 on a node's disk.
+    pub fn segment_count(&self, node: usize) -> u64 {
+        self.nodes[node].disk.segments.len() as u64
+    }
+
+    /// How many bytes a node has read from its journal so far.
+    pub fn read_bytes(&self, node: usize) -> u64 {
+        self.nodes[node].disk.read_bytes
+    }
+
+    pub(super) fn complete_writes(&mut self, node: usize) {
+        let this = &mut self.nodes[node];
+        if this.disk_stalls {
+            return;
+        }
+        for write in std::mem::take(&mut this.writes) {
+            match write {
+                Output::WriteJournal { group, .. } if this.stalled == Some(group) => {
+                    this.writes.push_back(write);
+                }
+                Output::WriteJournal { group, write, segment, at, page } => {
+                    this.disk_of(group).write(segment, at, page.bytes());
+                    this.inputs.push_back(Input::JournalWritten { group, write, result: Ok(()) });
+                }
+                Output::MarkDirectory { level } if this.disk_is_full => {
+                    let result = Err(IoFailure::NoSpace);
+                    this.inputs.push_back(Input::DirectoryMarked { level, result });
+                }
+                Output::MarkDirectory { level } => {
+                    this.config.marked_level = level.max(this.config.marked_level);
+                    this.inputs.push_back(Input::DirectoryMarked { level, result: Ok(()) });
+                }
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn complete_reads(&mut self, node: usize) {
+        let this = &mut self.nodes[node];
+        while this.reads.front().is_some_and(|(due, _)| *due <= self.now) {
+            this.inputs.extend(this.reads.pop_front().map(|(_, input)| input));
+        }
+    }
+
+    pub(super) fn perform_on_disk(&mut self, node: usize, output: Output<MemoryPage>) {
+        let this = &mut self.nodes[node];
+        match output {
+            Output::WriteJournal { .. } | Output::MarkDirectory { .. } => {
+                this.writes.push_back(output);
+            }
+            Output::RemoveGroup { group, checkpoint } => {
+                *this.disk_of(group) = Disk::default();
+                this.left.insert(group, checkpoint);
+            }
+            Output::CreateSegment { group, segment, .. }
+                if this.disk_is_full || this.disk.segments.len() >= this.segments_max =>
+            {
+                let result = Err(IoFailure::NoSpace);
+                this.inputs.push_back(Input::SegmentCreated { group, segment, result });
+            }
+            // There is always room for a part of a segment, unless the disk is completely full.
+            Output::GrowSegment { group, segment, bytes, .. }
+                if this.disk_is_full
+                    || bytes.end == this.config.segment_bytes
+                        && this.disk.segments.len() > this.segments_max =>
+            {
+                let result = Err(IoFailure::NoSpace);
+                this.inputs.push_back(Input::SegmentCreated { group, segment, result });
+            }
+            Output::CreateGroup { group, .. } if this.disk_is_full => {
+                let result = Err(IoFailure::NoSpace);
+                this.inputs.push_back(Input::GroupCreated { group, result });
+            }
+            Output::CreateGroup { group, checkpoint } => {
+                let checkpoint = Some(this.left.remove(&group).unwrap_or(checkpoint).to_vec());
+                this.disk_of(group).checkpoint = checkpoint.clone();
+                let result = Ok(GroupFiles { checkpoint, ..GroupFiles::new(group) });
+                this.inputs.push_back(Input::GroupCreated { group, result });
+            }
+            output => {
+                let is_slow = matches!(output, Output::ReadJournal { .. } | Output::RunJob(_))
+                    && this.read_ms > 0;
+                let done = this.disk_of(group_of(&output)).perform(output);
+                match is_slow {
+                    true => {
+                        let due = self.now + this.read_ms * MILLISECOND;
+                        this.reads.extend(done.map(|input| (due, input)));
+                    }
+                    false => this.inputs.extend(done),
+                }
+            }
+        }
+    }
+}
