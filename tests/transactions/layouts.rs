@@ -1,0 +1,134 @@
+//! The clusters that the tests run on. They differ in how far a member is from the home.
+
+use hutong::journal::page::MemoryPage;
+use hutong::metadata::Catalog;
+use hutong::model::ids::GroupId;
+use hutong::shard::{Shard, ShardConfig};
+
+use crate::producer::{Producer, Protocol};
+use crate::rig::Cluster;
+
+/// A topic's name and a partition's number.
+pub type Partition = (&'static str, i32);
+
+/// The partition in the home of [`Producer::start`]. Of three groups, that is group 1.
+pub const NEAR: Partition = ("t", 1);
+/// A partition in another group, if there are several.
+pub const FAR: Partition = ("t", 2);
+/// A partition in a third group, which also has the catalog.
+pub const THIRD: Partition = ("t", 0);
+/// All partitions of the topic that each cluster starts with.
+pub const ALL: [Partition; 3] = [THIRD, NEAR, FAR];
+
+/// The nodes, shards and groups of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layout {
+    /// A lone node with one group.
+    OneGroup,
+    /// A lone node with three groups on one shard.
+    OneShard,
+    /// A lone node with three shards, each with a group.
+    Shards,
+    /// Three nodes with one group.
+    Replicated,
+    /// Three nodes with three groups. Each node leads one of them.
+    Nodes,
+}
+
+/// Each distance between home and member.
+pub const LAYOUTS: [Layout; 4] =
+    [Layout::OneGroup, Layout::OneShard, Layout::Shards, Layout::Nodes];
+
+impl Layout {
+    /// Starts a cluster with the topic "t" of three partitions.
+    pub fn start(self) -> Cluster {
+        self.start_with(|_| {})
+    }
+
+    /// The same with another configuration.
+    pub fn start_with(self, change: impl Fn(&mut ShardConfig)) -> Cluster {
+        let nodes = |count, groups| {
+            Cluster::start_with(count, |_, config| {
+                config.groups = groups;
+                change(config);
+            })
+        };
+        let mut cluster = match self {
+            Layout::OneGroup => nodes(1, 1),
+            Layout::OneShard => nodes(1, 3),
+            Layout::Shards => Cluster::start_shards(3, &change),
+            Layout::Replicated => nodes(3, 1),
+            Layout::Nodes => nodes(3, 3),
+        };
+        cluster.create_topic_at(0, "t", 3);
+        cluster.run_ms(10);
+        cluster
+    }
+}
+
+/// Runs a test with a new cluster and producer, for each of these layouts and both protocols.
+pub fn in_each(layouts: &[Layout], test: impl Fn(&mut Cluster, Producer)) {
+    for layout in layouts {
+        for protocol in Protocol::BOTH {
+            eprintln!("{layout:?}, {protocol:?}");
+            let mut cluster = layout.start();
+            let producer = Producer::start(&mut cluster, protocol);
+            test(&mut cluster, producer);
+        }
+    }
+}
+
+impl Cluster {
+    /// The shards that run, with their numbers in the rig.
+    pub fn shards(&self) -> impl Iterator<Item = (usize, &Shard<MemoryPage>)> {
+        (0..self.node_count()).filter_map(|node| Some((node, self.shard(node)?)))
+    }
+
+    /// The catalog of the first node that runs.
+    pub fn catalog(&self) -> &Catalog {
+        self.shards().next().expect("a node runs").1.catalog()
+    }
+
+    /// The group that has a partition.
+    pub fn group_of(&self, (topic, number): Partition) -> GroupId {
+        self.catalog().topic(topic.as_bytes()).expect("a topic").partitions[number as usize].group
+    }
+
+    /// A transactional id or a consumer group's id whose home is the group of this partition.
+    pub fn id_beside(&self, partition: Partition, prefix: &str) -> String {
+        let mut ids = (0..).map(|number| format!("{prefix}-{number}"));
+        let group = self.group_of(partition);
+        ids.find(|id| self.catalog().home_of_consumer_group(id) == group).expect("one fits")
+    }
+
+    /// The node that serves a group. This waits until exactly one does.
+    pub fn leader_of_group(&mut self, group: GroupId) -> usize {
+        for _ in 0..20_000 {
+            let serving = self.shards().filter_map(|(node, shard)| {
+                shard.groups().get(group)?.is_serving().then_some(node)
+            });
+            if let [node] = serving.collect::<Vec<_>>()[..] {
+                return node;
+            }
+            self.run_ms(1);
+        }
+        panic!("group {group} gets no leader");
+    }
+
+    /// The node that serves a partition.
+    pub fn leader_of(&mut self, partition: Partition) -> usize {
+        self.leader_of_group(self.group_of(partition))
+    }
+
+    /// The node that serves a transactional id or a consumer group.
+    pub fn coordinator_of(&mut self, id: &str) -> usize {
+        self.leader_of_group(self.catalog().home_of_consumer_group(id))
+    }
+
+    /// Kills all nodes, starts them again, and waits until their leaders stay.
+    pub fn restart_all(&mut self) {
+        (0..self.node_count()).for_each(|node| self.kill(node));
+        (0..self.node_count()).for_each(|node| self.restart(node));
+        self.run_ms(if self.config_of(0).formed.len() == 1 { 100 } else { 5000 });
+    }
+}
