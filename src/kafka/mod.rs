@@ -13,6 +13,7 @@ mod batch_builder;
 pub mod bounds;
 pub mod compact;
 mod compression;
+pub mod control_batch;
 pub mod crc;
 pub mod decode_error;
 pub mod error_code;

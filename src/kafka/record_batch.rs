@@ -37,8 +37,8 @@ pub(super) const MAX_TIMESTAMP_AT: usize = 35;
 
 const CODEC_BITS: i16 = 0x07;
 const APPEND_TIME_BIT: i16 = 0x08;
-const TRANSACTIONAL_BIT: i16 = 0x10;
-const CONTROL_BIT: i16 = 0x20;
+pub(super) const TRANSACTIONAL_BIT: i16 = 0x10;
+pub(super) const CONTROL_BIT: i16 = 0x20;
 
 /// The codec of uncompressed batches.
 pub const CODEC_NONE: u8 = 0;

@@ -82,6 +82,7 @@ impl Partition {
             log_end,
             index: decode_index(reader)?,
             producers: decode_producers(reader)?,
+            transactions: None,
             epochs,
             // The checkpoint may name a record that was already deleted.
             largest_timestamp: largest.filter(|(at, batch)| *at != i64::MIN && *batch >= log_start),

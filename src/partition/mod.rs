@@ -1,4 +1,4 @@
-//! A partition as consumers see it: its offsets, batches and producers.
+//! A partition as consumers see it: its offsets, batches, producers and transactions.
 //!
 //! A partition owns no bytes. It is an index over its group's journal, so ten thousand partitions
 //! cost as much as ten. It doesn't know that Kafka exists.
@@ -7,10 +7,13 @@ use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position, Term};
 use crate::partition::index::{Index, Landmark, RunPlace};
 use crate::partition::producers::Producers;
+use crate::partition::transactions::Transactions;
 
+mod aborted;
 mod checkpoint;
 pub mod index;
 pub mod producers;
+pub mod transactions;
 
 /// One partition. `log_start <= high_watermark <= log_end` always holds.
 #[derive(Clone, Debug)]
@@ -21,6 +24,8 @@ pub struct Partition {
     log_end: Offset,
     pub index: Index,
     pub producers: Producers,
+    /// Absent until the first transaction, so that other partitions only pay for the pointer.
+    transactions: Option<Box<Transactions>>,
     epochs: Vec<EpochStart>,
     /// The largest timestamp of all records, and the base offset of the batch that has it.
     largest_timestamp: Option<(i64, Offset)>,
@@ -43,6 +48,7 @@ impl Partition {
             log_end: Offset(0),
             index: Index::default(),
             producers: Producers::default(),
+            transactions: None,
             epochs: Vec::new(),
             largest_timestamp: None,
         }
@@ -92,6 +98,7 @@ impl Partition {
         }
         self.log_start = to;
         self.index.trim(to);
+        self.forget_aborted(to);
         if self.largest_timestamp.is_some_and(|(_, batch)| batch < to) {
             self.largest_timestamp = self.index.largest_recent_timestamp(to, self.log_end);
         }

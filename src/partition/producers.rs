@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 
 use crate::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use crate::model::position::Offset;
+use crate::partition::transactions::Open;
 
 /// The producer of a batch, and the sequence numbers of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,8 +105,18 @@ impl Producers {
 
     /// Remembers a batch that was appended.
     pub fn appended(&mut self, sequence: &Sequence, base_offset: Offset) {
+        self.appended_beside(None, sequence, base_offset);
+    }
+
+    /// The same in a partition that may have open transactions.
+    pub(super) fn appended_beside(
+        &mut self,
+        open: Option<&Open>,
+        sequence: &Sequence,
+        base_offset: Offset,
+    ) {
         if !self.by_id.contains_key(&sequence.producer_id) {
-            self.make_room();
+            self.make_room(open);
         }
         let producer = self
             .by_id
@@ -140,8 +151,10 @@ impl Producers {
     /// Forgets the producer that has been silent for the most records. The producers are sorted
     /// again only after each one in `silent` was forgotten or has sent another batch. So a new
     /// producer costs about the same, however many there are.
-    fn make_room(&mut self) {
-        while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX {
+    ///
+    /// Producers with an open transaction stay, and have room beyond the limit.
+    fn make_room(&mut self, open: Option<&Open>) {
+        while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX + open.map_or(0, Open::len) {
             let Some((last, id)) = self.silent.pop_front() else {
                 let all = self.by_id.iter().map(|(id, producer)| (producer.last_offset(), *id));
                 let mut all: Vec<_> = all.collect();
@@ -149,7 +162,9 @@ impl Producers {
                 self.silent = all.into();
                 continue;
             };
-            if self.by_id.get(&id).is_some_and(|producer| producer.last_offset() == last) {
+            if self.by_id.get(&id).is_some_and(|producer| producer.last_offset() == last)
+                && !open.is_some_and(|open| open.contains_key(&id))
+            {
                 self.by_id.remove(&id);
             }
         }
