@@ -79,13 +79,19 @@ impl Coordinator {
         group: String,
         offsets: Vec<(PartitionKey, CommittedOffset)>,
     ) -> Result<(), Fault> {
-        if self.groups.get(&group).is_none()
-            && context.store.group(&group).is_none()
+        self.check_count(context, &group)?;
+        self.propose(Record::OffsetsCommitted { group, offsets }, caller);
+        Ok(())
+    }
+
+    /// Refuses a new group if there are too many already.
+    pub(super) fn check_count(&self, context: Context<'_>, group: &str) -> Result<(), Fault> {
+        if self.groups.get(group).is_none()
+            && context.store.group(group).is_none()
             && context.store.len() >= CONSUMER_GROUPS_MAX
         {
             return Err(Fault::TooManyGroups);
         }
-        self.propose(Record::OffsetsCommitted { group, offsets }, caller);
         Ok(())
     }
 
@@ -97,13 +103,16 @@ impl Coordinator {
     /// Deletes a group without members. The caller is answered once that is recorded.
     ///
     /// # Errors
-    /// If the group has members or doesn't exist.
+    /// If the group has members or staged offsets, or doesn't exist.
     pub fn delete_group(
         &mut self,
         context: Context<'_>,
         caller: Caller,
         group: String,
     ) -> Result<(), Fault> {
+        if context.store.group(&group).is_some_and(|stored| !stored.staged.is_empty()) {
+            return Err(Fault::NotEmpty);
+        }
         match self.groups.get(&group) {
             // Ids that were given to clients but never used don't count.
             Some(LiveGroup::Classic(live)) if live.members().is_empty() => {}

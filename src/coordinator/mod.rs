@@ -1,7 +1,7 @@
 //! Consumer groups: their members, who reads which partition, and the committed offsets.
 //!
 //! There are two kinds of state. The [`Store`] is the result of all records in a Raft group's
-//! journal. Every replica has it, only [`Store::apply`] changes it, and a new leader starts from
+//! journal. Every replica has it, only applied entries change it, and a new leader starts from
 //! it. The live state belongs to the leader alone. It says who waits for what, and until when.
 //!
 //! - [`classic`] has the protocol of groups whose members assign the partitions themselves.
@@ -11,6 +11,7 @@
 //! - `consumer` handles requests of the new protocol.
 //! - `either` handles requests of the classic protocol for groups of either protocol.
 //! - `switch` moves a group with its members from one protocol to the other.
+//! - `staging` decides who may send offsets within a transaction.
 //! - `room` limits how much memory all groups take.
 //!
 //! These modules take events and the time. Callers are plain numbers to them. They hand out
@@ -28,6 +29,7 @@ mod outbox;
 pub mod record;
 mod registry;
 mod room;
+mod staging;
 pub mod store;
 mod switch;
 

@@ -12,6 +12,7 @@
 //! 4 group deleted
 //! 5 offsets expired    list of: partition key u32 | committed at i64
 //! 6 members changed    a batch, as `modern/record` draws it
+//! 7 offsets staged     producer id i64 | number u64 | list of: partition key u32 | offset
 //! offset    offset i64 | leader epoch i32 | metadata string | committed at i64 | ? expires at i64
 //! state     generation i32 | protocol type string | ? protocol string | ? leader string |
 //!           changed at i64 | list of members
@@ -37,6 +38,18 @@ pub enum Record {
     OffsetsCommitted {
         /// The consumer group.
         group: String,
+        /// The partitions, in any order. If one appears twice, the last item counts.
+        offsets: Vec<(PartitionKey, CommittedOffset)>,
+    },
+    /// A producer has sent offsets within a transaction. The log drops the record unless that
+    /// transaction is open when the record is applied.
+    OffsetsStaged {
+        /// The consumer group.
+        group: String,
+        /// The producer.
+        producer_id: i64,
+        /// Which transaction of the producer it is.
+        number: u64,
         /// The partitions, in any order. If one appears twice, the last item counts.
         offsets: Vec<(PartitionKey, CommittedOffset)>,
     },
@@ -134,6 +147,7 @@ impl Record {
     pub fn group(&self) -> &str {
         match self {
             Record::OffsetsCommitted { group, .. }
+            | Record::OffsetsStaged { group, .. }
             | Record::OffsetsDeleted { group, .. }
             | Record::OffsetsExpired { group, .. }
             | Record::Classic { group, .. }
@@ -146,6 +160,7 @@ impl Record {
     pub fn name(&self) -> &'static str {
         match self {
             Record::OffsetsCommitted { .. } => "offsets committed",
+            Record::OffsetsStaged { .. } => "offsets staged",
             Record::OffsetsDeleted { .. } => "offsets deleted",
             Record::OffsetsExpired { .. } => "offsets expired",
             Record::Classic { .. } => "classic state",
@@ -162,6 +177,7 @@ impl Record {
             Record::GroupDeleted { .. } => 4,
             Record::OffsetsExpired { .. } => 5,
             Record::Modern { .. } => 6,
+            Record::OffsetsStaged { .. } => 7,
         }
     }
 
@@ -172,12 +188,11 @@ impl Record {
         out.extend([FORMAT_VERSION, self.kind()]);
         put_bytes(out, self.group().as_bytes());
         match self {
-            Record::OffsetsCommitted { offsets, .. } => {
-                put_count(out, offsets.len());
-                for (partition, offset) in offsets {
-                    out.extend(partition.0.to_le_bytes());
-                    offset.encode(out);
-                }
+            Record::OffsetsCommitted { offsets, .. } => put_offsets(out, offsets),
+            Record::OffsetsStaged { producer_id, number, offsets, .. } => {
+                out.extend(producer_id.to_le_bytes());
+                out.extend(number.to_le_bytes());
+                put_offsets(out, offsets);
             }
             Record::OffsetsDeleted { partitions, .. } => {
                 put_count(out, partitions.len());
@@ -224,14 +239,7 @@ impl Record {
         let kind = reader.u8()?;
         let group = string(&mut reader)?;
         let record = match kind {
-            1 => {
-                let mut offsets = Vec::new();
-                for _ in 0..reader.count("items", usize::MAX)? {
-                    let partition = PartitionKey(reader.u32()?);
-                    offsets.push((partition, CommittedOffset::decode(&mut reader)?));
-                }
-                Record::OffsetsCommitted { group, offsets }
-            }
+            1 => Record::OffsetsCommitted { group, offsets: read_offsets(&mut reader)? },
             2 => {
                 let count = reader.count("items", usize::MAX)?;
                 let partitions = (0..count).map(|_| reader.u32().map(PartitionKey));
@@ -250,11 +258,35 @@ impl Record {
                 let records = decode_batch(std::mem::take(&mut reader.rest))?;
                 Record::Modern { group, records }
             }
+            7 => Record::OffsetsStaged {
+                group,
+                producer_id: reader.i64()?,
+                number: reader.u64()?,
+                offsets: read_offsets(&mut reader)?,
+            },
             tag => return Err(DecodeError::UnknownTag { what: "record", tag }),
         };
         reader.end()?;
         Ok(record)
     }
+}
+
+fn put_offsets(out: &mut Vec<u8>, offsets: &[(PartitionKey, CommittedOffset)]) {
+    put_count(out, offsets.len());
+    for (partition, offset) in offsets {
+        out.extend(partition.0.to_le_bytes());
+        offset.encode(out);
+    }
+}
+
+fn read_offsets(
+    reader: &mut Reader<'_>,
+) -> Result<Vec<(PartitionKey, CommittedOffset)>, DecodeError> {
+    let mut offsets = Vec::new();
+    for _ in 0..reader.count("items", usize::MAX)? {
+        offsets.push((PartitionKey(reader.u32()?), CommittedOffset::decode(reader)?));
+    }
+    Ok(offsets)
 }
 
 /// Reads a string. Its limit was checked when the record was made.

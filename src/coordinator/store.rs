@@ -2,7 +2,7 @@
 //! so far.
 //!
 //! Every replica of the Raft group has it, in memory and in its checkpoint. Only [`Store::apply`]
-//! changes it. So equal journals produce equal stores, byte for byte.
+//! and [`Store::end_transaction`] change it. So equal journals produce equal stores, byte for byte.
 //!
 //! This is the encoded form, with the notation of `record`:
 //!
@@ -11,6 +11,7 @@
 //!     id string | list of, by ascending key: partition key u32 | offset
 //!     kind of its members u8: 0 none, 1 classic, followed by a classic state, 2 new protocol,
 //!     followed by a list of byte strings: batches of records, as `modern/record` draws them
+//!     in format version 2: its staged offsets, as `staged` draws them
 //! ```
 
 use std::collections::BTreeMap;
@@ -22,12 +23,19 @@ use super::record::{ClassicState, CommittedOffset, Record};
 use crate::model::codec::{DecodeError, Reader, put_bytes, put_count};
 use crate::model::ids::PartitionKey;
 
-const FORMAT_VERSION: u8 = 1;
+mod staged;
+
+pub use staged::Staged;
+
+/// The format of a store without staged offsets. Releases without transactions know no other.
+const PLAIN: u8 = 1;
+const WITH_STAGED: u8 = 2;
 
 /// The consumer groups of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     groups: BTreeMap<String, StoredGroup>,
+    index: staged::Index,
 }
 
 /// One consumer group: its offsets and, if it has or had any, its members.
@@ -35,6 +43,8 @@ pub struct Store {
 pub struct StoredGroup {
     /// The committed offset of each partition.
     pub offsets: BTreeMap<PartitionKey, CommittedOffset>,
+    /// The offsets that wait for the end of a transaction.
+    pub staged: Staged,
     /// Its members, in the form of the protocol it uses.
     pub members: Members,
 }
@@ -53,12 +63,12 @@ pub enum Members {
 
 impl StoredGroup {
     fn is_empty(&self) -> bool {
-        self.offsets.is_empty() && self.members == Members::None
+        self.offsets.is_empty() && self.staged.is_empty() && self.members == Members::None
     }
 
-    /// Whether the group has neither offsets nor members.
+    /// Whether the group has no members, and neither committed nor staged offsets.
     pub fn is_unused(&self) -> bool {
-        self.offsets.is_empty() && self.member_count() == 0
+        self.offsets.is_empty() && self.staged.is_empty() && self.member_count() == 0
     }
 
     /// How many members it has.
@@ -92,9 +102,14 @@ impl Store {
     pub fn apply(&mut self, record: Record) {
         match record {
             Record::OffsetsCommitted { group, offsets } => {
+                self.unstage(&group, offsets.iter().map(|(key, _)| *key));
                 self.groups.entry(group).or_default().offsets.extend(offsets);
             }
+            Record::OffsetsStaged { group, producer_id, offsets, .. } => {
+                self.stage(&group, producer_id, offsets);
+            }
             Record::OffsetsDeleted { group, partitions } => {
+                self.unstage(&group, partitions.iter().copied());
                 let Some(stored) = self.groups.get_mut(&group) else { return };
                 for partition in partitions {
                     stored.offsets.remove(&partition);
@@ -107,7 +122,9 @@ impl Store {
                 let Some(stored) = self.groups.get_mut(&group) else { return };
                 for (partition, committed_at) in offsets {
                     let known = stored.offsets.get(&partition);
-                    if known.is_some_and(|offset| offset.committed_at == committed_at) {
+                    if known.is_some_and(|offset| offset.committed_at == committed_at)
+                        && !stored.staged.contains_key(&partition)
+                    {
                         stored.offsets.remove(&partition);
                     }
                 }
@@ -128,7 +145,12 @@ impl Store {
                 }
             }
             Record::GroupDeleted { group } => {
-                self.groups.remove(&group);
+                let Some(StoredGroup { staged, .. }) = self.groups.remove(&group) else { return };
+                // These offsets were on their way when the deletion was decided. They count as sent
+                // after it, so their transaction stays whole.
+                if !staged.is_empty() {
+                    self.groups.insert(group, StoredGroup { staged, ..StoredGroup::default() });
+                }
             }
         }
     }
@@ -161,7 +183,8 @@ impl Store {
 
     /// Appends the encoded store.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(FORMAT_VERSION);
+        let has_staged = self.staged_bytes() > 0;
+        out.push(if has_staged { WITH_STAGED } else { PLAIN });
         put_count(out, self.groups.len());
         for (id, group) in &self.groups {
             put_bytes(out, id.as_bytes());
@@ -181,6 +204,9 @@ impl Store {
                     encode_modern(state, out);
                 }
             }
+            if has_staged {
+                staged::encode(group, out);
+            }
         }
     }
 
@@ -190,20 +216,28 @@ impl Store {
     /// What is wrong with the bytes.
     pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
         let mut reader = Reader::new(bytes);
-        match reader.u8()? {
-            FORMAT_VERSION => {}
+        let has_staged = match reader.u8()? {
+            PLAIN => false,
+            WITH_STAGED => true,
             version => return Err(DecodeError::UnknownVersion(version)),
-        }
+        };
         let mut store = Store::default();
         for _ in 0..reader.u32()? {
             let id = reader.text(usize::MAX)?.to_owned();
-            let group = decode_group(&mut reader)?;
+            let mut group = decode_group(&mut reader)?;
+            if has_staged {
+                group.staged = store.index.decode(&id, &mut reader)?;
+            }
             if store.groups.last_key_value().is_some_and(|(last, _)| *last >= id) {
                 return Err(DecodeError::OutOfOrder("consumer groups"));
             }
             store.groups.insert(id, group);
         }
         reader.end()?;
+        // Equal stores must have equal bytes.
+        if has_staged && store.staged_bytes() == 0 {
+            return Err(DecodeError::Inconsistent("the staged offsets are missing".to_owned()));
+        }
         Ok(store)
     }
 }

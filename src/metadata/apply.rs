@@ -49,6 +49,7 @@ impl Catalog {
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
             Command::Access(change) => self.access.check(change, self.level),
+            Command::SetTransactionVersion(to) => self.checked_transaction_version(*to),
         }
     }
 
@@ -100,6 +101,11 @@ impl Catalog {
                 self.access.check(change, self.level)?;
                 self.access.apply(change);
                 Ok(Applied::AccessChanged)
+            }
+            Command::SetTransactionVersion(to) => {
+                self.checked_transaction_version(*to)?;
+                self.set_transaction_version(*to);
+                Ok(Applied::BrokerConfigAltered)
             }
         }
     }

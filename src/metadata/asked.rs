@@ -16,6 +16,7 @@ use super::topic_config::{ForAllTopics, TopicConfig};
 use super::topic_settings::{
     self, CLEANUP_POLICY, MAX_LAG_MS, MIN_LAG_MS, RETENTION_BYTES, RETENTION_MS, stands_for,
 };
+use super::transaction_config::{NO_TRANSACTIONS, TRANSACTION_SETTINGS};
 use super::without_effect::{self, COMPRESSION_TYPE};
 use crate::model::release::Level;
 
@@ -79,6 +80,11 @@ impl Asked {
                     "Configuration {name} can't be set for all topics at once at level 1 of the \
                      cluster: set it for each topic, or let 'hutong cluster upgrade' raise the \
                      cluster to level 2"
+                )));
+            }
+            if level == Level::FIRST && is_set && find(&[TRANSACTION_SETTINGS], name).is_ok() {
+                return Err(ConfigError(format!(
+                    "Configuration {name} can't be set. {NO_TRANSACTIONS}"
                 )));
             }
             // As with Kafka: a topic may do without old records, but not all topics by one change.

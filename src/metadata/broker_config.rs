@@ -12,6 +12,9 @@ use super::setting::{
 };
 use super::topic_config::ForAllTopics;
 use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS_DEFAULT, stands_for};
+use super::transaction_config::{
+    ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
+};
 use crate::limits::{CONSUMER_GROUP_MEMBERS_MAX, RECORD_BATCH_BYTES_DEFAULT, TOPIC_PARTITIONS_MAX};
 use crate::model::release::Level;
 
@@ -49,7 +52,7 @@ const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 pub(super) fn at(level: Level) -> Tables<'static> {
     match level {
         Level::FIRST => &[BROKER_SETTINGS],
-        _ => &[FOR_ALL_TOPICS, BROKER_SETTINGS],
+        _ => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
     }
 }
 
@@ -243,6 +246,8 @@ pub struct BrokerConfig {
     pub auto_create_topics: Option<bool>,
     /// The settings of consumer groups.
     pub consumer_groups: ConsumerGroupConfig,
+    /// The settings of transactions.
+    pub transactions: TransactionConfig,
     /// The defaults for topics that don't have these settings themselves, by the names of the topic
     /// settings.
     pub topic_defaults: BTreeMap<&'static str, String>,
@@ -270,6 +275,8 @@ impl BrokerConfig {
                     config.num_partitions = i32::try_from(count).ok();
                 }
                 (AUTO_CREATE, Value::Boolean(enabled)) => config.auto_create_topics = Some(enabled),
+                (TIMEOUT_MAX, Value::Number(ms)) => config.transactions.timeout_ms_max = ms,
+                (ID_EXPIRATION, Value::Number(ms)) => config.transactions.id_expiration_ms = ms,
                 (name, Value::Number(number)) => config.consumer_groups.set(name, number),
                 (name, Value::Text(text)) => config.consumer_groups.choose(name, text),
                 _ => {}
@@ -288,7 +295,10 @@ impl BrokerConfig {
         level: Level,
     ) -> Result<BrokerConfig, ConfigError> {
         let raw = change_settings(at(level), &self.raw, changes, replace_all)?;
-        let config = BrokerConfig::from_map(&raw, level)?;
+        let mut config = BrokerConfig::from_map(&raw, level)?;
+        // A feature is no setting, so it stays even if all settings are replaced.
+        config.transactions.version = self.transactions.version;
+        config.transactions.version_changes = self.transactions.version_changes;
         config.consumer_groups.check()?;
         ForAllTopics { level, defaults: &config.topic_defaults }.check_lags(&BTreeMap::new())?;
         Ok(config)
@@ -297,8 +307,7 @@ impl BrokerConfig {
     /// All settings of a broker, with their values.
     pub fn describe(&self, facts: &BrokerFacts, level: Level) -> Vec<DescribedConfig> {
         let settings = BROKER_SETTINGS.iter().map(|setting| setting.name);
-        let more = if level > Level::FIRST { FOR_ALL_TOPICS } else { &[] };
-        let more = more.iter().map(|setting| setting.name);
+        let more = at(level).iter().copied().flatten().map(|setting| setting.name);
         let more = more.filter(|name| !BROKER_SETTINGS.iter().any(|it| it.name == *name));
         settings
             .chain(more)

@@ -100,6 +100,8 @@ pub enum Command {
     },
     /// Changes users, ACLs, quotas or their settings.
     Access(AccessChange),
+    /// Sets the feature `transaction.version` to 1 or 2.
+    SetTransactionVersion(i16),
 }
 
 /// A change of one setting.
@@ -144,6 +146,7 @@ impl Command {
             Command::AllocateProducerIds { count } => out.extend_from_slice(&count.to_le_bytes()),
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
+            Command::SetTransactionVersion(to) => out.extend_from_slice(&to.to_le_bytes()),
             Command::RaiseLevel { to, epoch } => {
                 out.extend_from_slice(&to.0.to_le_bytes());
                 out.extend_from_slice(&epoch.to_le_bytes());
@@ -179,6 +182,7 @@ impl Command {
             Command::CreatePartitions { .. } => 9,
             Command::RaiseLevel { .. } => 10,
             Command::Access(_) => 11,
+            Command::SetTransactionVersion(_) => 12,
         }
     }
 
@@ -211,6 +215,7 @@ impl Command {
             7 => Command::SetLayout { layout: Box::new(Layout::decode(reader)?) },
             10 => Command::RaiseLevel { to: Level(reader.u16()?), epoch: reader.u64()? },
             11 => Command::Access(AccessChange::decode(reader)?),
+            12 => Command::SetTransactionVersion(reader.i16()?),
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

@@ -26,6 +26,7 @@ pub mod setting;
 mod snapshot;
 pub mod topic_config;
 mod topic_settings;
+mod transaction_config;
 mod without_effect;
 mod words;
 
@@ -40,6 +41,7 @@ pub use layout::Layout;
 pub use setting::{ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
+pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
 
 pub use crate::model::codec::DecodeError;
 use crate::model::ids::{PartitionKey, TopicId};

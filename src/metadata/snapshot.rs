@@ -6,7 +6,8 @@
 //! topics u32, in name order, each:
 //!     name string | id 16 bytes | replication factor i16 | settings map
 //!     partitions u32, each: key u32 | group u32
-//! users, ACLs and quotas, in format version 4
+//! in format version 5: transaction.version i16 | its changes u32 | whether users follow u8
+//! users, ACLs and quotas, in format version 4, and in 5 if they follow
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
@@ -35,6 +36,8 @@ const WITHOUT_LEVEL: u8 = 2;
 const WITH_LEVEL: u8 = 3;
 /// The format of a catalog that has ever had users, ACLs or quotas.
 const WITH_ACCESS: u8 = 4;
+/// The format of a catalog whose `transaction.version` was ever changed.
+const WITH_FEATURES: u8 = 5;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -44,8 +47,11 @@ impl Catalog {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let has_level = self.level > Level::FIRST;
         let has_access = self.access.version > 0;
+        let transactions = &self.broker_config.transactions;
+        let has_features = transactions.version_changes > 0;
         out.push(match (has_level, has_access) {
             (false, _) => WITHOUT_LEVEL,
+            (true, _) if has_features => WITH_FEATURES,
             (true, false) => WITH_LEVEL,
             (true, true) => WITH_ACCESS,
         });
@@ -59,6 +65,11 @@ impl Catalog {
         put_settings(out, &self.broker_config.raw);
         put_count(out, self.topic_count());
         self.topics().for_each(|topic| put_topic(out, topic));
+        if has_features {
+            out.extend_from_slice(&transactions.version.to_le_bytes());
+            out.extend_from_slice(&transactions.version_changes.to_le_bytes());
+            out.push(u8::from(has_access));
+        }
         if has_access {
             self.access.encode(out);
         }
@@ -70,7 +81,7 @@ impl Catalog {
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u8()?;
-        if !matches!(format, WITHOUT_LEVEL | WITH_LEVEL | WITH_ACCESS) {
+        if !(WITHOUT_LEVEL..=WITH_FEATURES).contains(&format) {
             return Err(DecodeError::UnknownVersion(format));
         }
         let version = reader.u64()?;
@@ -92,7 +103,15 @@ impl Catalog {
             let topic = read_topic(&mut reader, catalog.for_all_topics())?;
             catalog.insert_checked(topic)?;
         }
-        if format == WITH_ACCESS {
+        if format == WITH_FEATURES {
+            let (version, changes) = (reader.i16()?, reader.u32()?);
+            if changes == 0 || catalog.checked_transaction_version(version).is_err() {
+                return inconsistent(format!("no command has set transaction.version {version}"));
+            }
+            catalog.broker_config.transactions.version = version;
+            catalog.broker_config.transactions.version_changes = changes;
+        }
+        if format == WITH_ACCESS || (format == WITH_FEATURES && reader.boolean()?) {
             catalog.access = Access::decode(&mut reader, level)?;
         }
         reader.end()?;

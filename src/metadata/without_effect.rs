@@ -63,7 +63,8 @@ const AS_OF_TOPICS: &[&str] = &[
     "compression.zstd.level",
 ];
 
-/// Broker settings that Kafka can change at runtime, grouped by their minimum value.
+/// Broker settings that Kafka can change at runtime, and those of its transaction coordinator,
+/// grouped by their minimum value.
 const BROKER_NUMBERS: &[(i64, &[&str])] = &[
     (-2, &["log.local.retention.bytes", "log.local.retention.ms"]),
     (
@@ -112,6 +113,13 @@ const BROKER_NUMBERS: &[(i64, &[&str])] = &[
             "remote.log.manager.fetch.max.bytes.per.second",
             "remote.log.manager.follower.thread.pool.size",
             "remote.log.reader.threads",
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+            "transaction.remove.expired.transaction.cleanup.interval.ms",
+            "transaction.state.log.load.buffer.size",
+            "transaction.state.log.min.isr",
+            "transaction.state.log.num.partitions",
+            "transaction.state.log.replication.factor",
+            "transaction.state.log.segment.bytes",
         ],
     ),
     (4, &["log.index.size.max.bytes"]),
@@ -126,6 +134,7 @@ const BROKER_BOOLEANS: &[&str] = &[
     "follower.fetch.last.tiered.offset.enable",
     "log.preallocate",
     "transaction.partition.verification.enable",
+    "transaction.two.phase.commit.enable",
     "unclean.leader.election.enable",
 ];
 

@@ -29,6 +29,7 @@ impl Catalog {
             Command::SetLayout { layout } => format!("set layout {}", layout.epoch),
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),
             Command::Access(change) => change.to_string(),
+            Command::SetTransactionVersion(to) => format!("set transaction.version to {to}"),
         }
     }
 }

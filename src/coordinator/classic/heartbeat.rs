@@ -12,10 +12,7 @@ impl ClassicGroup {
     /// # Errors
     /// What the member must do: join again, or join as a new member.
     pub fn heartbeat(&mut self, now: Time, member: &MemberRef) -> Result<(), Fault> {
-        check_member(self, &member.member_id, member.instance_id.as_deref())?;
-        if self.generation != member.generation {
-            return Err(Fault::IllegalGeneration);
-        }
+        self.check_generation(member)?;
         if self.state == State::Empty {
             return Err(Fault::UnknownMember);
         }
@@ -24,6 +21,15 @@ impl ClassicGroup {
             State::PreparingRebalance => Err(Fault::RebalanceInProgress),
             _ => Ok(()),
         }
+    }
+
+    /// Checks that a request names a member and the current generation.
+    pub(crate) fn check_generation(&self, member: &MemberRef) -> Result<(), Fault> {
+        check_member(self, &member.member_id, member.instance_id.as_deref())?;
+        if self.generation != member.generation {
+            return Err(Fault::IllegalGeneration);
+        }
+        Ok(())
     }
 
     /// A member is alive. Its session timeout starts again, unless it is waiting for an answer.
@@ -46,10 +52,7 @@ impl ClassicGroup {
         if member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none() {
             return Err(Fault::UnknownMember);
         }
-        check_member(self, &member.member_id, member.instance_id.as_deref())?;
-        if self.generation != member.generation {
-            return Err(Fault::IllegalGeneration);
-        }
+        self.check_generation(member)?;
         if self.state == State::CompletingRebalance {
             return Err(Fault::RebalanceInProgress);
         }

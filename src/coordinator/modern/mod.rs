@@ -54,7 +54,7 @@ mod mixed;
 mod offsets;
 mod pace;
 pub mod partitions;
-mod pattern;
+pub mod pattern;
 mod reconcile;
 pub mod record;
 pub mod request;

@@ -1,5 +1,6 @@
 //! Decides who may commit and fetch offsets: members in their current epoch.
 
+use super::partitions::TopicPartition;
 use super::request::{ErrorKind, GroupError};
 use super::state::ModernState;
 
@@ -30,6 +31,23 @@ impl ModernState {
             return Err(GroupError::new(ErrorKind::UnsupportedVersion, message));
         }
         self.check_member_epoch(member, epoch)
+    }
+
+    /// Whether `epoch` is the member's previous one, and the member holds all these partitions.
+    ///
+    /// An epoch rises in the background, and a producer that is refused must abort. It needn't in
+    /// this case: a partition takes two epochs to go to another member and come back.
+    pub fn has_kept(
+        &self,
+        member: &str,
+        epoch: i32,
+        mut partitions: impl Iterator<Item = TopicPartition>,
+    ) -> bool {
+        let Some(member) = self.members().get(member) else { return false };
+        let current = &member.current;
+        epoch == current.previous_epoch
+            && (1..current.epoch).contains(&epoch)
+            && partitions.all(|it| current.assigned.contains(&it) || current.pending.contains(&it))
     }
 
     /// Whether an OffsetFetch is allowed. It always is if it names no member.

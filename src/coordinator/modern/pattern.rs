@@ -13,11 +13,12 @@ use super::topics::Topics;
 use crate::limits::{TOPIC_REGEX_BYTES_MAX, TOPIC_REGEX_COMPILED_BYTES_MAX};
 
 /// A regular expression that must match whole topic names.
-pub(super) struct Pattern(Regex);
+#[derive(Debug)]
+pub struct Pattern(Regex);
 
 impl Pattern {
     /// Compiles an expression. An error is the end of a sentence.
-    pub(super) fn compile(text: &str) -> Result<Pattern, String> {
+    pub fn compile(text: &str) -> Result<Pattern, String> {
         if text.len() > TOPIC_REGEX_BYTES_MAX {
             let bytes = text.len();
             return Err(format!("it has {bytes} bytes and may have {TOPIC_REGEX_BYTES_MAX}"));
@@ -30,7 +31,7 @@ impl Pattern {
     }
 
     /// Whether the expression matches a name.
-    pub(super) fn matches(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name.as_bytes())
     }
 

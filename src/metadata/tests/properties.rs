@@ -61,6 +61,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => (changes(), any::<bool>()).prop_map(|(changes, replace_all)| {
             Command::AlterBrokerConfig { changes, replace_all }
         }),
+        1 => (0..4i16).prop_map(Command::SetTransactionVersion),
         1 => (0..2u64).prop_map(|epoch| Command::RaiseLevel { to: Level(2), epoch }),
         1 => (0..2000u32).prop_map(|count| Command::AllocateProducerIds { count }),
     ]

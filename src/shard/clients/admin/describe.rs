@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::journal::page::Page;
-use crate::kafka::api::{api_versions_response, is_valid_software_name};
+use crate::kafka::api::{add_transaction_version, api_versions_response, is_valid_software_name};
 use crate::kafka::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
@@ -63,7 +63,12 @@ impl<P: Page> Admin<'_, P> {
                 && is_valid_software_name(&request.client_software_version));
         let error = if named { ErrorCode::NONE } else { ErrorCode::INVALID_REQUEST };
         let level = self.control.has_catalog().then(|| self.control.catalog.level().0);
-        let response = api_versions_response(header.api_version, error.code(), level);
+        let mut response = api_versions_response(header.api_version, error.code(), level);
+        if level.is_some() {
+            let catalog = &self.control.catalog;
+            let (version, epoch) = (catalog.transaction_version(), catalog.features_epoch());
+            add_transaction_version(&mut response, version, epoch);
+        }
         self.connections.respond(ticket, &header, &response);
     }
 

@@ -1,17 +1,17 @@
 //! UpdateFeatures: Kafka's words for raising the cluster's level (`kafka-features.sh upgrade`).
 //!
-//! To Kafka's tools the level is the feature `hutong.level`. `group.version` is the other feature
-//! that they are told of: it has one level, and stays there.
+//! To Kafka's tools the level is the feature `hutong.level`. `transaction.version` tells
+//! producers which protocol to use, and can go both ways. `group.version` stays at its one level.
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::journal::page::Page;
-use crate::kafka::api::{GROUP_VERSION, LEVEL_FEATURE};
+use crate::kafka::api::{GROUP_VERSION, LEVEL_FEATURE, TRANSACTION_VERSION};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
-use crate::metadata::Catalog;
+use crate::metadata::{Catalog, Command};
 use crate::model::release::Level;
 use crate::model::time::Time;
 use crate::shard::boundary::config::ShardConfig;
@@ -27,6 +27,12 @@ const ONE_RESULT_FROM: i16 = 2;
 
 /// Kafka's number for an update that may only raise a feature.
 const UPGRADE: i8 = 1;
+
+/// What an update of a feature takes.
+enum Step {
+    Raise(Level),
+    Propose(Command),
+}
 
 impl<P: Page> Admin<'_, P> {
     /// Takes an UpdateFeatures request. Returns the level that it asks for, if that is to be
@@ -44,20 +50,25 @@ impl<P: Page> Admin<'_, P> {
             return None;
         }
         let asked = each_once(&request.feature_updates, |update| update.feature.as_str());
-        let mut wanted = None;
+        let mut wanted = Vec::new();
         let mut results = Vec::new();
         for (part, (update, again)) in asked.into_iter().enumerate() {
-            let level = if again { Err(named_twice()) } else { self.asked_level(update) };
-            let (code, message) = match level {
+            let step = match update.feature.as_str() {
+                _ if again => Err(named_twice()),
+                TRANSACTION_VERSION => self.asked_transaction_version(update),
+                _ => self.asked_level(update).map(|to| to.map(Step::Raise)),
+            };
+            let (code, message) = match step {
                 Ok(None) => (ErrorCode::NONE, None),
-                Ok(Some(to)) if request.validate_only => {
+                Ok(Some(Step::Raise(to))) if request.validate_only => {
                     match held_up(self.config, &self.control.catalog, self.peers, to) {
                         None => (ErrorCode::NONE, None),
                         Some(why) => (ErrorCode::INVALID_UPDATE_VERSION, Some(text(&why))),
                     }
                 }
-                Ok(Some(to)) => {
-                    wanted = Some((part, to));
+                Ok(Some(_)) if request.validate_only => (ErrorCode::NONE, None),
+                Ok(Some(step)) => {
+                    wanted.push((part, step));
                     (ErrorCode::REQUEST_TIMED_OUT, None)
                 }
                 Err((code, why)) => (code, Some(text(&why))),
@@ -69,26 +80,45 @@ impl<P: Page> Admin<'_, P> {
                     .with_error_message(message),
             );
         }
-        // As with Kafka, all updates of a request are made or none.
-        let is_refused = |result: &UpdatableFeatureResult| {
-            ![ErrorCode::NONE.code(), ErrorCode::REQUEST_TIMED_OUT.code()]
-                .contains(&result.error_code)
-        };
-        if results.iter().any(is_refused)
-            && let Some((part, _)) = wanted.take()
-        {
-            let why = "not raised, since another update of the request was refused";
-            results[part].error_code = ErrorCode::INVALID_UPDATE_VERSION.code();
-            results[part].error_message = Some(text(&why));
+        if refuse_all_or_none(&mut results) {
+            wanted.clear();
         }
         let response = UpdateFeaturesResponse::default().with_results(results);
         let response = Response::UpdateFeatures(response.with_error_message(None));
         let deadline = deadline_after(now, request.timeout_ms);
         let (requests, connections) = (&mut *self.requests, &mut *self.connections);
-        let missing = usize::from(wanted.is_some());
-        let id = requests.begin(ticket, header, deadline, response, missing, connections);
+        let id = requests.begin(ticket, header, deadline, response, wanted.len(), connections);
         requests.settle(id, connections);
-        wanted.map(|(part, to)| (to, CommandWaiter::Admin { request: id, part }))
+        let mut raise = None;
+        for (part, step) in wanted {
+            let waiter = CommandWaiter::Admin { request: id, part };
+            match step {
+                Step::Raise(to) => raise = Some((to, waiter)),
+                Step::Propose(command) => {
+                    self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
+                }
+            }
+        }
+        raise
+    }
+
+    /// The step to the `transaction.version` that an update asks for; `None` if it is there.
+    fn asked_transaction_version(
+        &self,
+        update: &FeatureUpdateKey,
+    ) -> Result<Option<Step>, Refusal> {
+        let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
+        let (from, to) = (self.control.catalog.transaction_version(), update.max_version_level);
+        let command = Command::SetTransactionVersion(to);
+        match self.control.catalog.check(&command) {
+            _ if to == from => Ok(None),
+            Err(error) => refused(error.to_string()),
+            Ok(()) if (to > from) == is_upgrade(update) => Ok(Some(Step::Propose(command))),
+            Ok(()) => {
+                let way = if to > from { "an upgrade" } else { "a downgrade" };
+                refused(format!("{TRANSACTION_VERSION} is {from}: ask for {to} as {way}"))
+            }
+        }
     }
 
     /// The level that an update asks for; `None` if it is there already.
@@ -100,18 +130,36 @@ impl<P: Page> Admin<'_, P> {
             GROUP_VERSION => (Level(1), Level(1)),
             _ => return refused(format!("there is no feature '{feature}'")),
         };
-        let is_upgrade = update.upgrade_type == UPGRADE && !update.allow_downgrade;
         match u16::try_from(wanted).map(Level) {
             Ok(to) if to == finalized => Ok(None),
             Ok(to) if to > newest => refused(format!(
                 "{feature} can be {newest} at most: this node runs {}",
                 self.config.release
             )),
-            Ok(to) if to > finalized && is_upgrade => Ok(Some(to)),
+            Ok(to) if to > finalized && is_upgrade(update) => Ok(Some(to)),
             Ok(to) if to > finalized => refused(format!("{feature} {to} is an upgrade")),
             _ => refused(format!("{feature} is {finalized}, and never falls")),
         }
     }
+}
+
+fn is_upgrade(update: &FeatureUpdateKey) -> bool {
+    update.upgrade_type == UPGRADE && !update.allow_downgrade
+}
+
+/// As with Kafka, all updates of a request are made or none. Returns whether they are refused.
+fn refuse_all_or_none(results: &mut [UpdatableFeatureResult]) -> bool {
+    let waits = ErrorCode::REQUEST_TIMED_OUT.code();
+    let refused = results.iter().find(|result| ![0, waits].contains(&result.error_code));
+    let Some(refused) = refused else { return false };
+    // The newest version tells only the first error, so each must name the cause.
+    let cause = refused.error_message.as_deref().unwrap_or_default();
+    let why = format!("not changed, since another update of the request was refused: {cause}");
+    for result in results.iter_mut().filter(|result| result.error_code == waits) {
+        result.error_code = ErrorCode::INVALID_UPDATE_VERSION.code();
+        result.error_message = Some(text(&why));
+    }
+    true
 }
 
 /// Which nodes keep the cluster from a level, as a sentence. `None` if all can follow.

@@ -1,5 +1,7 @@
 //! The response to OffsetFetch: the committed offsets of groups.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
@@ -11,7 +13,6 @@ use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicNam
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::offsets::ByTopic;
 use super::{Coordination, code_of, group_of, text};
 use crate::coordinator::{CommittedOffset, StoredGroup};
 use crate::journal::page::Page;
@@ -48,7 +49,13 @@ impl<P: Page> Coordination<'_, P> {
                 let member = (group.member_id.as_deref(), group.member_epoch);
                 match self.stored(&group.group_id, member) {
                     Ok(stored) => {
-                        answer.with_topics(self.topics(by_id, stored, group.topics.as_deref()))
+                        let asked = group.topics.as_deref();
+                        answer.with_topics(self.topics(
+                            by_id,
+                            request.require_stable,
+                            stored,
+                            asked,
+                        ))
                     }
                     Err(code) => answer.with_error_code(code.code()),
                 }
@@ -75,7 +82,8 @@ impl<P: Page> Coordination<'_, P> {
             response.error_code = code.code();
             return response;
         }
-        let old = self.topics(false, stored, asked.as_deref()).into_iter().map(|topic| {
+        let topics = self.topics(false, request.require_stable, stored, asked.as_deref());
+        let old = topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 OffsetFetchResponsePartition::default()
                     .with_partition_index(partition.partition_index)
@@ -104,7 +112,7 @@ impl<P: Page> Coordination<'_, P> {
         if let Some(state) = stored.and_then(StoredGroup::modern) {
             state.check_fetch(member, epoch).map_err(|error| code_of(error.into()))?;
         }
-        let mut keys = stored.into_iter().flat_map(|stored| stored.offsets.keys());
+        let mut keys = stored.into_iter().flat_map(|it| it.offsets.keys().chain(it.staged.keys()));
         let is_unheard_of = |key: &PartitionKey| {
             self.catalog.partition(*key).is_none() && !self.catalog.was_deleted(*key)
         };
@@ -119,18 +127,21 @@ impl<P: Page> Coordination<'_, P> {
     fn topics(
         &self,
         by_id: bool,
+        stable: bool,
         stored: Option<&StoredGroup>,
         asked: Option<&[OffsetFetchRequestTopics]>,
     ) -> Vec<OffsetFetchResponseTopics> {
-        let Some(asked) = asked else { return self.all_topics(by_id, stored) };
+        let Some(asked) = asked else { return self.all_topics(by_id, stable, stored) };
         let topics = asked.iter().map(|topic| {
             let partitions = topic.partition_indexes.iter().map(|number| {
                 let key = match by_id {
                     true => self.key_of_id(topic.topic_id, *number),
                     false => self.key_of(&topic.name, *number),
                 };
-                let offset = key.ok().and_then(|key| stored?.offsets.get(&key));
-                let partition = to_partition(*number, offset);
+                let partition = match (key, stored) {
+                    (Ok(key), Some(stored)) => stored_partition(*number, key, stable, stored),
+                    _ => to_partition(*number, None),
+                };
                 match key {
                     Err(code) if code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                         partition.with_error_code(code.code())
@@ -146,36 +157,47 @@ impl<P: Page> Coordination<'_, P> {
         topics.collect()
     }
 
+    /// A group's offsets in partitions that still exist.
     fn all_topics(
         &self,
         by_id: bool,
+        stable: bool,
         stored: Option<&StoredGroup>,
     ) -> Vec<OffsetFetchResponseTopics> {
-        let topics = self.by_topic(stored).into_iter();
-        let topics =
-            topics.filter(|(name, _)| self.rights.sees_topic(name)).map(|(name, offsets)| {
-                let partitions =
-                    offsets.into_iter().map(|(number, offset)| to_partition(number, Some(offset)));
-                let answer =
-                    OffsetFetchResponseTopics::default().with_partitions(partitions.collect());
-                match self.catalog.topic(name.as_bytes()) {
-                    Some(topic) if by_id => answer.with_topic_id(Uuid::from_bytes(topic.id.0)),
-                    _ => answer.with_name(TopicName(text(name))),
-                }
-            });
-        topics.collect()
-    }
-
-    /// A group's offsets in partitions that still exist.
-    pub(super) fn by_topic<'s>(&'s self, stored: Option<&'s StoredGroup>) -> ByTopic<'s> {
-        let mut topics = ByTopic::new();
-        for (key, offset) in stored.into_iter().flat_map(|stored| &stored.offsets) {
-            if let Some((topic, number)) = self.catalog.partition(*key) {
-                topics.entry(&*topic.name).or_default().push((number, offset));
+        let Some(stored) = stored else { return Vec::new() };
+        let keys = stored.offsets.keys().chain(stored.staged.keys().filter(|_| stable));
+        let mut topics = BTreeMap::<&str, Vec<_>>::new();
+        for key in keys.copied().collect::<BTreeSet<_>>() {
+            if let Some((topic, number)) = self.catalog.partition(key) {
+                let partition = stored_partition(number, key, stable, stored);
+                topics.entry(&*topic.name).or_default().push(partition);
             }
         }
-        topics
+        let visible = topics.into_iter().filter(|(name, _)| self.rights.sees_topic(name));
+        let topics = visible.map(|(name, partitions)| {
+            let answer = OffsetFetchResponseTopics::default().with_partitions(partitions);
+            match self.catalog.topic(name.as_bytes()) {
+                Some(topic) if by_id => answer.with_topic_id(Uuid::from_bytes(topic.id.0)),
+                _ => answer.with_name(TopicName(text(name))),
+            }
+        });
+        topics.collect()
     }
+}
+
+/// A partition of a stored group. A client that wants `stable` offsets must ask again while an open
+/// transaction may still change the offset.
+fn stored_partition(
+    number: i32,
+    key: PartitionKey,
+    stable: bool,
+    stored: &StoredGroup,
+) -> OffsetFetchResponsePartitions {
+    if stable && stored.staged.contains_key(&key) {
+        return to_partition(number, None)
+            .with_error_code(ErrorCode::UNSTABLE_OFFSET_COMMIT.code());
+    }
+    to_partition(number, stored.offsets.get(&key))
 }
 
 fn in_new_words(topic: &OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {

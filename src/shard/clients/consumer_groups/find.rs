@@ -1,4 +1,4 @@
-//! The request FindCoordinator: which broker coordinates a consumer group.
+//! The request FindCoordinator: which broker coordinates a consumer group or a transactional id.
 
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -8,6 +8,7 @@ use super::{Coordination, text};
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
+use crate::metadata::NO_TRANSACTIONS;
 use crate::model::ids::ListenerId;
 use crate::shard::boundary::tickets::Ticket;
 
@@ -15,9 +16,6 @@ use crate::shard::boundary::tickets::Ticket;
 const MANY_KEYS_FROM: i16 = 4;
 const CONSUMER_GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-
-const NO_TRANSACTIONS: &str =
-    "Hutong has no transactions yet: produce without a transactional id (transactional.id)";
 
 impl<P: Page> Coordination<'_, P> {
     /// Answers a FindCoordinator request. Every shard can do that.
@@ -53,15 +51,20 @@ impl<P: Page> Coordination<'_, P> {
         };
         let (code, why) = match (allowed.map(|()| key_type), self.coordinator_of(key, listener)) {
             (Err(code), _) => (code, "no ACL allows this client to describe it"),
-            (Ok(CONSUMER_GROUP), Some((id, host, port))) => {
+            // librdkafka treats any other error as temporary, and would ask forever.
+            (Ok(TRANSACTION), Some(_)) if !self.catalog.offers_transactions() => {
+                (ErrorCode::CLUSTER_AUTHORIZATION_FAILED, NO_TRANSACTIONS)
+            }
+            (Ok(CONSUMER_GROUP | TRANSACTION), Some((id, host, port))) => {
                 return found.with_node_id(BrokerId(id)).with_host(text(host)).with_port(port);
             }
             (Ok(CONSUMER_GROUP), None) => {
                 (ErrorCode::COORDINATOR_NOT_AVAILABLE, "the group's coordinator is being elected")
             }
-            // librdkafka treats any other error as temporary, and would ask forever.
-            (Ok(TRANSACTION), _) => (ErrorCode::CLUSTER_AUTHORIZATION_FAILED, NO_TRANSACTIONS),
-            _ => (ErrorCode::INVALID_REQUEST, "only consumer groups have coordinators here"),
+            (Ok(TRANSACTION), None) => {
+                (ErrorCode::COORDINATOR_NOT_AVAILABLE, "the id's coordinator is being elected")
+            }
+            _ => (ErrorCode::INVALID_REQUEST, "only groups and transactions have coordinators"),
         };
         found
             .with_node_id(BrokerId(-1))

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{
     DeleteGroupsResponse, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
-    OffsetFetchRequest,
+    OffsetFetchRequest, TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -48,6 +48,7 @@ mod fetch;
 mod find;
 mod offsets;
 mod retention;
+mod staging;
 mod topics;
 
 /// The coordinators of a shard, and the requests that wait for them.
@@ -87,6 +88,7 @@ enum Reply {
     /// The errors are filled in, either for the one member that leaves or for each of them.
     Leave(LeaveGroupResponse),
     Commit(OffsetCommitResponse),
+    Stage(TxnOffsetCommitResponse),
     DeleteGroups(DeleteGroupsResponse),
     DeleteOffsets(OffsetDeleteResponse),
     /// The offsets are only read when the response is sent.
@@ -324,6 +326,9 @@ impl<P: Page> Coordination<'_, P> {
             (Reply::Commit(response), Answer::Done) => {
                 self.connections.respond(ticket, &header, &response);
             }
+            (Reply::Stage(response), Answer::Done) => {
+                self.connections.respond(ticket, &header, &response);
+            }
             (Reply::DeleteGroups(response), Answer::Done) => {
                 self.connections.respond(ticket, &header, &response);
             }
@@ -358,6 +363,10 @@ impl<P: Page> Coordination<'_, P> {
                 {
                     partition.error_code = code.code();
                 }
+                self.connections.respond(ticket, &header, &response);
+            }
+            Reply::Stage(response) => {
+                let response = staging::refused(header.api_version, response, code);
                 self.connections.respond(ticket, &header, &response);
             }
             Reply::DeleteGroups(mut response) => {

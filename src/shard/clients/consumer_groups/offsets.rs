@@ -3,7 +3,7 @@
 //! Offsets are stored by partition key. So the offsets of a deleted topic can't be mistaken for
 //! those of a new topic with the same name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 use kafka_protocol::messages::offset_commit_response::{
@@ -19,10 +19,10 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::{Coordination, Reply, code_of, group_of};
-use crate::coordinator::classic::{ClassicGroup, MemberRef, State};
+use crate::coordinator::classic::{Caller, ClassicGroup, Context, Fault, MemberRef, State};
 use crate::coordinator::modern::ModernState;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
-use crate::coordinator::{CommittedOffset, LiveGroup};
+use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
@@ -116,8 +116,21 @@ impl<P: Page> Coordination<'_, P> {
     ) {
         let caller = self.wait(ticket, header, Reply::Commit(response), vec![home]);
         let group = request.group_id.to_string();
+        self.record_offsets(ticket, home, caller, |coordinator, context| {
+            coordinator.commit(context, caller, group, offsets)
+        });
+    }
+
+    /// Lets a coordinator record the offsets of a waiting request, or refuse them.
+    pub(super) fn record_offsets(
+        &mut self,
+        ticket: Ticket,
+        home: GroupId,
+        caller: Caller,
+        record: impl FnOnce(&mut Coordinator, Context<'_>) -> Result<(), Fault>,
+    ) {
         let (result, unapplied) = self.with(home, |coordinator, context| {
-            let result = coordinator.commit(context, caller, group, offsets);
+            let result = record(coordinator, context);
             (result, coordinator.unapplied_bytes())
         });
         match result {
@@ -138,15 +151,11 @@ impl<P: Page> Coordination<'_, P> {
         retention_ms: i64,
         partition: &OffsetCommitRequestPartition,
     ) -> Result<CommittedOffset, ErrorCode> {
-        let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
-        if metadata.chars().nth(OFFSET_METADATA_CHARS_MAX).is_some() {
-            return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
-        }
         let now = self.now.wallclock.0;
         Ok(CommittedOffset {
             offset: partition.committed_offset,
             leader_epoch: partition.committed_leader_epoch,
-            metadata: metadata.to_owned(),
+            metadata: checked_metadata(partition.committed_metadata.as_deref())?,
             committed_at: now,
             expires_at: (retention_ms >= 0).then(|| now.saturating_add(retention_ms)),
         })
@@ -298,6 +307,15 @@ impl Subscribed<'_> {
     }
 }
 
+/// The text to store with an offset, unless it is too long.
+pub(super) fn checked_metadata(metadata: Option<&str>) -> Result<String, ErrorCode> {
+    let metadata = metadata.unwrap_or_default();
+    if metadata.chars().nth(OFFSET_METADATA_CHARS_MAX).is_some() {
+        return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
+    }
+    Ok(metadata.to_owned())
+}
+
 fn partition_of(topic: &Topic, number: i32) -> Result<PartitionKey, ErrorCode> {
     let number = usize::try_from(number).ok();
     let placement = number.and_then(|number| topic.partitions.get(number));
@@ -311,6 +329,3 @@ fn refuse_commit(response: &mut OffsetCommitResponse, refused: Refused) {
         partition.error_code = code.code();
     }
 }
-
-/// Offsets by the names of their topics, for responses.
-pub(super) type ByTopic<'a> = BTreeMap<&'a str, Vec<(i32, &'a CommittedOffset)>>;

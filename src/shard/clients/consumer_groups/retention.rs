@@ -5,7 +5,7 @@
 //! left. It begins at the commit for consumers that never were members, and for groups of the new
 //! protocol. It also begins at the commit for topics that a group's members no longer read. Offsets
 //! of deleted topics are deleted at the next check. A group is deleted, too, once nothing is left
-//! of it.
+//! of it. The store keeps the offset of a partition for which a transaction has staged another one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
