@@ -19,6 +19,8 @@ pub const FETCH_KEY: i16 = 1;
 const FETCH_FLEXIBLE_FROM: i16 = 12;
 /// The first version that names topics by id.
 pub const FETCH_TOPIC_IDS_FROM: i16 = 13;
+/// The isolation level of readers of committed records, in Fetch and ListOffsets.
+pub const READ_COMMITTED: i8 = 1;
 /// The first version that can carry endpoints (KIP-951).
 const ENDPOINTS_FROM: i16 = 16;
 
@@ -47,6 +49,16 @@ impl FetchFrame {
     pub fn wire_bytes(&self) -> usize {
         self.bytes.len() + self.splices.iter().map(|splice| splice.bytes).sum::<usize>()
     }
+}
+
+/// An item of the list for readers of committed records. They drop the producer's batches from this
+/// offset up to its next abort marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AbortedTransaction {
+    /// The transaction's producer.
+    pub producer_id: i64,
+    /// Where the transaction begins.
+    pub first_offset: i64,
 }
 
 /// The fields of a partition in a response.
@@ -155,9 +167,18 @@ impl FetchResponseEncoder {
     /// # Panics
     /// If the topic already has all its partitions.
     pub fn partition(&mut self, header: &FetchPartitionHeader) {
+        self.partition_with(header, None);
+    }
+
+    /// The same with the list of aborted transactions. Readers of uncommitted records get none.
+    pub fn partition_with(
+        &mut self,
+        header: &FetchPartitionHeader,
+        aborted: Option<&[AbortedTransaction]>,
+    ) {
         assert!(self.partitions_left > 0, "partitions as announced");
         self.partitions_left -= 1;
-        self.put_fixed_fields(header);
+        self.put_fields(header, aborted);
         self.put_records(header.records_bytes);
         if self.flexible() {
             put_current_leader(&mut self.frame.bytes, 1, header.current_leader);
@@ -185,7 +206,11 @@ impl FetchResponseEncoder {
         self.frame
     }
 
-    fn put_fixed_fields(&mut self, header: &FetchPartitionHeader) {
+    fn put_fields(
+        &mut self,
+        header: &FetchPartitionHeader,
+        aborted: Option<&[AbortedTransaction]>,
+    ) {
         let flexible = self.flexible();
         let out = &mut self.frame.bytes;
         out.extend_from_slice(&header.partition.to_be_bytes());
@@ -195,12 +220,17 @@ impl FetchResponseEncoder {
         if self.version >= 5 {
             out.extend_from_slice(&header.log_start_offset.to_be_bytes());
         }
-        // There are no aborted transactions. Like Kafka, this sends null to readers of uncommitted
-        // records.
-        if flexible {
-            out.push(0);
-        } else {
-            out.extend_from_slice(&(-1i32).to_be_bytes());
+        match aborted {
+            Some(aborted) => put_count(out, flexible, aborted.len()),
+            None if flexible => out.push(0),
+            None => out.extend_from_slice(&(-1i32).to_be_bytes()),
+        }
+        for transaction in aborted.unwrap_or_default() {
+            out.extend_from_slice(&transaction.producer_id.to_be_bytes());
+            out.extend_from_slice(&transaction.first_offset.to_be_bytes());
+            if flexible {
+                out.push(0);
+            }
         }
         if self.version >= 11 {
             // No other replica is preferred for reading.

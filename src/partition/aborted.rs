@@ -69,21 +69,24 @@ impl AbortedList {
         near.filter(move |aborted| aborted.marker >= from && aborted.first < to)
     }
 
-    /// Drops those whose marker lies before an offset.
-    pub fn forget(&mut self, before: Offset) {
+    /// Drops those whose marker lies before an offset. Returns the last of these markers.
+    pub fn forget(&mut self, before: Offset) -> Option<Offset> {
         let whole = self.blocks.partition_point(|block| block.last.marker < before);
+        let mut last = whole.checked_sub(1).map(|at| self.blocks[at].last.marker);
         self.count -= self.blocks.drain(..whole).map(|block| block.count).sum::<usize>();
         if self.blocks.capacity() > 4 * self.blocks.len() {
             self.blocks.shrink_to_fit();
         }
-        let Some(block) = self.blocks.front_mut() else { return };
-        let gone = block.unpack().take_while(|aborted| aborted.marker < before).count();
-        if gone > 0 {
+        let Some(block) = self.blocks.front_mut() else { return last };
+        let gone = block.unpack().take_while(|aborted| aborted.marker < before).zip(1..).last();
+        if let Some((aborted, gone)) = gone {
+            last = Some(aborted.marker);
             let mut rest = Block { later_from: block.later_from, ..Block::default() };
             block.unpack().skip(gone).for_each(|aborted| rest.push(aborted));
             *block = rest;
             self.count -= gone;
         }
+        last
     }
 
     /// Appends the blocks to a checkpoint.

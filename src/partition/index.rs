@@ -263,6 +263,16 @@ impl Index {
         self.bytes_appended - before
     }
 
+    /// How many bytes the partition has at most from `offset` on. The count stops at `enough`,
+    /// which is also the result if the offset has left the cache.
+    pub fn bytes_at_most(&self, offset: Offset, enough: u64) -> u64 {
+        let Some(Place::Recent(at)) = self.locate(offset, Position(0)) else { return enough };
+        let sum = self
+            .recent_from(at)
+            .try_fold(0, |sum, run| Some(sum + u64::from(run.bytes)).filter(|sum| *sum < enough));
+        sum.unwrap_or(enough)
+    }
+
     /// The index as it would be without recent runs, as after a restart. It only has the runs
     /// before `end`, behind which are `bytes` bytes.
     pub(super) fn stored(&self, end: Offset, bytes: u64) -> Stored<'_> {

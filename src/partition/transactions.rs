@@ -26,6 +26,8 @@ pub(super) struct Transactions {
     /// The same transactions, oldest first.
     by_age: BTreeSet<(Offset, i64)>,
     aborted: AbortedList,
+    /// The offset behind the last marker that has left `aborted`.
+    forgotten: Offset,
     /// The newest markers that have no record between them.
     last_markers: Range<Offset>,
 }
@@ -112,14 +114,25 @@ impl Partition {
     /// Forgets the aborted transactions whose marker lies before an offset. Their records must be
     /// gone, or readers would take them for committed ones.
     pub fn forget_aborted(&mut self, before: Offset) {
-        if let Some(all) = &mut self.transactions {
-            all.aborted.forget(before);
+        if let Some(all) = &mut self.transactions
+            && let Some(marker) = all.aborted.forget(before)
+        {
+            all.forgotten = Offset(marker.0 + 1);
         }
     }
 
-    /// Whether it has an open transaction or keeps an aborted one.
+    /// The offset behind the marker of the last aborted transaction that was forgotten. It is 0 if
+    /// there is none from the log start on.
+    pub fn forgotten(&self) -> Offset {
+        let forgotten = self.transactions.as_ref().map(|all| all.forgotten);
+        forgotten.filter(|offset| *offset > self.log_start).unwrap_or_default()
+    }
+
+    /// Whether it has an open transaction or an aborted one, even if that is forgotten.
     pub fn has_transactions(&self) -> bool {
-        self.aborted_count() > 0 || self.open_transactions().next().is_some()
+        self.aborted_count() > 0
+            || self.forgotten() > Offset(0)
+            || self.open_transactions().next().is_some()
     }
 
     /// Whether a checkpoint needs [`Partition::encode_transactions`].
@@ -140,6 +153,7 @@ impl Partition {
         let none = Transactions::default();
         let all = self.transactions.as_deref().unwrap_or(&none);
         out.extend(self.records_end().0.to_le_bytes());
+        out.extend(self.forgotten().0.to_le_bytes());
         put_count(out, all.by_age.len());
         for (first, producer_id) in &all.by_age {
             out.extend(producer_id.to_le_bytes());
@@ -153,12 +167,14 @@ impl Partition {
     /// # Errors
     /// If the bytes end early, or contradict themselves or the partition.
     pub fn decode_transactions(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let (records_end, end) = (Offset(reader.i64()?), self.high_watermark);
+        let (records_end, forgotten) = (Offset(reader.i64()?), Offset(reader.i64()?));
+        let end = self.high_watermark;
         let misfit = || DecodeError::Inconsistent("transactions don't fit their partition".into());
-        if records_end > end {
+        if records_end.max(forgotten) > end {
             return Err(misfit());
         }
-        let mut all = Transactions { last_markers: records_end..end, ..Transactions::default() };
+        let mut all =
+            Transactions { forgotten, last_markers: records_end..end, ..Transactions::default() };
         for _ in 0..reader.count("open transactions", usize::MAX)? {
             let (producer_id, first) = (reader.i64()?, Offset(reader.i64()?));
             if !(Offset(0)..end).contains(&first) || !all.begin(producer_id, first) {

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{
-    FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint as CrateEndpoint, PartitionData,
+    AbortedTransaction as CrateAborted, FetchableTopicResponse, LeaderIdAndEpoch,
+    NodeEndpoint as CrateEndpoint, PartitionData,
 };
 use kafka_protocol::messages::{FetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
@@ -10,7 +11,9 @@ use uuid::Uuid;
 
 use super::super::api::encode_response;
 use super::super::error_code::ErrorCode;
-use super::super::fetch::{FetchFrame, FetchPartitionHeader, FetchResponseEncoder};
+use super::super::fetch::{
+    AbortedTransaction, FetchFrame, FetchPartitionHeader, FetchResponseEncoder,
+};
 use super::super::header::RequestHeader;
 use super::super::leader_hint::NodeEndpoint;
 use super::frame;
@@ -52,19 +55,33 @@ fn partitions() -> [(FetchPartitionHeader, &'static [u8]); 4] {
     [full(0, b"records of partition 0"), full(1, b""), (moved, b""), full(3, &[7; 300])]
 }
 
+/// Partition 0 has two aborted transactions, and partition 1 has an empty list.
+fn aborted(header: &FetchPartitionHeader) -> Option<&'static [AbortedTransaction]> {
+    const TWO: &[AbortedTransaction] = &[
+        AbortedTransaction { producer_id: 1 << 40, first_offset: 7 },
+        AbortedTransaction { producer_id: 3, first_offset: 9 },
+    ];
+    [TWO, &[]].get(header.partition as usize).copied()
+}
+
 fn crate_partition(
     version: i16,
     header: &FetchPartitionHeader,
     records: &'static [u8],
 ) -> PartitionData {
     let leader = header.current_leader.filter(|_| version >= 12);
+    let item = |it: &AbortedTransaction| {
+        CrateAborted::default()
+            .with_producer_id(it.producer_id.into())
+            .with_first_offset(it.first_offset)
+    };
     PartitionData::default()
         .with_partition_index(header.partition)
         .with_error_code(header.error.code())
         .with_high_watermark(header.high_watermark)
         .with_last_stable_offset(header.last_stable_offset)
         .with_log_start_offset(header.log_start_offset)
-        .with_aborted_transactions(None)
+        .with_aborted_transactions(aborted(header).map(|all| all.iter().map(item).collect()))
         .with_preferred_read_replica((-1).into())
         .with_records(Some(Bytes::from_static(records)))
         .with_current_leader(leader.map_or_else(Default::default, |(id, epoch)| {
@@ -114,7 +131,9 @@ fn spliced_responses_equal_the_crates() {
             let mut left = partitions().into_iter();
             for size in topic_sizes {
                 encoder.topic("orders", ID, *size);
-                left.by_ref().take(*size).for_each(|(header, _)| encoder.partition(&header));
+                for (header, _) in left.by_ref().take(*size) {
+                    encoder.partition_with(&header, aborted(&header));
+                }
             }
             let frame = encoder.finish(&[ENDPOINT]);
             let records = partitions().map(|(_, records)| records);

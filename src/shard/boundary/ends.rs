@@ -8,6 +8,8 @@ pub struct PartitionEnds {
     /// The first offset that still exists. It is 0 if the data came from another node, because that
     /// only says where the partition ends.
     pub log_start: i64,
+    /// The markers at the very end don't count. Many consumers commit the offset behind their last
+    /// record, and their lag would never come to 0.
     pub high_watermark: i64,
 }
 

@@ -98,7 +98,7 @@ impl<P: Page> Shard<P> {
         let partitions = (from..until).filter_map(|at| group.partitions.get(PartitionSlot(at)));
         let ends = |partition: &Partition| PartitionEnds {
             log_start: partition.log_start().0,
-            high_watermark: partition.high_watermark().0,
+            high_watermark: partition.records_end().0,
         };
         Ok(EndsPart {
             ends: partitions.map(|partition| (partition.key, ends(partition))).collect(),

@@ -6,7 +6,7 @@ use kafka_protocol::messages::FetchRequest;
 
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
-use crate::kafka::fetch::FETCH_TOPIC_IDS_FROM;
+use crate::kafka::fetch::{FETCH_TOPIC_IDS_FROM, READ_COMMITTED};
 use crate::kafka::header::RequestHeader;
 use crate::limits::{
     FETCH_RESPONSE_BYTES_MAX, FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX, SHARD_UNSENT_BYTES_MAX,
@@ -22,6 +22,7 @@ use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::reader::{Goal, PartitionReader};
 use crate::shard::clients::fetch::settled::Reads;
 use crate::shard::clients::fetch::{Cursors, Parts, check_leader, place};
+use crate::shard::replication::groups::Groups;
 
 /// A request that reads partitions.
 #[derive(Debug)]
@@ -79,6 +80,8 @@ pub struct JobPart<P> {
     pub lacked: Option<Position>,
     /// Whether a block is being read for it.
     pub needs_block: bool,
+    /// The stable offset at its last step, if that kept records from it.
+    pub held_at: Option<Offset>,
     pub asked: Asked,
 }
 
@@ -99,6 +102,7 @@ impl<P: Page> JobPart<P> {
             lacks: None,
             lacked: None,
             needs_block: false,
+            held_at: None,
             asked,
         }
     }
@@ -114,8 +118,14 @@ impl<P: Page> JobPart<P> {
             lacks: None,
             lacked: None,
             needs_block: false,
-            asked: Asked { key, offset, bytes_max: usize::MAX },
+            held_at: None,
+            asked: Asked { key, offset, bytes_max: usize::MAX, committed_only: false },
         }
+    }
+
+    /// Its partition, if this shard has that.
+    pub fn partition_in<'a>(&self, groups: &'a Groups<P>) -> Option<&'a Partition> {
+        groups.get(self.group?)?.partitions.by_key(self.asked.key)
     }
 
     /// The first offset to read.
@@ -123,26 +133,33 @@ impl<P: Page> JobPart<P> {
         self.asked.offset
     }
 
-    /// Creates the reader if there is none and there is something to read. Returns whether there is
-    /// a reader.
-    pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> bool {
+    /// Creates the reader if there is none and there is something to read. Returns the offset
+    /// before which the reader must stop, if there is a reader.
+    pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
+        let Asked { key, offset, committed_only, .. } = self.asked;
+        let end = readable_end(partition, committed_only);
+        self.held_at = (end < partition.high_watermark()).then_some(end);
         if self.reader.is_some() {
-            return true;
+            return Some(end);
         }
-        let Asked { key, offset, .. } = self.asked;
         if offset < partition.log_start() || offset > partition.log_end() {
             self.error = ErrorCode::OFFSET_OUT_OF_RANGE;
-            return false;
+            return None;
         }
         // A producer may know the offset of a record before it is committed. A fetch from there
         // waits for the commit.
-        if offset >= partition.high_watermark() {
-            return false;
+        if offset >= end {
+            return None;
         }
         let cursor = cursors.remove(&(key, offset));
         self.reader = Some(Box::new(PartitionReader::new(key, Goal::Batches, offset, cursor)));
-        true
+        Some(end)
     }
+}
+
+/// The offset behind the last record that a client of this isolation level may see.
+pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
+    if committed_only { partition.stable_offset() } else { partition.high_watermark() }
 }
 
 /// What the client requests from a partition.
@@ -151,6 +168,8 @@ pub struct Asked {
     pub key: PartitionKey,
     pub offset: Offset,
     pub bytes_max: usize,
+    /// Whether records of open and aborted transactions are kept from it.
+    pub committed_only: bool,
 }
 
 impl<P> Job<P> {
@@ -223,6 +242,7 @@ impl<P: Page> Job<P> {
                     key: placement.map_or(PartitionKey(0), |placement| placement.key),
                     offset: Offset(wanted.fetch_offset),
                     bytes_max: usize::try_from(wanted.partition_max_bytes).unwrap_or(0),
+                    committed_only: request.isolation_level == READ_COMMITTED,
                 };
                 job_parts.push(JobPart::of_fetch(wanted.partition, placement, error, asked));
             }

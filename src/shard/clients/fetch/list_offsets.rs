@@ -1,5 +1,11 @@
 //! The requests ListOffsets and OffsetForLeaderEpoch: at which offset something is.
+//!
+//! As in Kafka, a search by time may find a marker or an aborted record. For a reader of committed
+//! records, the log ends at the stable offset, and a search that ends behind it finds nothing.
 
+use std::ops::Range;
+
+use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
@@ -14,6 +20,7 @@ use kafka_protocol::messages::{
 use crate::dense::Shelf;
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
+use crate::kafka::fetch::READ_COMMITTED;
 use crate::kafka::header::RequestHeader;
 use crate::kafka::record_batch;
 use crate::limits::LOOKUP_BYTES_MAX;
@@ -23,6 +30,7 @@ use crate::model::time::Time;
 use crate::partition::Partition;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::connections::Connections;
+use crate::shard::clients::fetch::job::readable_end;
 use crate::shard::clients::fetch::reader::Goal;
 use crate::shard::clients::fetch::{Fetches, JobPart, Parts, check_leader, place};
 
@@ -49,6 +57,8 @@ struct Lookup {
     topic: usize,
     partition: usize,
     wanted: Wanted,
+    /// The client may not see records from this offset on.
+    end: Offset,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +72,7 @@ enum Found {
     /// An offset, and the leader epoch of the record there. If there is no record yet, it is the
     /// epoch of the next one.
     Offset(Offset, Term),
-    Lookup(Wanted, Goal, Offset),
+    Lookup(Wanted, Goal, Range<Offset>),
     Nothing,
     Error(ErrorCode),
 }
@@ -76,6 +86,7 @@ pub fn on_list_offsets<P: Page>(
     fetches: &mut Fetches<P>,
     parts: &mut Parts<'_, P>,
 ) {
+    let committed_only = request.isolation_level == READ_COMMITTED;
     let mut lookups = Vec::new();
     let mut places = Vec::new();
     let mut topics = Vec::new();
@@ -86,7 +97,7 @@ pub fn on_list_offsets<P: Page>(
             let topic = parts.catalog.topic(asked.name.as_bytes());
             let placement = topic.and_then(|topic| place(topic, wanted.partition_index));
             let found = match allowed {
-                Ok(()) => find(placement, wanted.current_leader_epoch, wanted.timestamp, parts),
+                Ok(()) => find(placement, wanted, committed_only, parts),
                 Err(code) => Found::Error(code),
             };
             let mut answer = ListOffsetsPartitionResponse::default()
@@ -98,8 +109,8 @@ pub fn on_list_offsets<P: Page>(
                 }
                 Found::Nothing => {}
                 Found::Error(error) => answer.error_code = error.code(),
-                Found::Lookup(wanted, goal, from) => {
-                    lookups.push(Lookup { topic: topic_at, partition: partition_at, wanted });
+                Found::Lookup(wanted, goal, Range { start: from, end }) => {
+                    lookups.push(Lookup { topic: topic_at, partition: partition_at, wanted, end });
                     let placement = placement.expect("it was found");
                     places.push((placement, goal, from));
                 }
@@ -131,46 +142,53 @@ fn name_epoch(answer: &mut ListOffsetsPartitionResponse, header: &RequestHeader,
 
 fn find<P: Page>(
     placement: Option<PartitionPlacement>,
-    epoch: i32,
-    timestamp: i64,
+    wanted: &ListOffsetsPartition,
+    committed_only: bool,
     parts: &Parts<'_, P>,
 ) -> Found {
     let Some(placement) = placement else {
         return Found::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     };
-    let error = check_leader(placement, epoch, parts);
+    let error = check_leader(placement, wanted.current_leader_epoch, parts);
     let group = parts.groups.get(placement.group);
     let found = group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
     match found {
         Some((group, partition)) if error.is_none() => {
-            find_in(partition, &group.settled.shelf, group.replica.term(), timestamp)
+            let end = readable_end(partition, committed_only);
+            find_in(partition, &group.settled.shelf, group.replica.term(), wanted.timestamp, end)
         }
         _ => Found::Error(error),
     }
 }
 
-/// Looks for an offset in a partition. `current` is the epoch of its leader.
-fn find_in(partition: &Partition, shelf: &Shelf, current: Term, timestamp: i64) -> Found {
+/// Looks for an offset up to `end` in a partition. `current` is the epoch of its leader.
+fn find_in(
+    partition: &Partition,
+    shelf: &Shelf,
+    current: Term,
+    timestamp: i64,
+    end: Offset,
+) -> Found {
     match timestamp {
-        LATEST => Found::Offset(partition.high_watermark(), current),
+        LATEST => Found::Offset(end, current),
         EARLIEST | EARLIEST_LOCAL => {
             Found::Offset(partition.log_start(), partition.first_epoch().unwrap_or(current))
         }
         LATEST_TIERED => Found::Nothing,
-        LARGEST_TIMESTAMP if partition.log_start() == partition.high_watermark() => Found::Nothing,
+        LARGEST_TIMESTAMP if partition.log_start() == end => Found::Nothing,
         LARGEST_TIMESTAMP => {
             // The last record mostly has the largest timestamp, so it is a good guess if nothing is
             // known.
             let last = Offset(partition.high_watermark().0 - 1);
             let (largest, offset) = largest_known(partition, shelf).unwrap_or((i64::MIN, last));
             let from = offset.max(partition.log_start());
-            Found::Lookup(Wanted::Largest, Goal::Timestamp(largest), from)
+            Found::Lookup(Wanted::Largest, Goal::Timestamp(largest), from..end)
         }
         timestamp if timestamp < 0 => Found::Error(ErrorCode::INVALID_REQUEST),
         timestamp => match search_from(partition, shelf, timestamp) {
             Some(offset) => {
                 let from = offset.max(partition.log_start());
-                Found::Lookup(Wanted::From(timestamp), Goal::Timestamp(timestamp), from)
+                Found::Lookup(Wanted::From(timestamp), Goal::Timestamp(timestamp), from..end)
             }
             None => Found::Nothing,
         },
@@ -224,7 +242,9 @@ impl ListOffsets {
                 answer.error_code = part.error.code();
                 continue;
             }
-            if let Some((offset, timestamp, epoch)) = look(lookup, part, &mut bytes_left) {
+            if let Some((offset, timestamp, epoch)) = look(lookup, part, &mut bytes_left)
+                && offset < lookup.end.0
+            {
                 answer.offset = offset;
                 answer.timestamp = timestamp;
                 name_epoch(answer, header, epoch);
@@ -244,7 +264,7 @@ fn look<P: Page>(
     let pieces = &part.reader.as_ref()?.pieces;
     let from = part.from().0;
     pieces.iter().find_map(|piece| {
-        let records = &piece.page.bytes()[piece.start..piece.end];
+        let records = piece.bytes();
         match lookup.wanted {
             Wanted::From(timestamp) => first_from(records, from, timestamp, bytes_left),
             Wanted::Largest => largest(records, from, bytes_left),

@@ -1,13 +1,41 @@
 //! Long polls. A fetch that found too few records waits until one of its partitions has enough new
 //! ones, is led by another node or is deleted, or until the fetch's deadline.
+//!
+//! A fetch counts down the bytes that are committed. A part that an open transaction holds back
+//! wakes its fetch only if the stable offset has moved as well.
 
 use crate::journal::page::Page;
+use crate::kafka::control_batch::MARKER_BYTES;
 use crate::kafka::error_code::ErrorCode;
 use crate::limits::LONG_POLL_PARTITIONS_MAX;
 use crate::model::ids::{ConnectionId, GroupId, PartitionKey};
 use crate::model::time::Time;
-use crate::shard::clients::fetch::job::Purpose;
+use crate::shard::clients::fetch::job::{JobPart, Purpose};
 use crate::shard::clients::fetch::{Fetches, Parts};
+
+/// A job that waits for a partition, and its first part that names the partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Waiter {
+    job: usize,
+    part: usize,
+}
+
+/// How many bytes must be committed before a fetch can have `wanted` more. The bytes behind a
+/// stable offset are committed already, and one marker may release them all.
+pub fn missing<P: Page>(wanted: usize, of: &[JobPart<P>], parts: &Parts<'_, P>) -> i64 {
+    let mut missing = wanted as u64;
+    for part in of {
+        if missing <= MARKER_BYTES as u64 {
+            break;
+        }
+        if let Some(stable) = part.held_at
+            && let Some(partition) = part.partition_in(parts.groups)
+        {
+            missing -= partition.index.bytes_at_most(stable, missing);
+        }
+    }
+    missing as i64
+}
 
 impl<P: Page> Fetches<P> {
     /// Lets a job wait for more records.
@@ -15,12 +43,12 @@ impl<P: Page> Fetches<P> {
         let job = &mut self.jobs[id];
         job.parked = true;
         self.parked_parts += job.parts.len();
-        for part in &mut job.parts {
+        for (number, part) in job.parts.iter_mut().enumerate() {
             part.reader = None;
             part.lacks = None;
             let parked = self.parked_on.entry(part.asked.key).or_default();
-            if let Err(at) = parked.binary_search(&id) {
-                parked.insert(at, id);
+            if let Err(at) = parked.binary_search_by_key(&id, |waiter| waiter.job) {
+                parked.insert(at, Waiter { job: id, part: number });
             }
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
@@ -62,7 +90,7 @@ impl<P: Page> Fetches<P> {
         (job.behind, job.reads) = Default::default();
         for part in &job.parts {
             if let Some(parked) = self.parked_on.get_mut(&part.asked.key)
-                && let Ok(at) = parked.binary_search(&id)
+                && let Ok(at) = parked.binary_search_by_key(&id, |waiter| waiter.job)
             {
                 parked.remove(at);
                 if parked.is_empty() {
@@ -79,20 +107,43 @@ impl<P: Page> Fetches<P> {
     /// Notes that a partition has new records.
     pub fn on_committed(&mut self, key: PartitionKey, bytes: u32) {
         let Some(parked) = self.parked_on.get(&key) else { return };
-        for id in parked {
-            if let Purpose::Fetch(fetch) = &mut self.jobs[*id].purpose {
-                let waited = fetch.missing > 0;
-                fetch.missing -= i64::from(bytes);
-                if waited && fetch.missing <= 0 {
-                    self.ready.push(*id);
-                }
+        for waiter in parked {
+            let job = &mut self.jobs[waiter.job];
+            let Purpose::Fetch(fetch) = &mut job.purpose else { continue };
+            fetch.missing -= i64::from(bytes);
+            if fetch.missing > 0 {
+                continue;
+            }
+            if job.parts[waiter.part].held_at.is_some() {
+                self.stirred.push(*waiter);
+            } else {
+                // Further records must not wake it a second time.
+                fetch.missing = i64::MAX;
+                self.ready.push(waiter.job);
             }
         }
     }
 
+    /// Notes that a partition's log start has moved. It may have passed a fetch that waits at the
+    /// stable offset.
+    pub fn on_log_start(&mut self, key: PartitionKey) {
+        self.stirred.extend(self.parked_on.get(&key).into_iter().flatten());
+    }
+
+    /// Whether the stable offset of a waiting part has moved, or the log start has passed the part.
+    fn has_moved(&self, waiter: Waiter, parts: &Parts<'_, P>) -> bool {
+        // The job may have been answered, and its number may belong to another job now.
+        let job = self.jobs.get(waiter.job).filter(|job| job.parked);
+        let Some(part) = job.and_then(|job| job.parts.get(waiter.part)) else { return false };
+        part.partition_in(parts.groups).is_some_and(|partition| {
+            part.from() < partition.log_start()
+                || part.held_at.is_some_and(|held| held < partition.stable_offset())
+        })
+    }
+
     /// Notes that a partition was deleted. The long polls that wait for it get an answer.
     pub fn on_deleted(&mut self, key: PartitionKey) {
-        self.ready.extend(self.parked_on.get(&key).into_iter().flatten());
+        self.ready.extend(self.parked_on.get(&key).into_iter().flatten().map(|waiter| waiter.job));
     }
 
     /// Notes that another node leads a group. The clients that wait here for its records are sent
@@ -141,6 +192,12 @@ impl<P: Page> Fetches<P> {
             }
         }
         self.ready = ready;
+        while let Some(waiter) = self.stirred.pop() {
+            if self.has_moved(waiter, parts) {
+                self.unpark(waiter.job);
+                self.run(waiter.job, now, parts);
+            }
+        }
     }
 
     /// Drops the long poll of a client that is gone, if it had one.
@@ -164,11 +221,12 @@ mod tests {
     use crate::kafka::header::RequestHeader;
     use crate::model::position::Offset;
     use crate::shard::boundary::tickets::Ticket;
-    use crate::shard::clients::fetch::job::{Asked, Fetch, Job, JobPart};
+    use crate::shard::clients::fetch::job::{Asked, Fetch, Job};
 
     /// A long poll of `count` partitions with a deadline.
     fn wait(fetches: &mut Fetches<MemoryPage>, count: usize, deadline: Time) {
-        let asked = Asked { key: PartitionKey(7), offset: Offset(0), bytes_max: 1 };
+        let asked =
+            Asked { key: PartitionKey(7), offset: Offset(0), bytes_max: 1, committed_only: false };
         let part = |_| JobPart::of_fetch(0, None, ErrorCode::NONE, asked);
         let (topics, bytes_max, bytes_min, missing) = (Vec::new(), 1, 1, 1);
         let fetch = Fetch { topics, bytes_max, bytes_min, deadline, missing };

@@ -4,6 +4,7 @@
 //! the journal cache run one after another. The others go through chunks of the journal together
 //! (`behind`), or read dense files (`settled`). A job that found too few records waits
 //! (`long_poll`). A ListOffsets request by timestamp is a job, too, because it must read batches.
+//! Readers of committed records stop at the stable offset, and get no aborted batches (`sieve`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,6 +32,7 @@ use crate::shard::clients::fetch::blocks::Blocks;
 use crate::shard::clients::fetch::chunks::{Chunks, For};
 use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
+use crate::shard::clients::fetch::long_poll::Waiter;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader, Step};
 use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
 use crate::shard::cluster::Cluster;
@@ -48,6 +50,7 @@ mod long_poll;
 mod reader;
 mod response;
 mod settled;
+mod sieve;
 
 /// All jobs of a shard.
 #[derive(Debug)]
@@ -57,7 +60,7 @@ pub struct Fetches<P> {
     blocks: Blocks<P>,
     /// For each partition, the jobs that wait for it, in the order of their numbers. A request may
     /// name a partition many times, but its job is listed once.
-    parked_on: FxHashMap<PartitionKey, Vec<usize>>,
+    parked_on: FxHashMap<PartitionKey, Vec<Waiter>>,
     deadlines: BTreeSet<(Time, usize)>,
     /// The long poll of each client that has one.
     parked_of: FxHashMap<ConnectionId, usize>,
@@ -65,6 +68,8 @@ pub struct Fetches<P> {
     parked_parts: usize,
     /// Waiting jobs that may have enough records now.
     ready: Vec<usize>,
+    /// Waiting parts whose stable offset or log start may have moved.
+    stirred: Vec<Waiter>,
     /// Where readers that lag behind continue, so that the next fetch needn't search the journal.
     cursors: Cursors,
     /// The parts of jobs that wait until a damaged entry is repaired, by the entry's place.
@@ -105,6 +110,7 @@ impl<P> Default for Fetches<P> {
             deadlines: BTreeSet::new(),
             parked_of: FxHashMap::default(),
             ready: Vec::new(),
+            stirred: Vec::new(),
             cursors: FxHashMap::default(),
             lacking: BTreeMap::new(),
             metrics: FetchMetrics::default(),
@@ -223,9 +229,7 @@ impl<P: Page> Fetches<P> {
             part.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
             return;
         };
-        if !part.begin(partition, &mut self.cursors) {
-            return;
-        }
+        let Some(end) = part.begin(partition, &mut self.cursors) else { return };
         let reader = part.reader.as_mut().expect("it has begun");
         if reader.next_offset() < partition.log_start() {
             // The records were deleted while the disk was being read, so the bytes may belong to
@@ -248,8 +252,15 @@ impl<P: Page> Fetches<P> {
             }
             reader.bound(part.asked.bytes_max.min(room), others == 0);
         }
+        reader.end = end;
+        let sift_from = part.asked.committed_only.then_some(reader.next_offset());
         if self.take_settled((id, at), group, partition, parts) {
             self.take_journal((id, at), allowed, group, partition, parts);
+        }
+        if let Some(from) = sift_from
+            && let Some(reader) = &mut self.jobs[id].parts[at].reader
+        {
+            reader.sift(from, partition);
         }
     }
 
@@ -269,7 +280,7 @@ impl<P: Page> Fetches<P> {
         job.taken += reader.bytes - before;
         match step {
             Step::Done => {
-                job.behind.done(allowed && reader.is_full(partition));
+                job.behind.done(allowed && reader.is_full());
                 self.keep_cursor(id, at);
             }
             Step::Chunk { position } => {
@@ -411,7 +422,7 @@ impl<P: Page> Fetches<P> {
             // If the client has disconnected during the read, nothing would ever end its long poll.
             let open = parts.connections.is_open(job.ticket.connection);
             if bytes < fetch.bytes_min && !failed && open && now < fetch.deadline {
-                fetch.missing = (fetch.bytes_min - bytes) as i64;
+                fetch.missing = long_poll::missing(fetch.bytes_min - bytes, &job.parts, parts);
                 return self.park(id, now);
             }
         }
@@ -439,7 +450,7 @@ impl<P: Page> Fetches<P> {
             if !part.error.is_none() || reader.bytes == 0 {
                 continue;
             }
-            self.metrics.bytes += reader.bytes as u64;
+            self.metrics.bytes += reader.answer_bytes() as u64;
             self.metrics.records += (reader.next_offset().0 - part.asked.offset.0) as u64;
             if reader.needed_disk() {
                 self.metrics.cache_misses += 1;

@@ -2,7 +2,8 @@
 //! were read from disk.
 //!
 //! The result is a list of pieces of pages, which aren't copied. They hold complete batches, from
-//! the one with the requested offset up to the size limit or the high watermark.
+//! the one with the requested offset up to the size limit or the end. That is the high
+//! watermark, or the stable offset for a reader of committed records.
 
 use crate::dense::Block;
 use crate::journal::page::{Page, align_up};
@@ -12,6 +13,7 @@ use crate::model::position::{Offset, Position};
 use crate::partition::Partition;
 use crate::partition::index::Place;
 use crate::shard::clients::fetch::chunks::{Chunks, Then};
+use crate::shard::clients::fetch::sieve::Sieve;
 use crate::shard::replication::Group;
 
 /// What a reader looks for.
@@ -30,6 +32,8 @@ pub struct PartitionReader<P> {
     goal: Goal,
     /// The offset of the next record to read.
     next: Offset,
+    /// The offset before which it stops. It is set before each step.
+    pub end: Offset,
     /// Where in the journal to continue, if the next record isn't in the cache.
     scan: Option<Position>,
     /// The checksum of the entry before `scan`, if that entry was read.
@@ -48,7 +52,10 @@ pub struct PartitionReader<P> {
     /// Whether the first batch may be larger than the limit.
     first_at_any_size: bool,
     pub pieces: Vec<Piece<P>>,
+    /// The size of all batches that it has taken, even if the sieve has left them out.
     pub bytes: usize,
+    /// It has all the pieces once the reader has met an aborted transaction.
+    pub sieve: Option<Box<Sieve<P>>>,
 }
 
 /// Where on disk a reader continues.
@@ -68,6 +75,13 @@ pub struct Piece<P> {
     pub page: P,
     pub start: usize,
     pub end: usize,
+}
+
+impl<P: Page> Piece<P> {
+    /// The batches.
+    pub fn bytes(&self) -> &[u8] {
+        &self.page.bytes()[self.start..self.end]
+    }
 }
 
 /// What a reader needs to continue.
@@ -92,6 +106,7 @@ impl<P: Page> PartitionReader<P> {
             key,
             goal,
             next: offset,
+            end: offset,
             scan: cursor.map(|cursor| cursor.position),
             previous_crc: cursor.and_then(|cursor| cursor.previous_crc),
             crc_before_damage: None,
@@ -101,6 +116,7 @@ impl<P: Page> PartitionReader<P> {
             first_at_any_size: true,
             pieces: Vec::new(),
             bytes: 0,
+            sieve: None,
         }
     }
 
@@ -118,6 +134,24 @@ impl<P: Page> PartitionReader<P> {
     /// The offset of the next record to read.
     pub fn next_offset(&self) -> Offset {
         self.next
+    }
+
+    /// Leaves out the aborted batches among those that it has just taken, from an offset on. That
+    /// can't wait for the answer, because the partition may forget their transactions until then.
+    pub fn sift(&mut self, from: Offset, partition: &Partition) {
+        let meets_aborted = || {
+            partition.aborted_count() > 0
+                && partition.aborted_by_marker(from, self.next).next().is_some()
+        };
+        if !self.pieces.is_empty() && (self.sieve.is_some() || meets_aborted()) {
+            self.sieve.get_or_insert_default().add(&self.pieces, from..self.next, partition);
+            self.pieces.clear();
+        }
+    }
+
+    /// The size of the records in the answer.
+    pub fn answer_bytes(&self) -> usize {
+        self.sieve.as_ref().map_or(self.bytes, |sieve| sieve.bytes())
     }
 
     /// Whether some of the records weren't in the journal cache.
@@ -177,8 +211,8 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// Whether it stopped because of the size limit.
-    pub fn is_full(&self, partition: &Partition) -> bool {
-        self.bytes > 0 && self.next < partition.high_watermark()
+    pub fn is_full(&self) -> bool {
+        self.bytes > 0 && self.next < self.end
     }
 
     /// Reads records from the journal cache. If they aren't there and `chunks` are given, reads
@@ -191,7 +225,7 @@ impl<P: Page> PartitionReader<P> {
     ) -> Step {
         let mut within = None;
         loop {
-            if self.is_satisfied() || self.next >= partition.high_watermark() {
+            if self.is_satisfied() || self.next >= self.end {
                 return Step::Done;
             }
             // Committed entries may not be on this disk yet. All of those are in the cache.
@@ -287,11 +321,10 @@ impl<P: Page> PartitionReader<P> {
         self.next == block.next
     }
 
-    /// Takes the wanted batches before `end` from the extent of a block. Returns whether it goes on
-    /// behind the block.
-    pub fn take_block(&mut self, page: &P, block: &Block, end: Offset) -> bool {
+    /// Takes the wanted batches from the extent of a block. Returns whether it goes on behind it.
+    pub fn take_block(&mut self, page: &P, block: &Block) -> bool {
         self.used_chunks = true;
-        let block = block.within(self.next..end);
+        let block = block.within(self.next..self.end);
         let place = block.batches(page.bytes());
         let Goal::Timestamp(wanted) = self.goal else {
             return self.take_run(page, place, Offset(block.next.0 - 1), block.max_timestamp);
@@ -327,7 +360,7 @@ impl<P: Page> PartitionReader<P> {
         self.scan = None;
         self.previous_crc = None;
         for run in partition.index.recent_from(at) {
-            if run.last_offset >= partition.high_watermark() || self.is_satisfied() {
+            if run.base_offset >= self.end || self.is_satisfied() {
                 break;
             }
             let entry = group.journal.cached(run.entry).expect("recent runs are in the cache");
@@ -358,7 +391,8 @@ impl<P: Page> PartitionReader<P> {
         let room = self.room();
         let mut end = records.len();
         let mut next = Offset(last_offset.0 + 1);
-        if end - start > room {
+        // The stable offset may lie inside a run.
+        if end - start > room || next > self.end {
             (end, next) = self.whole_batches(&records[start..], room);
             end += start;
         }
@@ -382,13 +416,13 @@ impl<P: Page> PartitionReader<P> {
             .map_or(records.len(), |(range, _)| range.start)
     }
 
-    /// How many bytes of complete batches fit into `room`, and the offset after them.
+    /// How many bytes of complete batches before the end fit into `room`, and the offset after them.
     fn whole_batches(&self, records: &[u8], room: usize) -> (usize, Offset) {
         let mut end = 0;
         let mut next = self.next;
         for (range, batch) in record_batch::batches(records) {
             let first = self.bytes == 0 && end == 0 && self.first_at_any_size;
-            if range.end > room && !first {
+            if (range.end > room && !first) || batch.base_offset >= self.end.0 {
                 break;
             }
             end = range.end;

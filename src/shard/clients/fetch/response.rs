@@ -8,12 +8,11 @@ use crate::kafka::error_code::ErrorCode;
 use crate::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
 use crate::kafka::header::RequestHeader;
 use crate::kafka::leader_hint::NodeEndpoint;
-use crate::partition::Partition;
 use crate::shard::boundary::output::Part;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::fetch::Parts;
 use crate::shard::clients::fetch::job::{Fetch, Job, JobPart};
-use crate::shard::clients::fetch::reader::Piece;
+use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
 
 /// Answers a fetch without any partition.
 pub fn answer_empty<P>(
@@ -45,7 +44,11 @@ pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>
         for part in rest.by_ref().take(*count) {
             let header = partition_header(part, parts);
             hints.extend(parts.cluster.hint(header.current_leader, listener));
-            encoder.partition(&header);
+            let reader = part.reader.as_ref().filter(|_| part.error.is_none());
+            match reader.and_then(|reader| reader.sieve.as_ref()) {
+                Some(sieve) => encoder.partition_with(&header, Some(&sieve.list())),
+                None => encoder.partition_with(&header, part.asked.committed_only.then_some(&[])),
+            }
         }
     }
     hints.sort_unstable_by_key(|hint| hint.node_id);
@@ -57,9 +60,8 @@ pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>
     for splice in frame.splices {
         response.bytes(&bytes[at..splice.at]);
         at = splice.at;
-        let reader = job.parts[splice.partition_index].reader.as_ref();
-        for piece in reader.map_or(&[][..], |reader| &reader.pieces) {
-            response.piece(piece);
+        if let Some(reader) = &job.parts[splice.partition_index].reader {
+            response.records(reader);
         }
     }
     response.bytes(&bytes[at..]);
@@ -67,19 +69,15 @@ pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>
 }
 
 fn partition_header<P: Page>(part: &JobPart<P>, parts: &Parts<'_, P>) -> FetchPartitionHeader {
-    let partition: Option<&Partition> = part
-        .group
-        .and_then(|group| parts.groups.get(group))
-        .and_then(|group| group.partitions.by_key(part.asked.key));
     let mut header = FetchPartitionHeader::failed(part.partition, part.error);
-    if let Some(partition) = partition {
+    if let Some(partition) = part.partition_in(parts.groups) {
         header.high_watermark = partition.high_watermark().0;
-        header.last_stable_offset = partition.high_watermark().0;
+        header.last_stable_offset = partition.stable_offset().0;
         header.log_start_offset = partition.log_start().0;
     }
     match part.error {
         ErrorCode::NONE => {
-            header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.bytes);
+            header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
         }
         ErrorCode::NOT_LEADER_OR_FOLLOWER => {
             header.current_leader = part.group.and_then(|group| parts.cluster.other_leader(group));
@@ -107,9 +105,19 @@ impl<P: Page> Response<P> {
         self.tail.extend_from_slice(bytes);
     }
 
+    fn records(&mut self, reader: &PartitionReader<P>) {
+        let sieve = reader.sieve.as_ref();
+        for piece in sieve.map_or(&reader.pieces, |sieve| &sieve.pieces) {
+            self.piece(piece);
+        }
+        if let Some(marker) = sieve.and_then(|sieve| sieve.stand_in()) {
+            self.bytes(&marker);
+        }
+    }
+
     fn piece(&mut self, piece: &Piece<P>) {
         if piece.end - piece.start < COPY_BELOW_BYTES {
-            return self.bytes(&piece.page.bytes()[piece.start..piece.end]);
+            return self.bytes(piece.bytes());
         }
         self.settle();
         self.parts.push(Part::Page {

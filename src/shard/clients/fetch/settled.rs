@@ -47,7 +47,7 @@ impl<P: Page> Fetches<P> {
         loop {
             let reader = part.reader.as_mut().expect("it has begun");
             let next = reader.next_offset();
-            if reader.is_satisfied() || next >= partition.high_watermark() {
+            if reader.is_satisfied() || next >= reader.end {
                 return true;
             }
             let block = match shelf.find(key, next) {
@@ -75,7 +75,7 @@ impl<P: Page> Fetches<P> {
                 return false;
             };
             let before = reader.bytes;
-            let is_whole = reader.take_block(page, &block, partition.high_watermark());
+            let is_whole = reader.take_block(page, &block);
             *taken += reader.bytes - before;
             if !is_whole {
                 return false;
