@@ -112,6 +112,7 @@ fn name(command: &Command) -> String {
         Command::AllocateProducerIds { .. } => "allocate producer ids",
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
+        Command::SetTransactionVersion(_) => "set transaction version",
         // The text of a change has no salts and no keys.
         Command::Access(change) => return change.to_string(),
     };
