@@ -2,8 +2,8 @@
 //!
 //! Read the modules in this order: `model` (types that all others share), `kafka` and `duplex` (the
 //! two protocols), `journal`, `dense`, `replica` (consensus), `partition`, `coordinator`,
-//! `security` and `metadata`, `shard` (the core, which joins them), and `runtime` (the I/O).
-//! `docs/ARCHITECTURE.md` is the map.
+//! `transactions`, `security` and `metadata`, `shard` (the core, which joins them), and `runtime`
+//! (the I/O). `docs/ARCHITECTURE.md` is the map.
 
 pub mod cli;
 pub mod config;
@@ -20,3 +20,4 @@ pub mod replica;
 pub mod runtime;
 pub mod security;
 pub mod shard;
+pub mod transactions;

@@ -518,7 +518,36 @@ pub const HTTP_HEADERS_MAX: usize = 128;
 /// How many topics have lines of their own. Each line is a time series that somebody must store.
 pub const METRICS_TOPICS_MAX: usize = 2000;
 
+// Transactions.
+
+/// The longest transactional id.
+pub const TRANSACTIONAL_ID_BYTES_MAX: usize = 1024;
+/// How many transactional ids one group is the home of. New ones are refused, and none is evicted.
+pub const TRANSACTIONAL_IDS_MAX: usize = 100_000;
+/// How many partitions a transaction may add, and write to in one group. All its markers there must
+/// fit into one entry.
+pub const TRANSACTION_PARTS_MAX: usize = 100_000;
+/// The same for all open transactions of a group together.
+pub const OPEN_TRANSACTION_PARTS_MAX: usize = 4_000_000;
+/// The most bytes that a marker takes in an entry.
+pub const MARKER_RUN_BYTES: usize = 118;
+/// How many outcomes of one id a group may leave unconfirmed. Then the id can't write there.
+pub const TRANSACTION_OUTCOMES_OWED_MAX: usize = 16;
+/// How many aborted transactions the partitions of a group keep. Then none can begin there.
+pub const ABORTED_TRANSACTIONS_MAX: usize = 16_000_000;
+/// A producer with this epoch gets a new producer id, long before an epoch could overflow.
+pub const PRODUCER_EPOCH_MAX: i16 = 30_000;
+/// How long a request waits for a home or a participant. Then its client is told to ask again.
+pub const TRANSACTION_WAIT_MS: u32 = 10_000;
+/// How many such requests may wait on a shard before each holds up its connection.
+pub const TRANSACTION_REQUESTS_UNHELD_MAX: usize = 16_384;
+/// How many answers may wait for a group's journal before other groups' messages are dropped.
+pub const TRANSACTION_ANSWERS_WAITING_MAX: usize = 200_000;
+/// How many ids a home looks at in one turn because their time has come.
+pub const TRANSACTION_TIMERS_PER_TURN_MAX: usize = 1024;
+
 const _: () = {
+    assert!(TRANSACTION_PARTS_MAX * MARKER_RUN_BYTES + 3 * ENTRY_BYTES_TARGET <= ENTRY_BYTES_MAX);
     assert!(2 * CONSUMER_GROUP_BYTES_MAX + 2 * ENTRY_BYTES_TARGET <= ENTRY_BYTES_MAX);
     assert!(RECORD_BATCH_BYTES_DEFAULT <= RECORD_BATCH_BYTES_MAX);
     assert!(RECORD_BATCH_BYTES_MAX + ENTRY_ALIGN_BYTES <= ENTRY_BYTES_MAX);

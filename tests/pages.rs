@@ -99,6 +99,7 @@ fn the_page_has_each_kind_of_run() {
         RunKind::Command => "command",
         RunKind::LogStart => "log start",
         RunKind::Coordinator => "consumer groups",
+        RunKind::Transactions => "transactions",
         RunKind::Members => "members",
     };
     let run = Run {

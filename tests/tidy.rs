@@ -23,6 +23,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("replica", &["journal", "limits", "model"]),
     ("partition", &["limits", "model"]),
     ("coordinator", &["limits", "model"]),
+    ("transactions", &["limits", "model"]),
     ("security", &["limits", "model"]),
     ("metadata", &["limits", "model", "security"]),
     (
@@ -39,6 +40,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "partition",
             "replica",
             "security",
+            "transactions",
         ],
     ),
     // `limits` and `model` have the common types, `journal` has pages and sources, and `shard` its
@@ -82,6 +84,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "replica",
             "runtime",
             "shard",
+            "transactions",
         ],
     ),
     // It sends requests to nodes that Kafka clients can't send.

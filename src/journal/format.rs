@@ -112,6 +112,8 @@ pub enum RunKind {
     Coordinator,
     /// The members of the group from this entry on.
     Members,
+    /// Records about transactions.
+    Transactions,
 }
 
 impl RunKind {
@@ -122,6 +124,7 @@ impl RunKind {
             RunKind::LogStart => 3,
             RunKind::Coordinator => 4,
             RunKind::Members => 5,
+            RunKind::Transactions => 6,
         }
     }
 
@@ -132,6 +135,7 @@ impl RunKind {
             RunKind::LogStart,
             RunKind::Coordinator,
             RunKind::Members,
+            RunKind::Transactions,
         ]
         .into_iter()
         .find(|kind| kind.code() == code)

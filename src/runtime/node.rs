@@ -16,7 +16,7 @@ use nix::sys::signal::{SigSet, Signal};
 use crate::config::peers::Peer;
 use crate::config::{Config, CpuPlacement};
 use crate::journal::source::GroupFiles;
-use crate::limits::CHECKPOINT_JOURNAL_BYTES;
+use crate::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
 use crate::model::ids::{ListenerId, ShardId, shard_of_group};
 use crate::model::release::{self, Release};
 use crate::runtime::access::{self, NodeSecurity, exposure};
@@ -319,6 +319,7 @@ fn shard_config(
         segment_bytes: dir.facts().segment_bytes,
         journal_cache_bytes: config.journal_cache_bytes,
         journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
+        producer_epoch_max: PRODUCER_EPOCH_MAX,
         compaction_keys: config.settling.compaction_keys,
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,

@@ -43,6 +43,7 @@ use crate::shard::clients::produce::answers::LastTemplate;
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
 use crate::shard::clients::producer_ids::ProducerIds;
 use crate::shard::clients::random::Random;
+use crate::shard::clients::transactions::Transactions;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::counters::ShardMetrics;
@@ -103,6 +104,7 @@ pub struct Shard<P: Page> {
     admin_requests: AdminRequests,
     producer_ids: ProducerIds,
     consumer_groups: ConsumerGroups,
+    transactions: Transactions,
     upkeep: Upkeep,
     random: Random,
     metrics: ShardMetrics,
@@ -194,6 +196,7 @@ impl<P: Page> Shard<P> {
             admin_requests: AdminRequests::default(),
             producer_ids: ProducerIds::default(),
             consumer_groups: ConsumerGroups::default(),
+            transactions: Transactions::default(),
             upkeep: Upkeep::new(now.time),
             random: Random::new(config.seed),
             metrics: ShardMetrics::default(),
@@ -284,7 +287,12 @@ impl<P: Page> Shard<P> {
             self.ready_by.filter(|_| self.state == State::Starting),
             self.early_clients.first().map(|(_, since)| *since + EARLY_CLIENTS_MAX),
         ];
-        groups.chain(others).flatten().min()
+        let next = groups.chain(others).flatten().min();
+        if !self.transactions.is_used {
+            return next;
+        }
+        let is_serving = self.state == State::Serving;
+        self.transactions.next_deadline(&self.groups, is_serving).into_iter().chain(next).min()
     }
 
     /// The configuration of this shard.

@@ -61,6 +61,8 @@ pub struct ShardConfig {
     /// The connection of a client that sends no request for this long is closed. `None` means
     /// never.
     pub connections_max_idle: Option<Duration>,
+    /// The epoch after which a transactional producer gets a new producer id.
+    pub producer_epoch_max: i16,
     /// The seed of all random numbers of this shard.
     pub seed: u64,
     /// The release that this node runs.
@@ -85,7 +87,7 @@ impl ShardConfig {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::limits::{CHECKPOINT_JOURNAL_BYTES, SEGMENT_BYTES_MIN};
+    use crate::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX, SEGMENT_BYTES_MIN};
 
     /// A single node 0 with one shard, for tests of the shard's parts.
     pub fn config() -> ShardConfig {
@@ -111,6 +113,7 @@ pub(crate) mod tests {
             default_partitions: 1,
             initial_rebalance_delay_ms: 3000,
             connections_max_idle: None,
+            producer_epoch_max: PRODUCER_EPOCH_MAX,
             seed: 7,
             release: Release::this(),
             formed_level: Level::NEWEST,

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
@@ -37,6 +38,8 @@ pub enum ShardMessage {
     Quorum { request: u64, told: Vec<PartitionData> },
     /// What the sender's clients have spent of each budget of a quota, since the last such message.
     QuotasSpent { spent: Vec<(u64, Duration)> },
+    /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
+    Transactions { group: GroupId, messages: Bytes },
 }
 
 /// The leader of a group.

@@ -8,3 +8,4 @@ pub mod fetch;
 pub mod produce;
 pub mod producer_ids;
 pub mod random;
+pub mod transactions;

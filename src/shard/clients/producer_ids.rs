@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use kafka_protocol::messages::{InitProducerIdResponse, ProducerId};
 
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
@@ -25,7 +25,7 @@ use crate::shard::replication::groups::Groups;
 
 /// How long a producer waits for the next block of ids. An election takes less time. After that the
 /// producer asks again, maybe another node.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+pub const BLOCK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The unused ids of this shard, and the requests that wait for one.
 #[derive(Debug, Default)]
@@ -35,37 +35,53 @@ pub struct ProducerIds {
     /// The waiting requests with their deadlines, oldest first.
     waiting: VecDeque<(Time, Ticket, RequestHeader)>,
     asked: bool,
+    /// Whether the home of a transactional id has found none left.
+    wanted: bool,
 }
 
 impl ProducerIds {
-    /// Handles an InitProducerId request.
+    /// Whether an id is at hand.
+    pub fn has_one(&self) -> bool {
+        self.left > 0
+    }
+
+    /// Asks for more ids in the next turn, unless that was done already.
+    pub fn want_block(&mut self) {
+        self.wanted = !self.asked;
+    }
+
+    /// Whether that turn is still to come.
+    pub fn wants_block(&self) -> bool {
+        self.wanted
+    }
+
+    /// Takes an id. If there is none, more are asked for.
+    pub fn take(&mut self) -> Option<i64> {
+        if !self.has_one() {
+            self.want_block();
+            return None;
+        }
+        (self.next, self.left) = (self.next + 1, self.left - 1);
+        Some(self.next - 1)
+    }
+
+    /// Handles an InitProducerId request without a transactional id.
     pub fn on_request<P: Page>(
         &mut self,
         now: Time,
         ticket: Ticket,
         header: RequestHeader,
-        request: &InitProducerIdRequest,
         rights: Rights<'_>,
         connections: &mut Connections<P>,
     ) {
-        let allowed = match &request.transactional_id {
-            Some(id) => rights.transactional_id(id),
-            None if rights.writes_any_topic() => Ok(()),
-            None => rights.cluster(),
-        };
+        let allowed = if rights.writes_any_topic() { Ok(()) } else { rights.cluster() };
         if let Err(code) = allowed {
-            return connections.respond(ticket, &header, &refusal(code));
-        }
-        if request.transactional_id.is_some() {
-            // FindCoordinator uses the same error. Clients would repeat the request forever after
-            // most others.
-            let code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
             return connections.respond(ticket, &header, &refusal(code));
         }
         // A producer that sends its id wants a new epoch for it (KIP-360). A new id with epoch 0 is
         // just as good, and nobody has to remember which producer had which id.
         connections.hold(ticket);
-        self.waiting.push_back((now + WAIT_MAX, ticket, header));
+        self.waiting.push_back((now + BLOCK_WAIT_MAX, ticket, header));
     }
 
     /// Gives ids to the waiting producers, and requests more when they run out.
@@ -87,8 +103,8 @@ impl ProducerIds {
             self.left -= 1;
             connections.respond(ticket, &header, &response);
         }
-        if !self.waiting.is_empty() && !self.asked {
-            self.asked = true;
+        if (self.wanted || !self.waiting.is_empty()) && !self.asked {
+            (self.asked, self.wanted) = (true, false);
             let command = Command::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK };
             control.propose(command, CommandWaiter::ProducerIds, cluster, groups, outputs);
         }

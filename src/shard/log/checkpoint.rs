@@ -1,7 +1,7 @@
 //! Checkpoints, which save a restart from reading the whole journal.
 //!
 //! A checkpoint holds the state of a group after one entry: its partitions (offsets, index,
-//! producers), its consumer groups and its members. For group 0 it also holds the catalog. The
+//! producers), consumer groups, transactions and members. Group 0 adds the catalog. The
 //! entry is the last one that was applied, so it is committed. A checkpoint is taken each time the
 //! journal has grown by a certain size (by default `CHECKPOINT_JOURNAL_BYTES`). Meanwhile, later
 //! entries are still appended, so partitions are encoded as if these didn't exist. The checkpoint
@@ -17,6 +17,7 @@ use crate::journal::format::{SEGMENT_HEADER_BYTES, checksum};
 use crate::journal::page::Page;
 use crate::limits::CHECKPOINT_JOURNAL_BYTES;
 use crate::metadata::Catalog;
+use crate::model::codec::{DecodeError, Reader, put_bytes, put_count};
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Chain, LogIndex, Position, Term};
 use crate::partition::Partition;
@@ -24,9 +25,12 @@ use crate::replica::Members;
 use crate::shard::log::Log;
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::partitions::Partitions;
+use crate::transactions;
 
 const MAGIC: [u8; 4] = *b"HTCP";
 const VERSION: u32 = 3;
+/// Only a group that has transactions writes this version. Release 0.1.0 can't read it.
+const VERSION_WITH_TRANSACTIONS: u32 = 4;
 
 /// If a checkpoint couldn't be written, the next one is taken after this part of the usual
 /// distance.
@@ -137,6 +141,7 @@ pub struct Checkpoint {
     pub applied: Chain,
     pub partitions: Partitions,
     pub consumer_groups: Store,
+    pub transactions: transactions::Store,
     pub members: Members,
     pub catalog: Option<Catalog>,
 }
@@ -148,6 +153,7 @@ impl Checkpoint {
             applied: Chain { end: Position(SEGMENT_HEADER_BYTES), ..Chain::default() },
             partitions: Partitions::default(),
             consumer_groups: Store::default(),
+            transactions: transactions::Store::default(),
             members,
             catalog: None,
         }
@@ -156,19 +162,26 @@ impl Checkpoint {
     /// Encodes the checkpoint.
     pub fn encode(&self) -> Vec<u8> {
         let parts = (&self.partitions, &self.consumer_groups, &self.members);
-        encode_parts(self.applied, parts, &BTreeMap::new(), self.catalog.as_ref())
+        encode_parts(
+            self.applied,
+            parts,
+            &self.transactions,
+            &BTreeMap::new(),
+            self.catalog.as_ref(),
+        )
     }
 }
 
 /// Encodes a checkpoint of a group's state after the last applied entry.
 pub fn encode<P: Page>(log: &Log<P>, catalog: Option<&Catalog>) -> Vec<u8> {
     let parts = (&log.partitions, &log.consumer_groups, log.replica.group_members());
-    encode_parts(log.applied(), parts, &log.unapplied_bytes(), catalog)
+    encode_parts(log.applied(), parts, &log.transactions.store, &log.unapplied_bytes(), catalog)
 }
 
 fn encode_parts(
     applied: Chain,
     (partitions, consumer_groups, members): (&Partitions, &Store, &Members),
+    transactions: &transactions::Store,
     unapplied: &BTreeMap<PartitionKey, u64>,
     catalog: Option<&Catalog>,
 ) -> Vec<u8> {
@@ -189,6 +202,10 @@ fn encode_parts(
     consumer_groups.encode(&mut out);
     let length = (out.len() - length_at - 8) as u64;
     out[length_at..length_at + 8].copy_from_slice(&length.to_le_bytes());
+    if !transactions.is_empty() || partitions.iter().any(Partition::has_transactions_to_encode) {
+        out[8..12].copy_from_slice(&VERSION_WITH_TRANSACTIONS.to_le_bytes());
+        encode_transactions(transactions, partitions, &mut out);
+    }
     members.encode(&mut out);
     if let Some(catalog) = catalog {
         catalog.encode(&mut out);
@@ -196,6 +213,33 @@ fn encode_parts(
     let crc = checksum(&out[8..]);
     out[4..8].copy_from_slice(&crc.to_le_bytes());
     out
+}
+
+fn encode_transactions(store: &transactions::Store, partitions: &Partitions, out: &mut Vec<u8>) {
+    let mut records = Vec::new();
+    store.encode(&mut records);
+    put_bytes(out, &records);
+    let with_any = || partitions.iter().filter(|it| it.has_transactions_to_encode());
+    put_count(out, with_any().count());
+    for partition in with_any() {
+        out.extend(partition.key.0.to_le_bytes());
+        partition.encode_transactions(out);
+    }
+}
+
+fn decode_transactions(
+    bytes: &mut &[u8],
+    partitions: &mut Partitions,
+) -> Result<transactions::Store, DecodeError> {
+    let mut reader = Reader::new(bytes);
+    let store = transactions::Store::decode(reader.bytes(usize::MAX)?)?;
+    for _ in 0..reader.u32()? {
+        let partition = partitions.by_key_mut(PartitionKey(reader.u32()?));
+        let unknown = || DecodeError::Inconsistent("they name an unknown partition".into());
+        partition.ok_or_else(unknown)?.decode_transactions(&mut reader)?;
+    }
+    *bytes = reader.rest;
+    Ok(store)
 }
 
 /// Decodes a checkpoint.
@@ -217,8 +261,11 @@ pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
         return Err("its checksum is wrong".into());
     }
     let version = word(8);
-    if version != VERSION {
-        return Err(format!("it has version {version}, and this program reads {VERSION}"));
+    if version != VERSION && version != VERSION_WITH_TRANSACTIONS {
+        return Err(format!(
+            "it has version {version}, and this program reads {VERSION} and \
+             {VERSION_WITH_TRANSACTIONS}"
+        ));
     }
     let applied = Chain {
         crc: word(12),
@@ -241,10 +288,15 @@ pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
         .and_then(|length| after.split_at_checked(length))
         .ok_or("it ends too early")?;
     let consumer_groups = Store::decode(store).map_err(|error| error.to_string())?;
+    let transactions = match version {
+        VERSION => transactions::Store::default(),
+        _ => decode_transactions(&mut rest, &mut partitions)
+            .map_err(|error| format!("its transactions can't be read: {error}"))?,
+    };
     let members = Members::decode(&mut rest).map_err(|error| error.to_string())?;
     let catalog = match rest {
         [] => None,
         bytes => Some(Catalog::decode(bytes).map_err(|error| error.to_string())?),
     };
-    Ok(Checkpoint { applied, partitions, consumer_groups, members, catalog })
+    Ok(Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog })
 }

@@ -9,6 +9,8 @@ use crate::model::time::Time;
 use crate::replica::Members;
 use crate::shard::boundary::tickets::{CommandTicket, LogStartRequest};
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::transactions::Edge;
+use crate::transactions::Batch;
 
 /// Something other than record batches that goes into a journal.
 #[derive(Clone, Debug)]
@@ -21,6 +23,8 @@ pub enum ControlItem {
     Coordinator { data: Vec<u8>, batch: Option<u64> },
     /// The members of the group from this entry on.
     Members(Members),
+    /// Records about transactions. On the leader, the markers that go with them as well.
+    Transactions(Batch),
 }
 
 impl ControlItem {
@@ -44,6 +48,8 @@ pub struct AppendedEntry {
     pub requests: u32,
     /// The partitions that it grew, with their ends after it.
     pub grown: Vec<Grown>,
+    /// Where transactions begin and end in them.
+    pub edges: Vec<Edge>,
     pub control: Vec<ControlItem>,
 }
 

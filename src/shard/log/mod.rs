@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::coordinator::{Record, Store};
+use crate::coordinator::Store;
 use crate::journal::cache::CachedEntry;
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
@@ -32,6 +32,7 @@ use crate::shard::log::partitions::Partitions;
 use crate::shard::log::pending_responses::{PendingResponses, Progress};
 use crate::shard::log::request_queue::RequestQueue;
 use crate::shard::log::settled::Settled;
+use crate::shard::log::transactions::GroupTransactions;
 
 pub mod append;
 pub mod brake;
@@ -47,6 +48,7 @@ pub mod replay;
 pub mod request_queue;
 pub mod retention;
 pub mod settled;
+pub mod transactions;
 
 /// The log of a group.
 pub struct Log<P> {
@@ -57,6 +59,7 @@ pub struct Log<P> {
     pub settled: Settled,
     /// The committed state of the consumer groups that this group stores.
     pub consumer_groups: Store,
+    pub transactions: GroupTransactions,
     pub queue: RequestQueue,
     pub pending: PendingResponses<PendingProduce>,
     pub checkpoint: CheckpointState,
@@ -99,6 +102,7 @@ pub struct LogParts<P> {
     pub replica: Replica,
     pub partitions: Partitions,
     pub consumer_groups: Store,
+    pub transactions: crate::transactions::Store,
     pub vote_file: VoteFile,
     pub applied: Chain,
     pub checkpoint: CheckpointState,
@@ -122,6 +126,7 @@ impl<P: Page> Log<P> {
             partitions: parts.partitions,
             settled: Settled::default(),
             consumer_groups: parts.consumer_groups,
+            transactions: GroupTransactions::new(parts.transactions),
             queue: RequestQueue::default(),
             pending: PendingResponses::default(),
             checkpoint: parts.checkpoint,
@@ -190,6 +195,7 @@ impl<P: Page> Log<P> {
             flushed_at: None,
             requests: 0,
             grown: Vec::new(),
+            edges: Vec::new(),
             control: Vec::new(),
         };
         let descriptor = Descriptor { position: appended.position, bytes, crc: appended.crc };
@@ -343,14 +349,22 @@ impl<P: Page> Log<P> {
     /// The journal was given up. It begins anew at its current end.
     pub fn forget_all(&mut self) {
         let nothing = Chain { end: self.journal.append_position(), ..Chain::default() };
-        self.go_on_from(nothing, Partitions::default(), Store::default());
+        self.go_on_from(nothing, Partitions::default(), Store::default(), Default::default());
     }
 
     /// Continues from a checkpoint, with no entries behind it in the journal.
-    pub fn go_on_from(&mut self, applied: Chain, partitions: Partitions, consumer_groups: Store) {
+    pub fn go_on_from(
+        &mut self,
+        applied: Chain,
+        partitions: Partitions,
+        consumer_groups: Store,
+        transactions: crate::transactions::Store,
+    ) {
         let end = applied.end;
         self.partitions = partitions;
         self.consumer_groups = consumer_groups;
+        self.transactions.resign();
+        self.transactions.store = transactions;
         self.checkpoint = CheckpointState::new(end);
         self.progress = Progress { append: end, flush: end, received: end, commit: end };
         self.entries.clear();
@@ -380,6 +394,7 @@ impl<P: Page> Log<P> {
     fn apply_entry(&mut self, entry: AppendedEntry, now: Time, event: &mut impl FnMut(LogEvent)) {
         let flushed_at = entry.flushed_at.unwrap_or(now);
         self.metrics.commit_stage(now.since(flushed_at), entry.requests);
+        transactions::apply_edges(&entry.edges, &mut self.partitions);
         for grown in entry.grown {
             let Some(partition) = self.partitions.get_live(grown.partition, grown.key) else {
                 continue;
@@ -399,13 +414,17 @@ impl<P: Page> Log<P> {
                     event(LogEvent::LogStart { partition, request });
                 }
                 ControlItem::Coordinator { data, batch } => {
-                    // The records were checked when they were made. Since then the entry's checksum
-                    // guards them.
-                    for record in Record::decode_all(&data).flatten() {
-                        self.consumer_groups.apply(record);
-                    }
+                    let store = &self.transactions.store;
+                    transactions::apply_group_records(&data, store, &mut self.consumer_groups);
                     if let Some(batch) = batch {
                         event(LogEvent::Coordinator { batch });
+                    }
+                }
+                ControlItem::Transactions(batch) => {
+                    let GroupTransactions { store, leader, .. } = &mut self.transactions;
+                    transactions::apply_records(&batch.records, store, &mut self.consumer_groups);
+                    if let Some(leader) = leader.as_mut().filter(|it| it.term() == entry.term) {
+                        leader.applied(batch.number);
                     }
                 }
                 ControlItem::Members(members) => {

@@ -2,6 +2,7 @@
 //! Recovery has read it from disk, or the leader has sent it.
 
 use crate::journal::format::{Entry, Run, RunKind};
+use crate::kafka::control_batch::Marker;
 use crate::kafka::record_batch;
 use crate::metadata::Command;
 use crate::model::ids::PartitionKey;
@@ -13,6 +14,8 @@ use crate::partition::producers::Sequence;
 use crate::replica::Members;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
 use crate::shard::log::partitions::{Partitions, Replayed};
+use crate::shard::log::transactions::Edge;
+use crate::transactions::Batch;
 
 /// Grows the partitions of `entry`, and returns what applying it will do.
 ///
@@ -41,6 +44,7 @@ pub fn replay(
         flushed_at: None,
         requests: 0,
         grown: Vec::new(),
+        edges: Vec::new(),
         control: Vec::new(),
     };
     for (run, data) in entry.runs() {
@@ -54,7 +58,9 @@ pub fn replay(
                     && partitions
                         .by_key(run.partition)
                         .is_none_or(|partition| partition.log_end() == Offset(0)) => {}
-            RunKind::Records => appended.grown.push(records(entry, &run, data, partitions)),
+            RunKind::Records => {
+                appended.grown.push(records(entry, &run, data, partitions, &mut appended.edges));
+            }
             RunKind::Command => {
                 // The command was checked when it was proposed. Since then the entry's checksum
                 // guards it.
@@ -70,6 +76,10 @@ pub fn replay(
             RunKind::Coordinator => appended
                 .control
                 .push(ControlItem::Coordinator { data: entry.data(data).to_vec(), batch: None }),
+            RunKind::Transactions => {
+                let batch = Batch { records: entry.data(data).to_vec(), ..Batch::default() };
+                appended.control.push(ControlItem::Transactions(batch));
+            }
             RunKind::Members => {
                 if let Ok(members) = Members::decode(&mut entry.data(data)) {
                     appended.control.push(ControlItem::Members(members));
@@ -85,6 +95,7 @@ fn records(
     run: &Run,
     data: std::ops::Range<usize>,
     partitions: &mut Partitions,
+    edges: &mut Vec<Edge>,
 ) -> Grown {
     if partitions.slot(run.partition).is_none() {
         // The catalog may lag behind this journal, since it is in another group's.
@@ -92,15 +103,22 @@ fn records(
     }
     let slot = partitions.slot(run.partition).expect("it was just ensured");
     let partition = partitions.get_mut(slot).expect("it was just ensured");
-    for (_, batch) in record_batch::batches(entry.data(data.clone())) {
-        if batch.producer_id >= 0 {
+    let bytes = entry.data(data.clone());
+    for (at, batch) in record_batch::batches(bytes) {
+        if batch.is_transactional() {
+            let commit = Marker::read(&bytes[at]).map(|marker| marker.commit);
+            let (producer_id, offset) = (batch.producer_id, Offset(batch.base_offset));
+            edges.push(Edge { partition: run.partition, producer_id, offset, commit });
+        }
+        // A marker has no sequence number.
+        if batch.producer_id >= 0 && !batch.is_control() {
             let sequence = Sequence {
                 producer_id: batch.producer_id,
                 epoch: batch.producer_epoch,
                 first: batch.base_sequence,
                 count: batch.record_count,
             };
-            partition.producers.appended(&sequence, Offset(batch.base_offset));
+            partition.remember(&sequence, Offset(batch.base_offset));
         }
     }
     // If no record of the run has a timestamp, they count as old as their entry.

@@ -15,6 +15,7 @@ use crate::model::qos::Qos;
 use crate::model::time::Time;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::log::partitions::PartitionSlot;
+use crate::transactions::Pass;
 
 /// A record batch that waits to be appended.
 ///
@@ -33,6 +34,8 @@ pub struct QueuedBatch {
     /// Whether the topic has replaced a deleted one, so that its producers may continue with their
     /// old sequence numbers.
     pub goes_on: bool,
+    /// The transaction that it belongs to.
+    pub pass: Option<Pass>,
     pub qos: Qos,
     pub queued_at: Time,
     pub deadline: Time,

@@ -74,6 +74,8 @@ pub enum PeerEvent {
     AsksSettled { group: GroupId, question: SettledQuestion, reply: ReplyTo },
     /// The answer to such a question.
     Settled { from: NodeId, group: GroupId, number: u64, answer: SettledAnswer },
+    /// Messages about transactions, for the leader of a group.
+    Transact { group: GroupId, messages: Bytes },
     /// The cluster is about to rise to this level, and this node must mark its data directory for
     /// it.
     AsksMark { level: Level, reply: ReplyTo },
@@ -125,7 +127,8 @@ impl<P> Peers<P> {
         now: Time,
     ) -> Result<(), String> {
         let request = Request::decode(frame.payload).map_err(|error| error.to_string())?;
-        let at_once = !matches!(request, Request::Raft { at_once: false, .. });
+        let at_once =
+            !matches!(request, Request::Raft { at_once: false, .. } | Request::Transact { .. });
         let reply = ReplyTo { connection, serial: frame.serial, at_once };
         if self.denies(&request, reply, now) {
             return Ok(());
@@ -208,6 +211,9 @@ impl<P> Peers<P> {
             Request::Journal(question) => PeerEvent::Asked { question, reply },
             Request::Settled { group, question } => {
                 PeerEvent::AsksSettled { group, question, reply }
+            }
+            Request::Transact { group, messages } => {
+                PeerEvent::Transact { group, messages: wire::share(bytes, messages) }
             }
             Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
             Request::Give { node, place, entry } => {

@@ -29,7 +29,7 @@ pub enum Senders {
 pub enum Answer {
     /// What it asks for.
     Full,
-    /// No bytes, and at once, because the request only tells something.
+    /// No bytes, because the request only tells something.
     Empty,
     /// None, because the sender closes the connection.
     Missing,
@@ -104,4 +104,5 @@ requests! {
     Give     = 21, since 7, from All,   answer Empty;
     Records  = 22, since 8, from Nodes, answer Full;
     Cleaned  = 23, since 8, from Nodes, answer Full;
+    Transact = 24, since 8, from Nodes, answer Empty;
 }

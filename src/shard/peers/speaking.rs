@@ -80,6 +80,12 @@ impl<P> Peers<P> {
         self.ask(place, Asked::Nothing, &request);
     }
 
+    /// Sends messages about transactions to the leader of a group.
+    pub fn tell_transactions(&mut self, to: NodeId, group: GroupId, messages: &[u8]) {
+        let place = Place { node: to, shard: self.shard_of(to, group) };
+        self.ask(place, Asked::Nothing, &Request::Transact { group, messages });
+    }
+
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
     pub fn ask_mark(&mut self, to: NodeId, level: Level) -> bool {
         let place = Place { node: to, shard: ShardId(0) };

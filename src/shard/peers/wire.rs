@@ -111,6 +111,11 @@ pub enum Request<'a> {
         group: GroupId,
         question: SettledQuestion,
     },
+    /// Messages for the leader of a group, in the format of `transactions/message`.
+    Transact {
+        group: GroupId,
+        messages: &'a [u8],
+    },
     /// Asks which entries of a group are damaged at the receiver, and couldn't be repaired from any
     /// running node.
     Damaged {
@@ -160,6 +165,7 @@ impl Request<'_> {
             Request::Mark { .. } => RequestKind::Mark,
             Request::Journal(question) => question.kind(),
             Request::Settled { question, .. } => question.kind(),
+            Request::Transact { .. } => RequestKind::Transact,
             Request::Damaged { .. } => RequestKind::Damaged,
             Request::Give { .. } => RequestKind::Give,
         })
@@ -195,6 +201,10 @@ impl Request<'_> {
             Request::Unfit { group, is_full } => {
                 out.extend(group.0.to_le_bytes());
                 out.push((*is_full).into());
+            }
+            Request::Transact { group, messages } => {
+                out.extend(group.0.to_le_bytes());
+                out.extend(*messages);
             }
             Request::Epoch { epoch } => out.extend(epoch.to_le_bytes()),
             Request::Layout => {}
@@ -281,6 +291,9 @@ impl Request<'_> {
             RequestKind::Records | RequestKind::Cleaned => {
                 let group = reader.group()?;
                 Request::Settled { group, question: SettledQuestion::decode(kind, reader)? }
+            }
+            RequestKind::Transact => {
+                Request::Transact { group: reader.group()?, messages: reader.rest }
             }
             RequestKind::Give => {
                 let node = NodeId(reader.u32()?);

@@ -22,6 +22,7 @@ use crate::replica::{Members, Vote};
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::marker::is_marker;
+use crate::shard::log::transactions::{apply_edges, apply_group_records, apply_records};
 use crate::shard::start::open::{Replayed, replay_group};
 
 /// How many terms are skipped. The other nodes may have led in later terms than this node knows.
@@ -160,11 +161,23 @@ impl LastNode<'_> {
 
 /// Applies all entries of a journal, and makes `node` the group's only member.
 fn settle(node: NodeId, replayed: Replayed) -> Settled {
-    let Replayed { applied, catalog, partitions, consumer_groups, members, entries, .. } = replayed;
-    let mut checkpoint = Checkpoint { applied, partitions, consumer_groups, members, catalog };
+    let Replayed {
+        applied,
+        catalog,
+        partitions,
+        consumer_groups,
+        transactions,
+        members,
+        entries,
+        ..
+    } = replayed;
+    let mut checkpoint =
+        Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog };
     let mut commands = Vec::new();
     for entry in entries {
-        let Checkpoint { applied, partitions, consumer_groups, members, .. } = &mut checkpoint;
+        let Checkpoint { applied, partitions, consumer_groups, transactions, members, .. } =
+            &mut checkpoint;
+        apply_edges(&entry.edges, partitions);
         for grown in &entry.grown {
             if let Some(partition) = partitions.get_live(grown.partition, grown.key) {
                 partition.commit(grown.end);
@@ -179,9 +192,10 @@ fn settle(node: NodeId, replayed: Replayed) -> Settled {
                     }
                 }
                 ControlItem::Coordinator { data, .. } => {
-                    for record in Record::decode_all(&data).flatten() {
-                        consumer_groups.apply(record);
-                    }
+                    apply_group_records(&data, transactions, consumer_groups);
+                }
+                ControlItem::Transactions(batch) => {
+                    apply_records(&batch.records, transactions, consumer_groups);
                 }
                 ControlItem::Members(next) if next.version > members.version => *members = next,
                 ControlItem::Members(_) => {}

@@ -27,6 +27,7 @@ use crate::shard::log::settled::Settled;
 use crate::shard::repair::at_start::{Believed, DamageAtStart};
 use crate::shard::replication::Group;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
+use crate::transactions;
 
 /// A group that was recovered.
 pub struct Opened<P> {
@@ -74,6 +75,7 @@ fn open_journal<P: Page>(
         catalog,
         partitions,
         consumer_groups,
+        transactions,
         members,
         entries,
         raft,
@@ -105,6 +107,7 @@ fn open_journal<P: Page>(
         replica,
         partitions,
         consumer_groups,
+        transactions,
         vote_file,
         applied,
         checkpoint: CheckpointState::new(applied.end).every(config.checkpoint_bytes),
@@ -160,6 +163,7 @@ fn open_filling<P: Page>(
         replica: start_replica(config, id, &vote_file, members, nothing, Vec::new()),
         partitions: Partitions::default(),
         consumer_groups: Store::default(),
+        transactions: transactions::Store::default(),
         vote_file,
         applied: nothing,
         checkpoint: CheckpointState::new(nothing.end),
@@ -181,11 +185,12 @@ pub fn go_on_from<P: Page>(
     group: &mut Group<P>,
     checkpoint: Checkpoint,
 ) -> Option<Catalog> {
-    let Checkpoint { applied, partitions, consumer_groups, members, catalog } = checkpoint;
+    let Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog } =
+        checkpoint;
     let members = known_members(config, group.id, members);
     let vote_file = group.vote_file();
     group.log.replica = start_replica(config, group.id, &vote_file, members, applied, Vec::new());
-    group.log.go_on_from(applied, partitions, consumer_groups);
+    group.log.go_on_from(applied, partitions, consumer_groups, transactions);
     catalog
 }
 
@@ -200,6 +205,8 @@ pub struct Replayed {
     pub partitions: Partitions,
     /// The consumer groups in the checkpoint.
     pub consumer_groups: Store,
+    /// The transactions in the checkpoint.
+    pub transactions: transactions::Store,
     /// The group's members in the checkpoint. They are empty if there is no checkpoint.
     pub members: Members,
     /// The entries after the checkpoint.
@@ -231,6 +238,7 @@ pub fn replay_group(
         catalog: start.catalog,
         partitions: replay.partitions,
         consumer_groups: start.consumer_groups,
+        transactions: start.transactions,
         members: start.members,
         entries: replay.entries,
         raft: replay.raft,

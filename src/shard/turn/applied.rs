@@ -28,6 +28,7 @@ impl<P: Page> Shard<P> {
                     self.coordination(now).applied(home, batch);
                 }
                 LogEvent::LogStart { partition, request } => {
+                    self.fetches.on_log_start(partition);
                     let group = self.groups.at(index);
                     let log_start = group.partitions.by_key(partition).map(|p| p.log_start().0);
                     if trimmable.last() != Some(&index) {

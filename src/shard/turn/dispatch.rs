@@ -20,7 +20,7 @@ impl<P: Page> Shard<P> {
         frame: &Bytes,
         request: Request,
     ) {
-        let time = now.time;
+        let (time, asked) = (now.time, (ticket, header, frame));
         match request {
             Request::Fetch(it) => {
                 let (fetches, mut parts) = self.fetch_parts();
@@ -34,10 +34,32 @@ impl<P: Page> Shard<P> {
                 let (_, mut parts) = self.fetch_parts();
                 list_offsets::on_leader_epoch(ticket, header, &it, &mut parts);
             }
-            Request::InitProducerId(it) => {
-                let rights = self.sessions.rights(&self.control.catalog);
-                let connections = &mut self.connections;
-                self.producer_ids.on_request(time, ticket, header, &it, rights, connections);
+            Request::InitProducerId(it) => match &it.transactional_id {
+                Some(id) => self.transacting(now).init(asked, id, &it),
+                None => {
+                    let rights = self.sessions.rights(&self.control.catalog);
+                    self.producer_ids.on_request(
+                        time,
+                        ticket,
+                        header,
+                        rights,
+                        &mut self.connections,
+                    );
+                }
+            },
+            Request::AddPartitionsToTxn(it) => {
+                self.transacting(now).add_partitions(ticket, header, &it);
+            }
+            Request::AddOffsetsToTxn(it) => self.transacting(now).add_offsets(ticket, header, &it),
+            Request::TxnOffsetCommit(it) => self.on_transactional_offsets(now, asked, &it),
+            Request::EndTxn(it) => self.transacting(now).end(asked, &it),
+            Request::WriteTxnMarkers(it) => self.transacting(now).abort(ticket, header, &it),
+            Request::ListTransactions(it) => self.transacting(now).list(ticket, header, &it),
+            Request::DescribeTransactions(it) => {
+                self.transacting(now).describe(ticket, header, &it);
+            }
+            Request::DescribeProducers(it) => {
+                self.transacting(now).describe_producers(ticket, header, &it);
             }
             Request::JoinGroup(it) => {
                 let client_id = header.client_id(frame).unwrap_or_default();

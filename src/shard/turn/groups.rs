@@ -28,6 +28,7 @@ impl<P: Page> Shard<P> {
         let group = self.groups.at_mut(index);
         group.log.apply(now.time, |event| events.push((index, event)));
         group.log.evict();
+        self.transactions.is_used |= !group.transactions.store.is_empty();
         self.release(index, now);
         self.follow_leader(index);
         self.resign(index, now.time);
@@ -46,6 +47,7 @@ impl<P: Page> Shard<P> {
         let lost = group.log.has_lost_leadership();
         if lost {
             group.log.forget_batches();
+            group.log.transactions.resign();
         } else if group.replica.is_leader() || group.control.is_empty() {
             return;
         }
@@ -78,7 +80,7 @@ impl<P: Page> Shard<P> {
             }
             ControlItem::LogStart { .. } => {}
             // Whoever waits gets an answer when the coordinator is dropped in the next turn.
-            ControlItem::Coordinator { .. } => {}
+            ControlItem::Coordinator { .. } | ControlItem::Transactions(_) => {}
             // The new leader makes another change if one is still needed.
             ControlItem::Members(_) => {}
         }

@@ -10,6 +10,7 @@ use crate::shard::clients::admin::Admin;
 use crate::shard::clients::consumer_groups::Coordination;
 use crate::shard::clients::fetch::{Fetches, Parts};
 use crate::shard::clients::produce::Produce;
+use crate::shard::clients::transactions::Transacting;
 use crate::shard::repair::Repair;
 
 impl<P: Page> Shard<P> {
@@ -26,6 +27,7 @@ impl<P: Page> Shard<P> {
             deleted_topics: &self.deleted_topics,
             decompressed_bytes: &mut self.decompressed_bytes,
             backlog: &mut self.backlog,
+            transactions: &self.transactions,
         }
     }
 
@@ -54,6 +56,22 @@ impl<P: Page> Shard<P> {
             random: &mut self.random,
             rights: self.sessions.rights(&self.control.catalog),
             state: &mut self.consumer_groups,
+        }
+    }
+
+    pub(crate) fn transacting(&mut self, now: Now) -> Transacting<'_, P> {
+        Transacting {
+            now,
+            config: &self.config,
+            catalog: &self.control.catalog,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            connections: &mut self.connections,
+            peers: &mut self.peers,
+            producer_ids: &mut self.producer_ids,
+            rights: self.sessions.rights(&self.control.catalog),
+            state: &mut self.transactions,
+            outputs: &mut self.outputs,
         }
     }
 

@@ -91,6 +91,9 @@ impl<P: Page> Shard<P> {
                 self.admin().tell_quorum(from, request, &groups, now);
             }
             ShardMessage::Quorum { request, told } => self.admin().on_quorum(request, &told),
+            ShardMessage::Transactions { group, messages } => {
+                self.transactions.on_shard_messages(group, messages);
+            }
             ShardMessage::QuotasSpent { spent } => {
                 for (budget, cost) in spent {
                     self.quotas.note_spent(budget, cost, now.time);

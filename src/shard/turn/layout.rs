@@ -280,6 +280,7 @@ impl<P: Page> Shard<P> {
             let Some(removed) = self.groups.remove(group) else { continue };
             self.answer_for(removed);
             self.fetches.on_truncated(group, Position(0));
+            self.transactions.on_group_lost(group);
             self.repairs.forget(group);
             self.settling.remove(&group);
             // If the group ever returns, it must open like one that has lost its journal. Members

@@ -23,6 +23,7 @@ mod requests;
 pub mod serving;
 mod settling;
 mod snapshots;
+mod transactions;
 mod upkeep;
 mod visits;
 
@@ -58,7 +59,9 @@ impl<P: Page> Shard<P> {
         // group 0.
         self.follow_layout(now);
         self.send_proposals();
-        // What consumer groups have decided in this turn is appended in the next one.
+        // Requests about transactions are answered, and groups tell each other of them. What they
+        // and consumer groups have decided in this turn is appended in the next one.
+        self.again |= self.transactions.is_used && self.tend_transactions(now);
         self.again |= self.consumer_groups.append(&mut self.groups);
         // The shard may start to serve clients now, or may have stopped.
         self.change_state(now);
@@ -76,6 +79,9 @@ impl<P: Page> Shard<P> {
 
     fn turn_groups(&mut self, now: Now) {
         self.carry_out_done();
+        if self.transactions.is_used {
+            self.tend_transactions(now);
+        }
         self.consumer_groups.append(&mut self.groups);
         for index in 0..self.groups.len() {
             self.turn_group(index, now);

@@ -166,6 +166,9 @@ impl<P: Page> Shard<P> {
             PeerEvent::Leads { node, group, term } => {
                 self.learn_leader(group, Leader { node, term })
             }
+            PeerEvent::Transact { group, messages } => {
+                self.transactions.on_node_messages(group, messages)
+            }
             PeerEvent::Unfit { node, group, is_full } => {
                 if let Some(group) = self.groups.get_mut(group) {
                     group.fitness.heard_of(node, is_full, now.time);

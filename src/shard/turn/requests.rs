@@ -22,6 +22,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::access::rights::Asker;
 use crate::shard::clients::connections::Connections;
+use crate::shard::clients::produce::Taken;
 use crate::shard::peers::wire;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use crate::shard::{Shard, State};
@@ -142,22 +143,35 @@ impl<P: Page> Shard<P> {
         };
         if header.api_key == PRODUCE_KEY {
             self.connections.traffic.request(PRODUCE_INDEX, frame.len());
-            if let Err(why) = self.produce().on_request(now, ticket, header, read, frame) {
-                self.refuse(now, ticket, why);
-            }
-            return;
+            return match self.produce().on_request(now, ticket, header, read, frame.clone()) {
+                Ok(Taken::Done) => (),
+                Ok(Taken::Transactional) => {
+                    self.on_transactional_produce(now, ticket, header, &read.slice(frame))
+                }
+                Err(why) => self.refuse(now, ticket, why),
+            };
         }
         if let Some(api) = api_index(header.api_key) {
             self.connections.traffic.request(api, frame.len());
         }
-        let frame = read.slice(frame);
-        match decode_request(&header, &frame) {
+        self.on_other_request(now, ticket, header, &read.slice(frame));
+    }
+
+    /// Handles a request of any API but Produce.
+    pub(super) fn on_other_request(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        frame: &Bytes,
+    ) {
+        match decode_request(&header, frame) {
             Ok(request) => {
                 let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
                 let connection = ticket.connection;
                 self.sessions.asker = Some(Asker { connection, api: header.api_key });
                 self.on_behalf_of(connection, now, |shard| {
-                    shard.dispatch(now, ticket, header, &frame, request);
+                    shard.dispatch(now, ticket, header, frame, request);
                 });
                 self.sessions.asker = None;
                 if seeks && self.is_cut_off(now.time) {
@@ -194,7 +208,7 @@ impl<P: Page> Shard<P> {
 
     /// Closes a connection because its client sent something invalid. It logs one line a second at
     /// most, because many clients may have the same problem at once.
-    fn refuse(&mut self, now: Now, ticket: Ticket, why: DecodeError) {
+    pub(super) fn refuse(&mut self, now: Now, ticket: Ticket, why: DecodeError) {
         self.metrics.bad_requests += 1;
         self.connections.close(ticket.connection);
         if now.time >= self.next_complaint {

@@ -239,6 +239,11 @@ impl<P> Connections<P> {
         self.by_id.contains_key(&id)
     }
 
+    /// The connection that was opened last.
+    pub fn newest(&self) -> Option<ConnectionId> {
+        self.slots.iter().map(|(_, connection)| connection.id).max()
+    }
+
     /// How many clients are connected.
     pub fn count(&self) -> usize {
         self.by_id.len()
@@ -339,6 +344,16 @@ impl<P> Connections<P> {
     pub fn hold(&mut self, ticket: Ticket) {
         if let Some(connection) = self.find(ticket.connection) {
             connection.held_by = Some(ticket.sequence);
+        }
+    }
+
+    /// Lets the later requests of a connection go on, although this one has no response yet.
+    pub fn release(&mut self, ticket: Ticket) {
+        if let Some(connection) = self.find(ticket.connection)
+            && connection.held_by.take_if(|by| *by == ticket.sequence).is_some()
+            && !connection.backlog.is_empty()
+        {
+            self.runnable.push(ticket.connection);
         }
     }
 

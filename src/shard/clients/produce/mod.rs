@@ -27,14 +27,17 @@ use crate::shard::clients::produce::answers::{
     LastTemplate, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
 };
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
+use crate::shard::clients::transactions::Transactions;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
 use crate::shard::replication::groups::Groups;
+use crate::transactions::Pass;
 
 pub mod answers;
 pub mod deleted_topics;
+mod transactional;
 
 /// The parts of the shard that a Produce request needs.
 pub struct Produce<'a, P> {
@@ -51,6 +54,15 @@ pub struct Produce<'a, P> {
     /// How many bytes were decompressed in this turn.
     pub decompressed_bytes: &'a mut u64,
     pub backlog: &'a mut Backlog,
+    pub transactions: &'a Transactions,
+}
+
+/// What has become of a request.
+pub enum Taken {
+    /// Its batches are queued or refused.
+    Done,
+    /// Nothing yet, because its groups must be enrolled in its transaction first.
+    Transactional,
 }
 
 /// A request with several batches. It is kept until each has its outcome.
@@ -82,6 +94,7 @@ struct Checked {
     /// The largest timestamp of its records, if the header has a different one.
     max_timestamp: Option<i64>,
     goes_on: bool,
+    pass: Option<Pass>,
 }
 
 /// The first version of Produce whose clients know zstd (KIP-110).
@@ -100,20 +113,44 @@ impl<'a, P: Page> Produce<'a, P> {
         header: RequestHeader,
         read: &Bytes,
         frame_at: Range<usize>,
+    ) -> Result<Taken, DecodeError> {
+        let request = ProduceRequest::decode(&header, &read[frame_at.clone()])?;
+        if request.transactional {
+            return Ok(Taken::Transactional);
+        }
+        self.take::<false>(now, ticket, header, &request, read, frame_at).map(|()| Taken::Done)
+    }
+
+    /// This is compiled twice, so that other requests don't pay for those of transactions.
+    #[inline(always)]
+    fn take<const TRANSACTIONAL: bool>(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &ProduceRequest<'_>,
+        read: &Bytes,
+        frame_at: Range<usize>,
     ) -> Result<(), DecodeError> {
         let frame = &read[frame_at.clone()];
-        let request = ProduceRequest::decode(&header, frame)?;
         let mut partitions = request.partitions();
         let first = partitions.next();
         let second = if partitions.is_over() { None } else { partitions.next() };
         let (Some(Ok(only)), None) = (first, second) else {
             request.check()?;
-            return self.multi(now, ticket, header, &request, &read.slice(frame_at));
+            return self.multi::<TRANSACTIONAL>(
+                now,
+                ticket,
+                header,
+                request,
+                &read.slice(frame_at),
+            );
         };
         let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let clock = now.wallclock;
-        let checked = self.check(clock, &header, &request, frame, &only, &mut bytes_left);
+        let checked =
+            self.check::<TRANSACTIONAL>(clock, &header, request, frame, &only, &mut bytes_left);
         *self.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
         match checked {
             Ok((topic, checked)) => {
@@ -140,6 +177,7 @@ impl<'a, P: Page> Produce<'a, P> {
 
     /// Who gets the outcome of a request's only batch. With `acks=0` nobody does, so the request is
     /// already finished.
+    #[inline(always)]
     fn single_answer(
         &mut self,
         ticket: Ticket,
@@ -162,7 +200,7 @@ impl<'a, P: Page> Produce<'a, P> {
     }
 
     #[inline(never)]
-    fn multi(
+    fn multi<const TRANSACTIONAL: bool>(
         &mut self,
         now: Now,
         ticket: Ticket,
@@ -188,7 +226,14 @@ impl<'a, P: Page> Produce<'a, P> {
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         for (part, partition) in request.partitions().flatten().enumerate() {
             let clock = now.wallclock;
-            match self.check(clock, &header, request, frame, &partition, &mut bytes_left) {
+            match self.check::<TRANSACTIONAL>(
+                clock,
+                &header,
+                request,
+                frame,
+                &partition,
+                &mut bytes_left,
+            ) {
                 Ok((_, checked)) => {
                     let answer = if silent {
                         ProduceAnswer::None
@@ -226,7 +271,7 @@ impl<'a, P: Page> Produce<'a, P> {
     }
 
     #[inline(always)]
-    fn check(
+    fn check<const TRANSACTIONAL: bool>(
         &mut self,
         clock: Wallclock,
         header: &RequestHeader,
@@ -240,7 +285,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let topic = catalog.topic_again(partition.topic, self.last_topic);
         if self.sessions.checks_writes {
             let slot = topic.map(|_| *self.last_topic);
-            if request.transactional || !slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
+            if TRANSACTIONAL || !slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
                 let id = request.transactional_id;
                 let allowed = self.sessions.may_write(catalog, id, partition.topic, slot);
                 allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
@@ -255,9 +300,6 @@ impl<'a, P: Page> Produce<'a, P> {
         let leads = self.groups.at(group).is_serving();
         let slot = self.groups.at(group).partitions.slot(placement.key);
         let slot = slot.filter(|_| leads).ok_or(elsewhere)?;
-        if request.transactional {
-            return Err(refused(ErrorCode::INVALID_REQUEST, "transactions are not offered"));
-        }
         let config = &topic.config;
         let qos = Qos::from_acks(request.acks, config.acks_one, config.acks_all);
         let qos =
@@ -271,16 +313,22 @@ impl<'a, P: Page> Produce<'a, P> {
             .map_err(ProduceOutcome::BadBatch)?;
         let max_timestamp = look_inside(config, clock, &batch, records, bytes_left)
             .map_err(ProduceOutcome::BadBatch)?;
-        if batch.is_transactional() {
-            return Err(refused(ErrorCode::INVALID_REQUEST, "transactions are not offered"));
-        }
         let (key, append_time) = (placement.key, config.append_time);
+        let (qos, pass) = match TRANSACTIONAL {
+            // A commit must never stand for records that can still be lost.
+            true => (Qos::Durable, Some(self.pass_for(header, request, &batch, (group, key))?)),
+            false if batch.is_transactional() => return Err(transactional::MISMATCH),
+            false => (qos, None),
+        };
         let partition = slot;
         let goes_on = batch.base_sequence > 0
             && !self.deleted_topics.is_empty()
             && self.groups.at(group).partitions.get(slot).is_some_and(Partition::is_new)
             && self.deleted_topics.has(&topic.name);
-        Ok((topic, Checked { group, partition, key, qos, append_time, max_timestamp, goes_on }))
+        Ok((
+            topic,
+            Checked { group, partition, key, qos, append_time, max_timestamp, goes_on, pass },
+        ))
     }
 
     #[inline(always)]
@@ -312,6 +360,7 @@ impl<'a, P: Page> Produce<'a, P> {
             place,
             append_time: checked.append_time,
             goes_on: checked.goes_on,
+            pass: checked.pass,
             qos: checked.qos,
             queued_at: now,
             deadline: now.after_ms(timeout_ms),

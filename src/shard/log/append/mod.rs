@@ -7,6 +7,7 @@
 use crate::journal::Blocked;
 use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
 use crate::journal::page::{Page, align_up};
+use crate::kafka::control_batch::MARKER_BYTES;
 use crate::kafka::record_batch::{BatchHeader, set_append_time, set_base_offset_and_epoch};
 use crate::limits::ENTRY_BYTES_TARGET;
 use crate::model::position::{LogIndex, Offset, Position, Term};
@@ -20,6 +21,11 @@ use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
 use crate::shard::log::outcome::{Appended, PendingProduce, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
+use crate::shard::log::transactions::Edge;
+use control::{control_bytes, control_run, take_control};
+
+mod control;
+mod transactions;
 
 /// Buffers that are reused in every turn, so that requests need no allocations.
 #[derive(Debug, Default)]
@@ -31,6 +37,9 @@ pub struct Workspace {
     lines: Vec<Run>,
     /// For each partition slot, the index of its run in this entry, or `NONE`.
     run_of_slot: Vec<u32>,
+    /// The markers of this entry, each with the index of its run, and sorted by that.
+    markers: Vec<(u32, [u8; MARKER_BYTES])>,
+    edges: Vec<Edge>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +59,7 @@ enum Fate {
 #[derive(Debug)]
 struct RunInProgress {
     partition: PartitionSlot,
+    /// Its first and its last batch in the queue. They are `NONE` while it only has markers.
     first: u32,
     last: u32,
     line: Run,
@@ -65,13 +75,17 @@ pub fn append<P: Page>(
     now: Now,
     mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
-    // Offsets and commands never wait for the brake.
-    while !((log.settled.brake.holds(now.time) || log.queue.is_empty()) && log.control.is_empty()) {
+    loop {
+        // Offsets, commands and the ends of transactions never wait for the brake.
+        let is_held = log.settled.brake.holds(now.time);
+        if (is_held || log.queue.is_empty()) && log.control.is_empty() {
+            return;
+        }
         let Some((term, index)) = log.replica.next_entry() else { return };
         if log.has_enough_under_way() {
             return;
         }
-        let (count, bytes) = next_entry_size(log);
+        let (count, bytes) = next_entry_size(log, is_held);
         match log.room_for_requests(bytes) {
             Ok(()) => {}
             Err(Blocked::NoSegment) if log.refuses_records(bytes) => {}
@@ -81,7 +95,9 @@ pub fn append<P: Page>(
             while let Some(batch) = log.queue.pop() {
                 answered(batch, ProduceOutcome::NoSpace);
             }
-            if log.control.is_empty() || log.room_for_requests(next_entry_size(log).1).is_err() {
+            if log.control.is_empty()
+                || log.room_for_requests(next_entry_size(log, is_held).1).is_err()
+            {
                 return;
             }
         }
@@ -93,7 +109,7 @@ pub fn append<P: Page>(
 }
 
 /// How many batches the next entry takes, and the most bytes it can have.
-fn next_entry_size<P: Page>(log: &Log<P>) -> (usize, usize) {
+fn next_entry_size<P: Page>(log: &Log<P>, is_held: bool) -> (usize, usize) {
     let mut count = 0;
     let mut bytes = ENTRY_HEADER_BYTES;
     for item in &log.control {
@@ -105,7 +121,6 @@ fn next_entry_size<P: Page>(log: &Log<P>) -> (usize, usize) {
     // A control item can be as large as the state of a consumer group. Such an item gets an entry
     // of its own. Together with the largest batch it would exceed the size limit of an entry.
     let alone = bytes > ENTRY_BYTES_TARGET;
-    let is_held = log.settled.brake.deadline().is_some();
     while let Some(next) = log.queue.next_bytes(count) {
         if alone || is_held || (count > 0 && bytes + next > ENTRY_BYTES_TARGET) {
             break;
@@ -131,8 +146,12 @@ fn append_entry<P: Page>(
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
     let count = plan.count.min(log.queue.len());
-    decide(log, workspace, count, plan.now);
     let (control, commands) = take_control(log);
+    workspace.run_of_slot.resize(log.partitions.slot_count(), NONE);
+    if !control.is_empty() {
+        transactions::place_markers(&control, &log.partitions, workspace, plan.term, plan.now);
+    }
+    decide(log, workspace, count, plan.now);
     workspace.lines.clear();
     let control_runs = control.iter().zip(&commands).map(|(item, data)| control_run(item, data));
     workspace.lines.extend(control_runs);
@@ -147,14 +166,18 @@ fn append_entry<P: Page>(
 /// and runs.
 fn decide<P: Page>(log: &mut Log<P>, workspace: &mut Workspace, count: usize, now: Now) {
     workspace.fates.clear();
-    workspace.run_of_slot.resize(log.partitions.slot_count(), NONE);
     for number in 0..count {
         let batch = log.queue.get(number);
         let fate = match log.partitions.get_live(batch.partition, batch.key) {
+            Some(partition) if batch.pass.is_some() => {
+                let leader = log.transactions.leader.as_deref_mut();
+                let batch = (batch, log.queue.bytes_of(batch));
+                transactions::place_batch(leader, partition, workspace, batch, number as u32, now)
+            }
             Some(partition) => {
                 let header = BatchHeader::read(log.queue.bytes_of(batch));
                 let header = header.expect("only batches that were checked are queued");
-                place(partition, workspace, batch, &header, number as u32, now)
+                place(partition, workspace, batch, &header, number as u32, false, now)
             }
             None => Fate::Refused(ProduceOutcome::UnknownPartition),
         };
@@ -179,6 +202,7 @@ fn place(
     batch: &QueuedBatch,
     header: &BatchHeader,
     number: u32,
+    begins_at_zero: bool,
     now: Now,
 ) -> Fate {
     let slot = &mut workspace.run_of_slot[batch.partition.0 as usize];
@@ -189,7 +213,7 @@ fn place(
     let sequence = sequence_of(header);
     let verdict = match &sequence {
         Some(sequence) => {
-            let is_new = base_offset == Offset(0) && !batch.goes_on;
+            let is_new = (begins_at_zero || base_offset == Offset(0)) && !batch.goes_on;
             partition.producers.judge(sequence, is_new)
         }
         None => Verdict::Append,
@@ -205,7 +229,7 @@ fn place(
     let max_timestamp = if undated { now.wallclock.0 } else { header.max_timestamp };
     let last_offset = Offset(base_offset.0 + i64::from(header.record_count) - 1);
     if let Some(sequence) = &sequence {
-        partition.producers.appended(sequence, base_offset);
+        partition.remember(sequence, base_offset);
     }
     if *slot == NONE {
         *slot = workspace.runs.len() as u32;
@@ -222,8 +246,9 @@ fn place(
         workspace.runs.push(run);
     } else {
         let run = &mut workspace.runs[*slot as usize];
-        if let Fate::Append { next, .. } = &mut workspace.fates[run.last as usize] {
-            *next = number;
+        match workspace.fates.get_mut(run.last as usize) {
+            Some(Fate::Append { next, .. }) => *next = number,
+            _ => run.first = number,
         }
         run.last = number;
         run.line.bytes += batch.place.bytes;
@@ -267,8 +292,10 @@ fn write_entry<P: Page>(
         flushed_at: None,
         requests,
         grown: grow_partitions(log, workspace, appended.position, data_at, plan.term),
+        edges: std::mem::take(&mut workspace.edges),
         control,
     };
+    workspace.markers.clear();
     log.appended(entry, descriptor);
     log.metrics.entry(requests, bytes);
 }
@@ -278,7 +305,14 @@ fn write_entry<P: Page>(
 fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], plan: &EntryPlan) {
     let epoch = plan.term.0 as i32;
     let mut at = 0;
-    for run in &workspace.runs {
+    let mut markers = &workspace.markers[..];
+    for (index, run) in workspace.runs.iter().enumerate() {
+        while let [(of, marker), rest @ ..] = markers
+            && *of as usize == index
+        {
+            into[at..at + MARKER_BYTES].copy_from_slice(marker);
+            (at, markers) = (at + MARKER_BYTES, rest);
+        }
         let mut number = run.first;
         while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {
             let queued = queue.get(number as usize);
@@ -360,62 +394,4 @@ fn settle<P: Page>(
         log.pending.push(batch.qos, end, batch.deadline, pending);
     }
     log.metrics.end_of_entry();
-}
-
-/// Takes as many control items as an entry has room for.
-fn take_control<P: Page>(log: &mut Log<P>) -> (Vec<ControlItem>, Vec<Vec<u8>>) {
-    let mut bytes = 0;
-    let mut data = Vec::new();
-    for item in &log.control {
-        data.push(encode_control(item));
-        bytes += RUN_BYTES + data[data.len() - 1].len();
-        if bytes > ENTRY_BYTES_TARGET {
-            break;
-        }
-    }
-    let rest = log.control.split_off(data.len());
-    (std::mem::replace(&mut log.control, rest), data)
-}
-
-fn encode_control(item: &ControlItem) -> Vec<u8> {
-    let mut data = Vec::new();
-    match item {
-        ControlItem::Command { command, .. } => command.encode(&mut data),
-        ControlItem::LogStart { .. } => {}
-        ControlItem::Coordinator { data: records, .. } => data.extend_from_slice(records),
-        ControlItem::Members(members) => members.encode(&mut data),
-    }
-    data
-}
-
-fn control_bytes(item: &ControlItem) -> usize {
-    match item {
-        // These can be large, and they are already encoded.
-        ControlItem::Coordinator { data, .. } => data.len(),
-        item => encode_control(item).len(),
-    }
-}
-
-fn control_run(item: &ControlItem, data: &[u8]) -> Run {
-    let (kind, partition, offset) = match item {
-        ControlItem::Command { .. } => {
-            (RunKind::Command, crate::model::ids::PartitionKey(0), Offset(0))
-        }
-        ControlItem::LogStart { partition, offset, .. } => (RunKind::LogStart, *partition, *offset),
-        ControlItem::Coordinator { .. } => {
-            (RunKind::Coordinator, crate::model::ids::PartitionKey(0), Offset(0))
-        }
-        ControlItem::Members(_) => {
-            (RunKind::Members, crate::model::ids::PartitionKey(0), Offset(0))
-        }
-    };
-    Run {
-        kind,
-        partition,
-        bytes: data.len() as u32,
-        batches: 0,
-        base_offset: offset,
-        last_offset: offset,
-        max_timestamp: -1,
-    }
 }

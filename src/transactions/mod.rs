@@ -1,0 +1,31 @@
+//! Transactions: who decides their end, and how all groups learn it.
+//!
+//! A transactional id belongs to one Raft group, its *home*. A group that has records or offsets
+//! of a transaction is a *participant*. The home records each participant before that accepts any
+//! data. The end is one record at the home, and then one record with markers at each participant.
+//!
+//! Every replica has the [`Store`], which only applied records change. A group's [`Leader`] begins
+//! with a copy of it, and works ahead of it. The leader reports nothing before it is applied.
+
+mod home;
+mod id_state;
+mod leader;
+mod message;
+mod outbox;
+mod participant;
+mod record;
+mod store;
+mod timers;
+mod words;
+
+pub use id_state::{IdState, Phase};
+pub use leader::{Context, Leader, Numbers};
+pub use message::{Enrolment, Envelope, Message};
+pub use outbox::{Batch, Ending};
+pub use participant::Pass;
+pub use record::{Opened, Record};
+pub use store::{Store, StoredId};
+pub use words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
+
+#[cfg(test)]
+mod tests;
