@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use disk::Disk;
 use hutong::journal::page::MemoryPage;
-use hutong::model::ids::{ConnectionId, GroupId};
+use hutong::model::ids::{ConnectionId, GroupId, NodeId};
 use hutong::model::time::{Now, Time, Wallclock};
 use hutong::shard::input::Input;
 use hutong::shard::output::Output;
@@ -169,6 +169,11 @@ impl Cluster {
     /// Takes the outputs that hang, so that a test can lose them, or carry them out when it likes.
     pub fn take_hanging(&mut self, node: usize) -> Vec<Output<MemoryPage>> {
         std::mem::take(&mut self.nodes[node].hanging)
+    }
+
+    /// Gives a node an input for its next turn.
+    pub fn tell(&mut self, node: usize, input: Input<MemoryPage>) {
+        self.nodes[node].inputs.push_back(input);
     }
 
     /// Stops a node like SIGSTOP does, or lets it continue.
