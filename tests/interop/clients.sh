@@ -17,8 +17,9 @@ needs() {
     kcat) command -v kcat >/dev/null || echo apt-get ;;
     confluent-kafka | kafka-python | aiokafka | failover-confluent-kafka) echo python3 ;;
     java) echo java javac mvn ;;
-    failover-java | connect | streams | mirror-maker) echo python3 java javac mvn ;;
+    failover-java | java-3 | kafka-transactions | connect | streams | mirror-maker) echo python3 java javac mvn ;;
     kafka-acls | kafka-configs | kafka-console) echo java mvn ;;
+    confluent-kafka-1.8) echo python3 micromamba ;;
     franz-go) echo go ;;
     platformatic | kafkajs) echo node npm ;;
     esac
@@ -44,10 +45,18 @@ prepare_python() {
     touch "$installed/complete"
 }
 
+# The old confluent-kafka has no wheel for a newer Python.
+prepare_old_python() {
+    installed old-python "$here/python/requirements-old.txt" && return
+    micromamba create --quiet --yes --prefix "$installed/env" --override-channels --channel conda-forge python=3.9 pip
+    "$installed/env/bin/pip" install --quiet --requirement "$here/python/requirements-old.txt"
+    touch "$installed/complete"
+}
+
 # fetch_jars POM: puts the dependencies that this file names into $installed/libs.
 fetch_jars() {
     # Maven writes beside its pom.xml, so give it a copy outside the source tree.
-    cp "$1" "$installed"
+    cp "$1" "$installed/pom.xml"
     mvn --quiet --batch-mode -Dstyle.color=never -f "$installed/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$installed/libs"
 }
 
@@ -55,6 +64,13 @@ prepare_java() {
     installed java "$here/java/pom.xml" "$here/java/"*.java && return
     fetch_jars "$here/java/pom.xml"
     javac -cp "$installed/libs/*" -d "$installed/classes" "$here/java/"*.java
+    touch "$installed/complete"
+}
+
+prepare_java_3() {
+    installed old-java "$here/java/pom-3.xml" "$here/java/Puppet.java" && return
+    fetch_jars "$here/java/pom-3.xml"
+    javac -cp "$installed/libs/*" -d "$installed/classes" "$here/java/Puppet.java"
     touch "$installed/complete"
 }
 

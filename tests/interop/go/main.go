@@ -41,6 +41,10 @@ type interop struct {
 }
 
 func main() {
+	if os.Args[1] == "puppet" {
+		runPuppet(os.Args[2])
+		return
+	}
 	if os.Args[1] == "produce" || os.Args[1] == "consume" {
 		if err := pipe(os.Args[1:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -2,7 +2,7 @@
 
 from plan import check
 from stage import Stage, http, main
-from topics import COMPACT_SOON, has_gaps
+from topics import COMPACT_SOON, Topics, has_gaps
 
 LINES = 500
 
@@ -10,16 +10,16 @@ LINES = 500
 class Copy:
     """A file source, a file sink, and the workers that run them. A worker's name is its address."""
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: Stage, topics: Topics) -> None:
         self.stage = stage
-        self.topics = stage.cluster("broker")
+        self.topics = topics
         self.source, self.sink = stage.folder / "source.txt", stage.folder / "sink.txt"
         self.lines: list[str] = []
         self.source.touch()
         self.sink.touch()
         self.topics.create("lines", 1)
 
-    def start_worker(self) -> str:
+    def start_worker(self, more: dict[str, object] | None = None) -> str:
         worker = self.stage.address()
         settings = {
             "bootstrap.servers": self.topics.bootstrap,
@@ -37,7 +37,7 @@ class Copy:
         for kind in ("config", "offset", "status"):
             topic = {"topic": kind, "replication.factor": self.stage.nodes} | COMPACT_SOON
             settings |= {f"{kind}.storage.{name}": value for name, value in topic.items()}
-        file = self.stage.properties(worker, settings)
+        file = self.stage.properties(worker, settings | (more or {}))
         self.stage.java(worker, "org.apache.kafka.connect.cli.ConnectDistributed", file)
         self.stage.until("a worker is up", lambda: http("GET", f"http://{worker}/health")[0] == 200)
         return worker
@@ -48,15 +48,17 @@ class Copy:
         # A worker refuses changes during a rebalance.
         self.stage.until(f"the {name} is added", lambda: http("PUT", url, config)[0] in (200, 201))
 
-    def append(self, worker: str) -> None:
-        """Adds lines, and waits until the sink has them and the source has stored its position."""
+    def add_lines(self) -> None:
         more = [f"line {len(self.lines) + n}" for n in range(LINES)]
         self.lines += more
         with self.source.open("a") as file:
             file.write("".join(f"{line}\n" for line in more))
-        self.stage.until(
-            f"the sink has {more[-1]}", lambda: f"{more[-1]}\n" in self.sink.read_text()
-        )
+
+    def append(self, worker: str) -> None:
+        """Adds lines, and waits until the sink has them and the source has stored its position."""
+        self.add_lines()
+        last = self.lines[-1]
+        self.stage.until(f"the sink has {last}", lambda: f"{last}\n" in self.sink.read_text())
         size = self.source.stat().st_size
         self.stage.until("the source's position is stored", lambda: position(worker) == size)
         # Connect promises each line at least once.
@@ -76,7 +78,7 @@ def owner(worker: str, connector: str) -> str | None:
 
 
 def scenario(stage: Stage) -> None:
-    copy = Copy(stage)
+    copy = Copy(stage, stage.cluster("broker"))
     first = copy.start_worker()
     copy.add_connector(first, "source", {"file": str(copy.source), "topic": "lines"})
     copy.add_connector(first, "sink", {"file": str(copy.sink), "topics": "lines"})
@@ -105,4 +107,5 @@ def scenario(stage: Stage) -> None:
     stage.done("worker-killed")
 
 
-main(scenario)
+if __name__ == "__main__":
+    main(scenario)

@@ -38,6 +38,8 @@ class Stage:
         self.home: Path = options.home
         self.folder: Path = options.dir
         self.next_port: int = options.port
+        self.puppet: list[str] = options.puppet
+        self.metrics: list[str] = []
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.steps: list[str] = []
         self.folder.mkdir()
@@ -54,9 +56,11 @@ class Stage:
         file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
         return str(file)
 
-    def start(self, name: str, *command: str) -> None:
-        with self.log(name).open("wb") as log:
-            self.running[name] = subprocess.Popen(command, stdout=log, stderr=log)
+    def start(self, name: str, *command: str, talks: bool = False) -> None:
+        ends = subprocess.PIPE if talks else None
+        with self.log(name).open("ab") as log:
+            process = subprocess.Popen(command, stdin=ends, stdout=ends or log, stderr=log)
+        self.running[name] = process
 
     def java(self, name: str, *arguments: str) -> None:
         # A killed JVM leaves behind the native libraries that it has unpacked.
@@ -65,10 +69,12 @@ class Stage:
         classes = f"{self.home}/libs/*:{self.home}/classes"
         self.start(name, *JAVA, temporary, quiet, "-cp", classes, *arguments)
 
-    def kill(self, name: str) -> None:
+    def kill(self, name: str) -> tuple[str, ...]:
+        """Returns the command that starts the process again."""
         process = self.running.pop(name)
         process.kill()
         process.wait()
+        return process.args
 
     def cluster(self, name: str) -> Topics:
         """Starts one node with two shards, or three nodes with one each."""
@@ -77,18 +83,24 @@ class Stage:
         peers = ",".join(f"{node}@{address}" for node, address in addresses.items())
         for node, address in addresses.items():
             member = ["--node-id", str(node), "--cluster-id", name, "--peers", peers]
+            self.metrics.append(self.address())
             self.start(
                 f"{name}-{node}",
                 *(self.hutong, "serve", "--data-dir", f"{self.folder}/{name}-{node}"),
                 *("--shards", str(shards), "--no-pin", "--segment-bytes", "32MiB"),
+                *("--metrics", self.metrics[-1]),
                 *(member if self.nodes > 1 else ["--listen", address]),
             )
         bootstrap = ",".join(addresses.values())
-        status = [self.hutong, "cluster", "status", "--bootstrap", bootstrap]
-        self.until(
-            f"{name} is ready", lambda: not subprocess.run(status, capture_output=True).returncode
-        )
+        self.wait_for_cluster(bootstrap)
         return Topics(bootstrap, self.nodes)
+
+    def wait_for_cluster(self, bootstrap: str) -> None:
+        def is_ready(address: str) -> bool:
+            status = [self.hutong, "cluster", "status", "--bootstrap", address]
+            return not subprocess.run(status, capture_output=True).returncode
+
+        self.until(f"{bootstrap} is ready", lambda: all(map(is_ready, bootstrap.split(","))))
 
     def until(self, what: str, find: Callable[[], T | None]) -> T:
         """Returns the first true result of `find`. Fails at once if a process has ended."""
@@ -125,7 +137,7 @@ def http(method: str, url: str, body: object = None) -> tuple[int, dict]:
 
 
 def main(scenario: Callable[[Stage], None]) -> None:
-    """Runs a scenario for ../ecosystem, and prints a PASS line, or the logs and a FAIL line."""
+    """Runs a scenario for ../programs.sh, and prints a PASS line, or the logs and a FAIL line."""
     parser = argparse.ArgumentParser()
     for option, kind in {
         "hutong": str,
@@ -135,6 +147,7 @@ def main(scenario: Callable[[Stage], None]) -> None:
         "dir": Path,
     }.items():
         parser.add_argument(f"--{option}", type=kind, required=True)
+    parser.add_argument("--puppet", nargs=argparse.REMAINDER)
     stage = Stage(parser.parse_args())
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

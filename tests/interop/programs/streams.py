@@ -13,7 +13,7 @@ CHANGELOG = "count-store-changelog"
 REPARTITION = "count-words-repartition"
 
 
-def start(stage: Stage, topics: Topics, name: str) -> None:
+def start(stage: Stage, topics: Topics, name: str, more: dict[str, object] | None = None) -> None:
     settings = {
         "bootstrap.servers": topics.bootstrap,
         "application.id": "count",
@@ -26,7 +26,7 @@ def start(stage: Stage, topics: Topics, name: str) -> None:
         "repartition.purge.interval.ms": 200,
     }
     settings |= {f"topic.{key}": value for key, value in COMPACT_SOON.items()}
-    stage.java(name, "WordCount", stage.properties(name, settings))
+    stage.java(name, "WordCount", stage.properties(name, settings | (more or {})))
 
 
 def last_counts(topics: Topics, topic: str) -> dict[str, int]:
@@ -83,4 +83,5 @@ def scenario(stage: Stage) -> None:
     stage.done("purged")
 
 
-main(scenario)
+if __name__ == "__main__":
+    main(scenario)

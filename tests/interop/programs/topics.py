@@ -37,11 +37,12 @@ class Topics:
         self.bootstrap = bootstrap
         self.replicas = replicas
         self.settings = {"bootstrap.servers": bootstrap, "log_level": 2} | (login or {})
+        self.settings["reconnect.backoff.max.ms"] = 500
         self.admin = AdminClient(self.settings)
-        self.consumers: dict[str, Consumer] = {}
+        self.consumers: dict[tuple[str, bool], Consumer] = {}
 
-    def consumer(self, group: str = "check") -> Consumer:
-        if group not in self.consumers:
+    def consumer(self, group: str = "check", committed: bool = True) -> Consumer:
+        if (group, committed) not in self.consumers:
             settings = {
                 "enable.auto.commit": False,
                 "enable.partition.eof": True,
@@ -51,9 +52,10 @@ class Topics:
                 "group.id": group,
                 "fetch.wait.max.ms": 20,
                 "auto.offset.reset": "earliest",
+                "isolation.level": "read_committed" if committed else "read_uncommitted",
             }
-            self.consumers[group] = Consumer(self.settings | settings)
-        return self.consumers[group]
+            self.consumers[group, committed] = Consumer(self.settings | settings)
+        return self.consumers[group, committed]
 
     def create(self, topic: str, partitions: int, config: dict[str, str] | None = None) -> None:
         new = NewTopic(topic, partitions, self.replicas, config=config or {})
@@ -78,9 +80,9 @@ class Topics:
         check(producer.flush(SECONDS) == 0, f"records for {topic} are not acknowledged")
         check(not any(errors), f"{topic} refuses records: {set(map(str, errors))}")
 
-    def read(self, topic: str) -> list[Record]:
+    def read(self, topic: str, committed: bool = True) -> list[Record]:
         """All records, by partition and offset. A topic that isn't there yet has none."""
-        consumer, partitions = self.consumer(), self.partitions(topic)
+        consumer, partitions = self.consumer(committed=committed), self.partitions(topic)
         consumer.assign(partitions)
         records, unread = [], {it.partition for it in partitions}
         deadline = time.monotonic() + SECONDS
@@ -97,6 +99,19 @@ class Topics:
                 raise KafkaException(it.error())
         consumer.unassign()
         return sorted(records, key=lambda record: record.partition)
+
+    def latest(self, topic: str, committed: bool) -> dict[int, int] | None:
+        """The last stable offsets or the high watermarks. None while a leader is missing."""
+        ask = self.consumer(committed=committed).get_watermark_offsets
+        try:
+            return {it.partition: ask(it, 5)[1] for it in self.partitions(topic)}
+        except KafkaException:
+            return None
+
+    def is_stable(self, topic: str) -> bool:
+        """Whether the topic is known to have no open transaction."""
+        stable = self.latest(topic, committed=True)
+        return bool(stable) and stable == self.latest(topic, committed=False)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
         found = self.consumer(group).committed(self.partitions(topic), SECONDS)
