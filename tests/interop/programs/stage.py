@@ -88,7 +88,7 @@ class Stage:
                 f"{name}-{node}",
                 *(self.hutong, "serve", "--data-dir", f"{self.folder}/{name}-{node}"),
                 *("--shards", str(shards), "--no-pin", "--segment-bytes", "32MiB"),
-                *("--metrics", self.metrics[-1]),
+                *("--metrics", self.metrics[-1], "--no-page"),
                 *(member if self.nodes > 1 else ["--listen", address]),
             )
         bootstrap = ",".join(addresses.values())
