@@ -8,6 +8,7 @@ mod calls;
 mod layouts;
 mod producer;
 mod reader;
+mod reading;
 #[path = "../cluster/rig/mod.rs"]
 #[allow(dead_code, reason = "the tests of clusters use more of it")]
 mod rig;
