@@ -22,6 +22,7 @@ use crate::pace::Spacing;
 use crate::payload::Source;
 use crate::report::LogFile;
 use crate::routes::TopicWish;
+use crate::transactions::TransactionsArgs;
 use crate::verify::args::VerifyArgs;
 
 #[derive(Debug, Parser)]
@@ -45,6 +46,7 @@ pub enum Command {
     E2e(Box<E2eArgs>),
     Jetstream(Box<JetstreamArgs>),
     Mixed(Box<MixedArgs>),
+    Transactions(Box<TransactionsArgs>),
     Commits(Box<CommitsArgs>),
     Heartbeats(Box<HeartbeatsArgs>),
     Handshakes(Box<HandshakesArgs>),

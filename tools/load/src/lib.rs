@@ -12,6 +12,7 @@ mod e2e;
 mod groups;
 mod handshakes;
 mod jetstream;
+mod leaders;
 mod login;
 mod mixed;
 mod net;
@@ -25,6 +26,8 @@ mod router;
 mod routes;
 mod run;
 mod sink;
+mod transactional;
+mod transactions;
 pub mod verify;
 mod worker;
 
@@ -54,6 +57,9 @@ pub fn main() -> ExitCode {
             jetstream::jetstream(args).map(|summary| show(&summary, args.report.output.json))
         }
         Command::Mixed(args) => mixed::mixed(args).map(|summary| show(&summary, args.output.json)),
+        Command::Transactions(args) => {
+            transactions::transactions(args).map(|summary| show(&summary, args.report.output.json))
+        }
         Command::Commits(args) => groups::commits(args).map(|()| ExitCode::SUCCESS),
         Command::Heartbeats(args) => groups::heartbeats(args).map(|()| ExitCode::SUCCESS),
         Command::Handshakes(args) => handshakes::handshakes(args).map(|()| ExitCode::SUCCESS),

@@ -115,6 +115,12 @@ impl Routes {
         brokers
     }
 
+    /// The `known` brokers, and behind them all others that lead partitions.
+    pub fn and_brokers(&self, known: &[Endpoint]) -> Vec<Endpoint> {
+        let others = self.brokers().into_iter().filter(|broker| !known.contains(broker));
+        known.iter().chain(others).cloned().collect()
+    }
+
     /// A client's broker, and the partitions that it uses there. `None` if no partition has a
     /// leader.
     pub fn pick(&self, share: Share) -> Option<(Endpoint, Vec<u32>)> {

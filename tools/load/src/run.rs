@@ -12,7 +12,7 @@ use crate::args::{OutputArgs, PlaceArgs, SendArgs};
 use crate::clock::Clock;
 use crate::cpus;
 use crate::pace::{Arrivals, Spacing};
-use crate::report::{Description, LogFile, Run, Span, Summary, collect};
+use crate::report::{Description, IntervalLog, LogFile, Run, Span, Summary, collect};
 use crate::router::{Ask, start_router};
 use crate::routes::TopicWish;
 use crate::worker::{Connected, Job, Plan, Worker};
@@ -40,6 +40,28 @@ impl Place {
         let stop = Arc::new(AtomicBool::new(false));
         hutong::cli::signals::stop_on_signal(stop.clone())?;
         Ok(Place { cpus, log, stop })
+    }
+
+    /// Begins the log, if there is one, for a measurement that starts after `wait`.
+    ///
+    /// # Errors
+    /// A message with the file's name.
+    pub fn begin_log(&mut self, wait: Duration) -> anyhow::Result<Option<IntervalLog>> {
+        let log = self.log.take().map(|log| log.begin(SystemTime::now() + wait)).transpose();
+        log.map_err(|error| anyhow::anyhow!("{error}"))
+    }
+
+    /// Starts the thread of the worker with this number, on its CPU.
+    ///
+    /// # Errors
+    /// The system can't start a thread.
+    pub fn start(&self, number: usize, work: impl FnOnce() + Send + 'static) -> anyhow::Result<()> {
+        let cpu = self.cpus.as_ref().map(|cpus| cpus[number % cpus.len()]);
+        let thread = thread::Builder::new().name(format!("worker-{number}")).spawn(move || {
+            cpus::pin(cpu);
+            work();
+        });
+        thread.map(drop).context("can't start a thread")
     }
 }
 
@@ -136,29 +158,12 @@ pub fn run(
     }
     drop((reports, router));
     let wait = Duration::from_nanos(span.measure_from().saturating_sub(clock.nanos()));
-    let log = place
-        .log
-        .take_if(|_| setup.keeps_log)
-        .map(|log| log.begin(SystemTime::now() + wait))
-        .transpose();
-    let log = log.map_err(|error| anyhow::anyhow!("{error}"))?;
-    start(workers, place.cpus.as_deref())?;
+    let log = if setup.keeps_log { place.begin_log(wait)? } else { None };
+    for (number, worker) in workers.into_iter().enumerate() {
+        place.start(number, move || worker.run())?;
+    }
     let (description, stop) = (setup.description, place.stop.clone());
     Ok(collect(Run { description, span, workers: threads, log, stop, inbox }))
-}
-
-fn start(workers: Vec<Worker>, cpus: Option<&[usize]>) -> anyhow::Result<()> {
-    for (number, worker) in workers.into_iter().enumerate() {
-        let cpu = cpus.map(|cpus| cpus[number % cpus.len()]);
-        thread::Builder::new()
-            .name(format!("worker-{number}"))
-            .spawn(move || {
-                cpus::pin(cpu);
-                worker.run();
-            })
-            .context("can't start a thread")?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -45,8 +45,18 @@ pub struct Part<'a> {
     pub high_watermark: i64,
     /// The first offset that still exists. It is -1 before version 5.
     pub log_start: i64,
+    /// The list that [`Part::aborted`] reads.
+    pub aborted: &'a [u8],
     /// Complete batches. The beginning of another one may follow.
     pub records: &'a [u8],
+}
+
+impl Part<'_> {
+    /// The producer id and the first offset of each aborted transaction among the records.
+    pub fn aborted(&self) -> impl Iterator<Item = (i64, i64)> {
+        let mut rest = Rest(self.aborted);
+        std::iter::from_fn(move || rest.i64().ok().zip(rest.i64().ok()))
+    }
 }
 
 impl Requests {
@@ -164,13 +174,13 @@ impl Requests {
         let log_start = if self.version >= 5 { rest.i64()? } else { -1 };
         // Aborted transactions. Each has a producer id and an offset.
         let aborted = rest.i32()?.max(0) as usize;
-        rest.bytes(aborted.saturating_mul(16))?;
+        let aborted = rest.bytes(aborted.saturating_mul(16))?;
         if self.version >= 11 {
             let _preferred_replica = rest.i32()?;
         }
         let records_bytes = rest.i32()?.max(0) as usize;
         let records = rest.bytes(records_bytes)?;
-        Ok(Part { partition, error, high_watermark, log_start, records })
+        Ok(Part { partition, error, high_watermark, log_start, aborted, records })
     }
 }
 
@@ -276,6 +286,7 @@ mod tests {
                 error: 1,
                 high_watermark: 20,
                 log_start,
+                aborted: &[],
                 records,
             };
             assert_eq!(parts, [part(3, &b"abc"[..]), part(4, &b""[..])]);

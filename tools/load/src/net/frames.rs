@@ -13,17 +13,30 @@ pub fn frame<R: Request>(
     correlation_id: i32,
     request: &R,
 ) -> anyhow::Result<Vec<u8>> {
+    let mut frame = Vec::new();
+    put_frame(&mut frame, version, correlation_id, request)?;
+    Ok(frame)
+}
+
+/// Appends the complete frame of a request.
+pub fn put_frame<R: Request>(
+    out: &mut Vec<u8>,
+    version: i16,
+    correlation_id: i32,
+    request: &R,
+) -> anyhow::Result<()> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
         .with_client_id(Some(StrBytes::from_static_str("hutong-load")));
-    let mut frame = vec![0; 4];
-    header.encode(&mut frame, R::header_version(version))?;
-    request.encode(&mut frame, version)?;
-    let bytes = i32::try_from(frame.len() - 4)?;
-    frame[..4].copy_from_slice(&bytes.to_be_bytes());
-    Ok(frame)
+    let at = out.len();
+    out.extend([0; 4]);
+    header.encode(out, R::header_version(version))?;
+    request.encode(out, version)?;
+    let bytes = i32::try_from(out.len() - at - 4)?;
+    out[at..at + 4].copy_from_slice(&bytes.to_be_bytes());
+    Ok(())
 }
 
 /// Decodes a response from a frame without its length prefix.

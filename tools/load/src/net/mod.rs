@@ -5,5 +5,6 @@
 
 pub mod connection;
 pub mod frames;
+pub mod links;
 pub mod poller;
 pub mod renewal;

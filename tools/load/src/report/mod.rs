@@ -17,7 +17,7 @@ use hdrhistogram::Histogram;
 use hutong::cli::client::error_name;
 
 pub use collect::{Run, collect};
-pub use log::LogFile;
+pub use log::{IntervalLog, LogFile};
 pub use span::Span;
 pub use summary::{Backlog, Description, Summary};
 
@@ -62,10 +62,15 @@ pub enum Kind {
     Fetch,
     /// From when a record was due until a consumer had it.
     EndToEnd,
+    /// From when the end of a transaction was asked for until its response.
+    End,
+    /// From the beginning of a transaction until the response to its end.
+    Transaction,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 4] = [Kind::Produce, Kind::Draining, Kind::Fetch, Kind::EndToEnd];
+    pub const ALL: [Kind; 6] =
+        [Kind::Produce, Kind::Draining, Kind::Fetch, Kind::EndToEnd, Kind::End, Kind::Transaction];
 
     /// The kind's name in the log and in JSON.
     pub fn tag(self) -> &'static str {
@@ -74,6 +79,8 @@ impl Kind {
             Kind::Draining => "produce-draining",
             Kind::Fetch => "fetch",
             Kind::EndToEnd => "e2e",
+            Kind::End => "end",
+            Kind::Transaction => "txn",
         }
     }
 }
@@ -110,6 +117,8 @@ pub struct Interval {
     pub lag: Histogram<u64>,
     pub produced: Flow,
     pub consumed: Flow,
+    /// How many of the transactions were aborted.
+    pub aborted: u64,
     /// How much CPU time the worker used.
     pub cpu_nanos: u64,
     pub troubles: BTreeMap<Trouble, u64>,
@@ -122,6 +131,7 @@ impl Default for Interval {
             lag: histogram(),
             produced: Flow::default(),
             consumed: Flow::default(),
+            aborted: 0,
             cpu_nanos: 0,
             troubles: BTreeMap::new(),
         }
@@ -159,6 +169,7 @@ impl Interval {
         self.lag.add(&other.lag).expect("the bounds are alike");
         self.produced.add(other.produced);
         self.consumed.add(other.consumed);
+        self.aborted += other.aborted;
         self.cpu_nanos += other.cpu_nanos;
         for (trouble, times) in &other.troubles {
             self.trouble(*trouble, *times);

@@ -63,6 +63,15 @@ pub struct Throughput {
     pub megabytes_per_second: f64,
 }
 
+/// The transactions that have ended.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Transactions {
+    pub committed: u64,
+    pub aborted: u64,
+    /// Both kinds together, as far as they ended within the measured time.
+    pub per_second: f64,
+}
+
 /// The records that existed before consumers began.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Backlog {
@@ -88,6 +97,8 @@ pub struct Summary {
     pub seconds: f64,
     pub produced: Option<Throughput>,
     pub consumed: Option<Throughput>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transactions: Option<Transactions>,
     pub backlog: Option<Backlog>,
     /// The latencies by [`Kind::tag`].
     pub latency: BTreeMap<&'static str, Percentiles>,
@@ -123,6 +134,7 @@ impl Summary {
             seconds,
             produced: throughput(all.produced, after_end.produced, seconds),
             consumed: throughput(all.consumed, after_end.consumed, seconds),
+            transactions: transactions(&all, &after_end, seconds),
             backlog: None,
             latency: Kind::ALL.into_iter().filter_map(percentiles).collect(),
             generator_lag: Percentiles::of(&all.lag),
@@ -227,6 +239,14 @@ fn distorted(lag: &Percentiles, latency: &Percentiles) -> Option<(&'static str, 
     all.filter(|(((_, quantile), _), _)| lag.count as f64 * (1.0 - quantile) >= VALUES_ABOVE_MIN)
         .map(|(((name, _), (_, lag)), (_, shown))| (*name, lag, shown))
         .find(|&(_, lag, shown)| lag > LAG_NS_MIN && lag > shown * LAG_PART_MAX)
+}
+
+/// `None` if no transaction has ended.
+fn transactions(all: &Interval, after_end: &Interval, seconds: f64) -> Option<Transactions> {
+    let ended = all.latency(Kind::Transaction)?.len();
+    let late = after_end.latency(Kind::Transaction).map_or(0, |it| it.len());
+    let per_second = (ended - late) as f64 / seconds;
+    Some(Transactions { committed: ended - all.aborted, aborted: all.aborted, per_second })
 }
 
 /// `None` if nothing went through.

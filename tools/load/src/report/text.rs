@@ -37,6 +37,11 @@ impl fmt::Display for Summary {
                 self.seconds
             )?;
         }
+        if let Some(ended) = &self.transactions {
+            let (all, aborted) = (count(ended.committed + ended.aborted), count(ended.aborted));
+            let rate = count(ended.per_second as u64);
+            writeln!(f, "ended    {all:>14} transactions {rate:>8}/s  {aborted:>14} aborted")?;
+        }
         if let Some(backlog) = &self.backlog {
             let drained = match backlog.drained_seconds {
                 Some(seconds) => format!("drained in {seconds:.2} s, while producing"),

@@ -8,6 +8,7 @@ use hutong::cli::login::LoginArgs;
 
 use super::record::RECORD_BYTES_MIN;
 use crate::args::{Acks, Bootstrap, UsageError, at_least_one, rate, time};
+use crate::transactional::Version;
 
 /// How many batches of an idempotent producer a broker remembers, so that it can tell them apart.
 const IN_FLIGHT_MAX_IDEMPOTENT: usize = 5;
@@ -49,6 +50,19 @@ pub struct VerifyArgs {
     /// Each producer has an id and numbers its batches, so the broker drops what it has already
     #[arg(long)]
     pub idempotent: bool,
+
+    /// Producers write in transactions, which they commit, abort and abandon at random
+    #[arg(long, conflicts_with_all = ["acks", "in_flight"])]
+    pub transactions: bool,
+
+    /// The version of their protocol [default: every other producer 2, if the cluster offers it]
+    #[arg(long, value_name = "VERSION", value_enum, requires = "transactions")]
+    pub transaction_version: Option<Version>,
+
+    /// After this time the broker aborts an open transaction
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = time)]
+    #[arg(requires = "transactions")]
+    pub transaction_timeout: Duration,
 
     /// all, or 0 to 5: docs/topics.md tells of 2 to 5
     #[arg(long, default_value = "all", allow_negative_numbers = true)]

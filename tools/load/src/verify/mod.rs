@@ -7,8 +7,7 @@
 pub(crate) mod args;
 mod checker;
 mod evidence;
-mod leaders;
-mod links;
+mod isolation;
 mod outbox;
 mod producer;
 mod reader;
@@ -18,6 +17,7 @@ mod runs;
 mod session;
 mod settle;
 mod state;
+mod transactor;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -34,7 +34,7 @@ pub use checker::{Anomaly, Example, Found};
 use hutong::cli::bootstrap;
 use hutong::cli::login::Login;
 use hutong_hist::units::count;
-pub use report::Report;
+pub use report::{Report, Transactions};
 
 /// How often the progress line is updated.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::Progress;
 use super::evidence::Told;
-use super::leaders::Leaders;
-use super::links::Links;
 use super::outbox::{Ending, Outbox};
 use super::record::{Stamp, batch};
+use crate::leaders::Leaders;
 use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
+use crate::net::links::Links;
 use crate::produce::requests::Requests;
 
 /// How long to wait for sockets at most.
@@ -249,6 +249,7 @@ impl Producer {
     }
 }
 
-fn now_ms() -> i64 {
+/// The timestamp for new records.
+pub fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }

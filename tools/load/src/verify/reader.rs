@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use hutong::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, batches, crc_matches};
 
 use super::evidence::View;
-use super::leaders::Leaders;
-use super::links::Links;
+use super::isolation::{Aborted, Undecided};
 use super::record::{Value, values};
 use super::runs::Run;
 use crate::consume::requests::{Appetite, Part, Requests};
+use crate::leaders::Leaders;
 use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
+use crate::net::links::Links;
 
 /// How long to wait for sockets at most.
 const IDLE_WAIT: Duration = Duration::from_millis(5);
@@ -57,6 +58,7 @@ pub struct Reader {
 /// What has been read so far.
 struct Log {
     run: u64,
+    undecided: Arc<Undecided>,
     /// For each partition.
     views: Vec<View>,
     /// For each partition, the offset where reading ends.
@@ -81,6 +83,7 @@ impl Reader {
         request_timeout: Duration,
         begins: &[i64],
         ends: Vec<i64>,
+        undecided: Arc<Undecided>,
     ) -> anyhow::Result<Reader> {
         let view = |&from: &i64| View { from, until: from, ..View::default() };
         let views = begins.iter().map(view).collect();
@@ -95,6 +98,7 @@ impl Reader {
             first: 0,
             log: Log {
                 run,
+                undecided,
                 views,
                 ends,
                 stale: false,
@@ -219,7 +223,7 @@ impl Log {
             0 => {
                 let before = view.records.records();
                 let from = asked.map_or(view.until, |(_, from)| *from);
-                read_records(view, part, self.run, from);
+                read_records(view, part, self.run, from, &self.undecided);
                 self.records += view.records.records() - before;
             }
             // Either the requested records have been deleted, or the log ends before them, for now
@@ -237,14 +241,19 @@ impl Log {
 
 /// Adds the records that a broker sent for a partition to `view`. The request was for records from
 /// offset `from` on.
-fn read_records(view: &mut View, part: Part<'_>, run: u64, from: i64) {
+fn read_records(view: &mut View, part: Part<'_>, run: u64, from: i64, undecided: &Undecided) {
+    let mut aborted = Aborted::new(part.aborted());
     let mut whole = 0;
     for (range, header) in batches(part.records) {
         whole = range.end;
         let batch = &part.records[range];
+        if aborted.hides(&header, batch) && crc_matches(batch) {
+            view.until = view.until.max(header.last_offset() + 1);
+            continue;
+        }
         let is_asked_for = header.last_offset() >= from;
         let backwards = view.backwards.len();
-        read_batch(view, part.partition, batch, &header, run);
+        read_batch(view, part.partition, batch, &header, run, undecided);
         if is_asked_for {
             // The records had been requested. Another broker just sent them first.
             view.backwards.truncate(backwards);
@@ -259,7 +268,14 @@ fn read_records(view: &mut View, part: Part<'_>, run: u64, from: i64) {
     }
 }
 
-fn read_batch(view: &mut View, partition: u32, batch: &[u8], header: &BatchHeader, run: u64) {
+fn read_batch(
+    view: &mut View,
+    partition: u32,
+    batch: &[u8],
+    header: &BatchHeader,
+    run: u64,
+    undecided: &Undecided,
+) {
     let next = header.last_offset() + 1;
     let is_new = next > view.until;
     if !crc_matches(batch) {
@@ -293,6 +309,9 @@ fn read_batch(view: &mut View, partition: u32, batch: &[u8], header: &BatchHeade
                 let record = Run { producer, sequence, offset, count: 1 };
                 if is_asked_for {
                     view.records.push(record);
+                    if undecided.contains(&stamp) {
+                        view.early.push(record);
+                    }
                 } else if !is_new {
                     // The whole batch is older than what was requested, which is wrong. A batch
                     // that contains the requested offset may begin before it.
@@ -310,9 +329,10 @@ fn read_batch(view: &mut View, partition: u32, batch: &[u8], header: &BatchHeade
 
 #[cfg(test)]
 mod tests {
+    use super::super::evidence::Write;
     use super::super::record::{Stamp, batch};
     use super::*;
-    use hutong::kafka::record_batch::{Producer, set_base_offset_and_epoch};
+    use hutong::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
 
     const RUN: u64 = 5;
 
@@ -323,11 +343,47 @@ mod tests {
         batch
     }
 
+    fn part(records: &[u8]) -> Part<'_> {
+        Part { partition: 2, error: 0, high_watermark: 0, log_start: 0, aborted: &[], records }
+    }
+
     fn read(view: &mut View, records: &[u8]) {
-        let (error, high_watermark, log_start) = (0, 0, 0);
-        let part = Part { partition: 2, error, high_watermark, log_start, records };
-        let from = view.until;
-        read_records(view, part, RUN, from);
+        read_records(view, part(records), RUN, view.until, &Undecided::default());
+    }
+
+    /// A transactional batch of one record. With a `marker`, it is a control batch of that type.
+    fn of_producer(id: i64, offset: i64, marker: Option<u8>) -> Vec<u8> {
+        let producer = Producer { id, epoch: 0, base_sequence: 0 };
+        let first = Stamp { run: RUN, producer: 1, partition: 2, sequence: offset as u64 };
+        let mut batch = match marker {
+            Some(kind) => build_batch(&[(Some(&[0, 0, 0, kind]), &[0; 6])], 0, producer),
+            None => batch(first, 1, 50, 0, producer),
+        };
+        batch[22] = if marker.is_some() { 0x30 } else { 0x10 };
+        let crc = hutong::kafka::crc::crc32c(&batch[21..]);
+        batch[17..21].copy_from_slice(&crc.to_be_bytes());
+        set_base_offset_and_epoch(&mut batch, offset, 0);
+        batch
+    }
+
+    #[test]
+    fn a_listed_transaction_is_hidden_from_its_first_offset_to_its_abort_marker() {
+        let (abort, commit) = (Some(0), Some(1));
+        let log = [(7, None), (7, commit), (7, None), (8, None), (7, abort), (7, None), (9, None)];
+        let log = (0..).zip(log).flat_map(|(offset, (id, marker))| of_producer(id, offset, marker));
+        let (log, aborted) = (log.collect::<Vec<u8>>(), [9, 6, 7, 2].map(i64::to_be_bytes));
+        let part = Part { aborted: aborted.as_flattened(), ..part(&log) };
+        let mut view = View::default();
+        read_records(&mut view, part, RUN, 0, &Undecided::default());
+        assert_eq!((runs(&view), view.until), (vec![(0, 0, 1), (3, 3, 1), (5, 5, 1)], 7));
+    }
+
+    #[test]
+    fn records_of_an_open_transaction_are_noticed() {
+        let (mut view, undecided) = (View::default(), Undecided::new(2, 3));
+        undecided.release(1, &[Write { partition: 2, sequence: 0, count: 3, offset: None }]);
+        read_records(&mut view, part(&records(0, 5, 10, RUN)), RUN, 0, &undecided);
+        assert!(view.early.iter().eq([Run { producer: 1, sequence: 3, offset: 13, count: 2 }]));
     }
 
     fn runs(view: &View) -> Vec<(u64, i64, u64)> {
@@ -360,9 +416,7 @@ mod tests {
     fn an_answer_that_came_late_is_judged_by_what_was_asked() {
         let mut view = View { from: 0, until: 30, ..View::default() };
         let records = records(0, 5, 10, RUN);
-        let (error, high_watermark, log_start) = (0, 0, 0);
-        let part = Part { partition: 2, error, high_watermark, log_start, records: &records };
-        read_records(&mut view, part, RUN, 10);
+        read_records(&mut view, part(&records), RUN, 10, &Undecided::default());
         assert!(view.backwards.is_empty());
         assert_eq!(view.until, 30);
     }

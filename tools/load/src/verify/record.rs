@@ -84,6 +84,16 @@ pub fn batch(first: Stamp, count: u32, bytes: usize, now_ms: i64, producer: Prod
 /// The values of an uncompressed batch, each with its offset relative to the batch's base offset.
 /// They end at the first one that can't be read.
 pub fn values(batch: &[u8], run: u64, partition: u32) -> impl Iterator<Item = (i64, Value)> + '_ {
+    records(batch).map(move |(delta, _, value)| (delta, Stamp::read(value, run, partition)))
+}
+
+/// Whether a control batch ends its transaction with an abort. Its key has a version and a type.
+pub fn is_abort_marker(batch: &[u8]) -> bool {
+    records(batch).next().is_some_and(|(_, key, _)| key.get(2..4) == Some(&[0, 0]))
+}
+
+/// The relative offset, the key and the value of each record.
+fn records(batch: &[u8]) -> impl Iterator<Item = (i64, &[u8], &[u8])> {
     let mut rest = batch.get(BATCH_HEADER_BYTES..).unwrap_or_default();
     std::iter::from_fn(move || {
         let length = usize::try_from(varint(&mut rest)?).ok()?;
@@ -93,10 +103,10 @@ pub fn values(batch: &[u8], run: u64, partition: u32) -> impl Iterator<Item = (i
         record = record.get(1..)?;
         varint(&mut record)?;
         let delta = varint(&mut record)?;
-        let key = varint(&mut record)?;
-        record = record.get(usize::try_from(key).unwrap_or(0)..)?;
+        let key = usize::try_from(varint(&mut record)?).unwrap_or(0);
+        let key = record.split_off(..key)?;
         let value = usize::try_from(varint(&mut record)?).unwrap_or(0);
-        Some((delta, Stamp::read(record.get(..value)?, run, partition)))
+        Some((delta, key, record.get(..value)?))
     })
 }
 

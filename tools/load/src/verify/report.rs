@@ -6,7 +6,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::checker::{Anomaly, Findings, Found};
-use super::evidence::{Told, View};
+use super::evidence::{Outcome, Told, Transaction, View};
 use hutong_hist::units::count;
 
 /// The findings of a run.
@@ -19,6 +19,9 @@ pub struct Report {
     pub producers: usize,
     pub consumers: usize,
     pub idempotent: bool,
+    /// `None` if the producers used no transactions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transactions: Option<Transactions>,
     /// How many records were sent.
     pub sent: u64,
     pub acknowledged: u64,
@@ -48,6 +51,29 @@ pub struct Report {
     pub failures: Vec<String>,
 }
 
+/// How many transactions had each outcome.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Transactions {
+    pub committed: u64,
+    pub aborted: u64,
+    pub unknown: u64,
+}
+
+impl Transactions {
+    /// Counts those of all producers. `None` if no producer was transactional.
+    pub(super) fn count(all: &[Vec<Transaction>]) -> Option<Transactions> {
+        let mut counts = Transactions::default();
+        for transaction in all.iter().flatten() {
+            match transaction.outcome {
+                Outcome::Committed | Outcome::CommittedWhenFenced => counts.committed += 1,
+                Outcome::Aborted => counts.aborted += 1,
+                Outcome::Unknown => counts.unknown += 1,
+            }
+        }
+        (!all.is_empty()).then_some(counts)
+    }
+}
+
 /// The run's settings, as far as the report needs them.
 #[derive(Clone, Debug, Default)]
 pub struct Setting {
@@ -68,6 +94,7 @@ impl Report {
             producers: told.len(),
             consumers: 0,
             idempotent: setting.idempotent,
+            transactions: None,
             sent: sum(|told| told.given_out),
             acknowledged: sum(|told| told.acked.records() + told.acked_somewhere.len()),
             unknown: sum(|told| told.unknown.len()),
@@ -105,8 +132,9 @@ impl Report {
         self.anomalies = Anomaly::ALL.map(|anomaly| (anomaly, findings.of(anomaly))).into();
         let behind = at_rest.iter().filter(|view| !view.complete).count();
         if behind > 0 {
+            let hint = self.transactions.map_or("", |_| "; does a transaction hang there?");
             self.failures
-                .push(format!("the last read did not reach the end of {behind} partitions"));
+                .push(format!("the last read did not reach the end of {behind} partitions{hint}"));
         }
     }
 
@@ -121,15 +149,20 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Report {
+    /// Writes what was sent and read.
+    fn write_counts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
             "verify {}, {} partitions, {} {}producers, {} consumers, run {}",
             self.topic,
             self.partitions,
             self.producers,
-            if self.idempotent { "idempotent " } else { "" },
+            match self.transactions {
+                Some(_) => "transactional ",
+                None if self.idempotent => "idempotent ",
+                None => "",
+            },
             self.consumers,
             self.run
         )?;
@@ -137,6 +170,10 @@ impl fmt::Display for Report {
             let note = if note.is_empty() { note } else { format!("  {note}") };
             writeln!(f, "  {name:<16}{:>15}{note}", count(number))
         };
+        if let Some(Transactions { committed, aborted, unknown }) = self.transactions {
+            let others = format!("{} aborted, {} unknown", count(aborted), count(unknown));
+            line("transactions", committed, format!("committed, and {others}"))?;
+        }
         let of_sent = format!("of {} sent", count(self.sent));
         line("acknowledged", self.acknowledged, of_sent)?;
         let are_there = match self.unknown {
@@ -144,17 +181,26 @@ impl fmt::Display for Report {
             _ => format!("of which {} are there", count(self.unknown_but_there)),
         };
         line("unknown", self.unknown, are_there)?;
-        line("refused", self.refused, String::new())?;
         let anew = match self.new_epochs {
             0 => String::new(),
             times => format!("and {} times the broker no longer knew the producer", count(times)),
         };
-        line("sent again", self.resent, anew)?;
+        if self.transactions.is_none() {
+            line("refused", self.refused, String::new())?;
+            line("sent again", self.resent, anew)?;
+        }
         let live = format!("and {} meanwhile, by consumers", count(self.read_live));
         line("read", self.read, live)?;
         if self.foreign > 0 {
             line("of others", self.foreign, "not looked at".into())?;
         }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_counts(f)?;
         for anomaly in Anomaly::ALL {
             let found = self.anomalies.get(&anomaly).cloned().unwrap_or_default();
             let by_retries = match anomaly {
@@ -169,7 +215,7 @@ impl fmt::Display for Report {
             let always = matches!(
                 anomaly,
                 Anomaly::Lost | Anomaly::Duplicated | Anomaly::Reordered | Anomaly::Corrupt
-            );
+            ) || (anomaly.needs_transactions() && self.transactions.is_some());
             if found.records > 0 || always || by_retries > 0 {
                 let name = anomaly.name();
                 let name = if found.records > 0 { name.to_uppercase() } else { name.to_owned() };

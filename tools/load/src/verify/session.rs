@@ -8,20 +8,24 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use hutong::cli::client::{Connection, Endpoint, explained};
+use hutong::cli::cluster::topic;
 use hutong::cli::login::Login;
 use kafka_protocol::messages::InitProducerIdRequest;
 
 use super::Progress;
 use super::args::VerifyArgs;
-use super::checker::{Findings, Rules, check};
-use super::evidence::{Partition, Told, View};
-use super::leaders::Leaders;
+use super::checker::check_all;
+use super::evidence::{Told, Transaction, View};
+use super::isolation::Undecided;
 use super::producer::{Plan, Producer};
 use super::reader::Reader;
-use super::report::{Report, Setting};
+use super::report::{Report, Setting, Transactions};
 use super::settle::{END, offsets, settle};
 use super::state::State;
+use super::transactor::Transactor;
+use crate::leaders::Leaders;
 use crate::routes::{TopicWish, patiently, prepare};
+use crate::transactional::{self, Driver, Settings, Version};
 
 /// How long to try to get a producer id.
 const ID_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,6 +43,7 @@ struct Session<'a> {
     leaders: Arc<Leaders>,
     progress: &'a Arc<Progress>,
     partitions: usize,
+    undecided: Arc<Undecided>,
 }
 
 /// Does what the arguments say.
@@ -67,9 +72,10 @@ fn produce_and_check(
     let mut state = State {
         topic: args.topic.clone(),
         run,
-        idempotent: args.idempotent,
+        idempotent: args.idempotent || args.transactions,
         answers_asked_for: args.acks.0 != 0,
         told: Vec::new(),
+        transactions: Vec::new(),
     };
     if let Some(file) = &args.state {
         // If the file can't be written, it is better to know that now than after an hour.
@@ -84,10 +90,7 @@ fn produce_and_check(
     let consumers: Vec<_> = (0..args.consumers)
         .map(|_| session.start_consumer(&begins, &consumers_stop, stop))
         .collect::<anyhow::Result<_>>()?;
-    let producers: Vec<_> = (0..args.producers)
-        .map(|number| session.start_producer(number as u32, stop))
-        .collect::<anyhow::Result<_>>()?;
-    state.told = stop_on_error(producers.into_iter().map(joined).collect(), &consumers_stop)?;
+    stop_on_error(session.produce(&mut state, stop), &consumers_stop)?;
     let saved = args.state.as_ref().map_or(Ok(()), |file| state.save(file));
     let mut report = session.finish(&state, || {
         thread::sleep(if args.consumers > 0 { CATCH_UP } else { Duration::ZERO });
@@ -122,6 +125,26 @@ fn joined<T>(thread: JoinHandle<anyhow::Result<T>>) -> anyhow::Result<T> {
     thread.join().map_err(|_| anyhow!("a thread has panicked"))?
 }
 
+/// A thread that will give a `T`, or why it couldn't be started.
+type Started<T> = anyhow::Result<JoinHandle<anyhow::Result<T>>>;
+
+/// Starts all threads, and then waits for each.
+fn all_joined<T>(threads: impl Iterator<Item = Started<T>>) -> anyhow::Result<Vec<T>> {
+    threads.collect::<anyhow::Result<Vec<_>>>()?.into_iter().map(joined).collect()
+}
+
+fn spawn_producer<T: Send + 'static>(
+    number: u32,
+    stop: &Arc<AtomicBool>,
+    run: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> Started<T> {
+    let stop = stop.clone();
+    thread::Builder::new()
+        .name(format!("producer-{number}"))
+        .spawn(move || stop_on_error(run(), &stop))
+        .context("can't start a thread")
+}
+
 impl<'a> Session<'a> {
     fn begin(
         args: &'a VerifyArgs,
@@ -141,29 +164,66 @@ impl<'a> Session<'a> {
         };
         let routes = prepare(&wish)?;
         let partitions = routes.partitions();
-        let mut brokers = args.bootstrap.brokers.clone();
-        for broker in routes.brokers() {
-            if !brokers.contains(broker) {
-                brokers.push(broker.clone());
-            }
-        }
+        let brokers = routes.and_brokers(&args.bootstrap.brokers);
         let leaders = Leaders::start(brokers.clone(), wish.login, topic.clone(), routes)?;
-        Ok(Session { args, topic, run, brokers, leaders, progress, partitions })
+        let undecided = match args.transactions && args.check.is_none() {
+            true => Arc::new(Undecided::new(args.producers, partitions)),
+            false => Arc::default(),
+        };
+        Ok(Session { args, topic, run, brokers, leaders, progress, partitions, undecided })
     }
 
-    fn start_producer(
+    /// Runs all producers to their end, and adds what they were told to `state`.
+    fn produce(&self, state: &mut State, stop: &Arc<AtomicBool>) -> anyhow::Result<()> {
+        let numbers = 0..self.args.producers as u32;
+        if !self.args.transactions {
+            state.told = all_joined(numbers.map(|number| self.start_producer(number, stop)))?;
+            return Ok(());
+        }
+        let wanted = self.args.transaction_version;
+        let highest = Version::agree(wanted, &self.brokers, &self.leaders.login)?;
+        let versions = [highest, wanted.unwrap_or(Version::One)].into_iter().cycle();
+        let start = |(number, version)| self.start_transactor(number, version, stop);
+        state.transactions = all_joined(numbers.zip(versions).map(start))?;
+        let told = state.transactions.iter().map(|it| Told::of_transactions(it, self.partitions));
+        state.told = told.collect();
+        Ok(())
+    }
+
+    fn start_producer(&self, number: u32, stop: &Arc<AtomicBool>) -> Started<Vec<Told>> {
+        let producer_id = self.args.idempotent.then(|| self.producer_id()).transpose()?;
+        let plan = Plan { producer_id, ..self.plan(number, stop) };
+        let producer = Producer::new(plan, self.leaders.clone(), self.progress.clone())?;
+        spawn_producer(number, stop, move || producer.run())
+    }
+
+    fn start_transactor(
         &self,
         number: u32,
+        version: Version,
         stop: &Arc<AtomicBool>,
-    ) -> anyhow::Result<JoinHandle<anyhow::Result<Vec<Told>>>> {
-        let args = self.args;
-        let producer_id = match args.idempotent {
-            true => Some(self.producer_id()?),
-            false => None,
+    ) -> Started<Vec<Transaction>> {
+        let settings = Settings {
+            brokers: self.brokers.clone(),
+            topic: topic(&self.topic),
+            transaction_timeout: self.args.transaction_timeout,
+            request_timeout: self.args.request_timeout,
+            patience: self.args.delivery_timeout,
+            retry_backoff: PAUSE,
         };
-        let plan = Plan {
+        let id = format!("verify-{:016x}-{number}", self.run);
+        let producers = vec![transactional::Producer::new(id, version)];
+        let driver = Driver::new(settings, self.leaders.clone(), producers, 1)?;
+        let transactor =
+            Transactor::new(self.plan(number, stop), self.progress.clone(), self.undecided.clone());
+        spawn_producer(number, stop, move || transactor.run(driver))
+    }
+
+    fn plan(&self, number: u32, stop: &Arc<AtomicBool>) -> Plan {
+        let args = self.args;
+        Plan {
             number,
-            producer_id,
+            producer_id: None,
             run: self.run,
             topic: self.topic.clone(),
             partitions: self.partitions,
@@ -176,13 +236,7 @@ impl<'a> Session<'a> {
             delivery_timeout: args.delivery_timeout,
             end: Instant::now() + args.duration,
             stop: stop.clone(),
-        };
-        let producer = Producer::new(plan, self.leaders.clone(), self.progress.clone())?;
-        let stop = stop.clone();
-        thread::Builder::new()
-            .name(format!("producer-{number}"))
-            .spawn(move || stop_on_error(producer.run(), &stop))
-            .context("can't start a thread")
+        }
     }
 
     /// Gets a new producer id from any broker.
@@ -212,7 +266,7 @@ impl<'a> Session<'a> {
         begins: &[i64],
         stop: &Arc<AtomicBool>,
         stop_sending: &Arc<AtomicBool>,
-    ) -> anyhow::Result<JoinHandle<anyhow::Result<Vec<View>>>> {
+    ) -> Started<Vec<View>> {
         let mut reader = self.reader(begins, vec![i64::MAX; self.partitions])?;
         let (stop, progress) = (stop.clone(), self.progress.clone());
         let stop_sending = stop_sending.clone();
@@ -228,8 +282,8 @@ impl<'a> Session<'a> {
     }
 
     fn reader(&self, begins: &[i64], ends: Vec<i64>) -> anyhow::Result<Reader> {
-        let timeout = self.args.request_timeout;
-        Reader::new(&self.topic, self.run, self.leaders.clone(), timeout, begins, ends)
+        let (timeout, undecided) = (self.args.request_timeout, self.undecided.clone());
+        Reader::new(&self.topic, self.run, self.leaders.clone(), timeout, begins, ends, undecided)
     }
 
     /// Lets everything settle, stops the consumers, reads the whole log, and compares.
@@ -245,6 +299,7 @@ impl<'a> Session<'a> {
             answers_asked_for: state.answers_asked_for,
         };
         let mut report = Report::new(&setting, &state.told);
+        report.transactions = Transactions::count(&state.transactions);
         self.progress.next_phase();
         let acked_ends = state.acked_ends(self.partitions);
         let settled =
@@ -260,14 +315,7 @@ impl<'a> Session<'a> {
             }
         };
         self.progress.next_phase();
-        let mut findings = Findings::default();
-        let by_partition = state.by_partition(self.partitions);
-        for (number, (told, at_rest)) in by_partition.iter().zip(&at_rest).enumerate() {
-            let live: Vec<&View> = live.iter().map(|views| &views[number]).collect();
-            let partition = Partition { number: number as i32, told, at_rest, live: &live };
-            check(&partition, Rules { idempotent: state.idempotent }, &mut findings);
-        }
-        report.found(&findings, &at_rest);
+        report.found(&check_all(state, &at_rest, &live), &at_rest);
         Ok(report)
     }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
-use super::evidence::Told;
+use super::evidence::{Told, Transaction};
 
 /// The evidence of a run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,6 +19,9 @@ pub struct State {
     pub answers_asked_for: bool,
     /// For each producer and each partition.
     pub told: Vec<Vec<Told>>,
+    /// For each producer. It is empty if the run had no transactions.
+    #[serde(default)]
+    pub transactions: Vec<Vec<Transaction>>,
 }
 
 impl State {

@@ -39,11 +39,19 @@ pub enum Anomaly {
     Trimmed,
     /// The record was acknowledged, but the last read didn't get that far.
     Unchecked,
+    /// A reader of committed records got the record, but its transaction was aborted.
+    AbortedRead,
+    /// The record is missing, but others of its transaction are there.
+    Torn,
+    /// A consumer got the record before its producer had asked for the end of its transaction.
+    ReadEarly,
+    /// The record's commit was acknowledged to a producer that had been fenced.
+    NotFenced,
 }
 
 impl Anomaly {
     /// All anomalies, in the order of the report.
-    pub const ALL: [Anomaly; 13] = [
+    pub const ALL: [Anomaly; 17] = [
         Anomaly::Lost,
         Anomaly::Duplicated,
         Anomaly::Reordered,
@@ -57,7 +65,16 @@ impl Anomaly {
         Anomaly::Invented,
         Anomaly::Trimmed,
         Anomaly::Unchecked,
+        Anomaly::AbortedRead,
+        Anomaly::Torn,
+        Anomaly::ReadEarly,
+        Anomaly::NotFenced,
     ];
+
+    /// Whether only a run with transactions can have it.
+    pub fn needs_transactions(self) -> bool {
+        self >= Anomaly::AbortedRead
+    }
 
     /// The anomaly's name in the report.
     pub fn name(self) -> &'static str {
@@ -75,6 +92,10 @@ impl Anomaly {
             Anomaly::Invented => "invented",
             Anomaly::Trimmed => "trimmed",
             Anomaly::Unchecked => "unchecked",
+            Anomaly::AbortedRead => "aborted read",
+            Anomaly::Torn => "torn",
+            Anomaly::ReadEarly => "read early",
+            Anomaly::NotFenced => "not fenced",
         }
     }
 }

@@ -1,9 +1,8 @@
 //! Compares what was sent, acknowledged and read. It does no I/O: it gets the evidence and returns
 //! the findings.
 //!
-//! The rules are those of Jepsen's workload for Kafka, as far as they apply to this program. It
-//! doesn't use transactions, and its consumers keep their partitions. `docs/verify.md` explains the
-//! rules.
+//! The rules are those of Jepsen's workload for Kafka, as far as they apply to this program. Its
+//! consumers keep their partitions. `docs/verify.md` explains the rules.
 //!
 //! Everything is compared with one read of the whole log, which is made when nothing changes any
 //! more. That read is the truth. The broker's responses to producers, and what consumers saw
@@ -13,12 +12,15 @@ mod cursor;
 mod findings;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub use findings::{Anomaly, Example, Findings, Found};
 
 use super::evidence::{Partition, Told, View};
 use super::runs::Run;
+use super::state::State;
 use cursor::Cursor;
+use transactions::check_transactions;
 
 /// What the producers guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +29,22 @@ pub struct Rules {
     pub idempotent: bool,
 }
 
+/// Finds everything that is wrong with a run. `at_rest` is the last read of each partition, and
+/// `live` has the same for each consumer.
+pub fn check_all(state: &State, at_rest: &[View], live: &[Vec<View>]) -> Findings {
+    let mut findings = Findings::default();
+    let by_partition = state.by_partition(at_rest.len());
+    for (number, (told, at_rest)) in by_partition.iter().zip(at_rest).enumerate() {
+        let live: Vec<&View> = live.iter().map(|views| &views[number]).collect();
+        let partition = Partition { number: number as i32, told, at_rest, live: &live };
+        check(&partition, Rules { idempotent: state.idempotent }, &mut findings);
+    }
+    check_transactions(&state.transactions, at_rest, live, &mut findings);
+    findings
+}
+
 /// Adds everything that is wrong with one partition.
-pub fn check(partition: &Partition<'_>, rules: Rules, findings: &mut Findings) {
+fn check(partition: &Partition<'_>, rules: Rules, findings: &mut Findings) {
     let mut check = Check {
         partition,
         rules,

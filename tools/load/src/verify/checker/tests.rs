@@ -556,5 +556,6 @@ fn random_histories_are_judged_as_the_model_judges_them() {
             }
         }
     }
-    assert_eq!(met, BTreeSet::from(Anomaly::ALL), "each anomaly was planted at least once");
+    let all = Anomaly::ALL.into_iter().filter(|anomaly| !anomaly.needs_transactions());
+    assert_eq!(met, all.collect(), "each anomaly was planted at least once");
 }

@@ -77,11 +77,7 @@ fn keep_asking(leaders: &Weak<Leaders>, mut brokers: Vec<Endpoint>, topic: &str)
         brokers.rotate_left(1);
         match look_up(&brokers[0], &leaders.login, topic, ANSWER_TIMEOUT) {
             Ok(Some(routes)) => {
-                for broker in routes.brokers() {
-                    if !brokers.contains(broker) {
-                        brokers.push(broker.clone());
-                    }
-                }
+                brokers = routes.and_brokers(&brokers);
                 let routes = Arc::new(routes.or_newer(&leaders.routes()));
                 *leaders.routes.lock().unwrap_or_else(PoisonError::into_inner) = routes;
             }

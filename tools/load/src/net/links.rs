@@ -1,7 +1,7 @@
 //! The connections of one thread. They are made, lost and made again while the thread continues.
 //!
-//! Nothing here waits for a broker. Each connection is made by a thread of its own, because that
-//! can hang for seconds if the broker's network is cut. Others must be served meanwhile.
+//! No turn waits for a connection. Each one is made by a thread of its own, because that can
+//! hang for seconds if the broker's network is cut. Others must be served meanwhile.
 
 use std::io;
 use std::net::TcpStream;
@@ -60,12 +60,26 @@ impl Links {
 
     /// The number of the link to a broker. A new link is created if there is none.
     pub fn to(&mut self, at: &Endpoint) -> usize {
-        if let Some(number) = self.links.iter().position(|link| link.at == *at) {
-            return number;
-        }
+        self.links.iter().position(|link| link.at == *at).unwrap_or_else(|| self.add(at))
+    }
+
+    /// Creates one more link to a broker, and returns its number.
+    pub fn add(&mut self, at: &Endpoint) -> usize {
         let state = State::Down { until: Instant::now() };
         self.links.push(Link { at: at.clone(), state, pause: PAUSE_MIN, refusals: 0 });
         self.links.len() - 1
+    }
+
+    /// Makes a link's connection now, and waits for it.
+    ///
+    /// # Errors
+    /// A message that names the broker.
+    pub fn connect(&mut self, number: usize) -> anyhow::Result<()> {
+        let link = &mut self.links[number];
+        let connection = open(&link.at, &self.login)?;
+        self.poller.add(connection.socket(), number).context("can't watch sockets")?;
+        link.state = State::Up { connection, watched_for_writing: false };
+        Ok(())
     }
 
     /// How many links there are, connected or not.
