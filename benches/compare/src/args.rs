@@ -8,7 +8,7 @@ use clap::builder::PossibleValuesParser;
 use serde::{Deserialize, Serialize};
 
 use crate::system::System;
-use crate::workload;
+use crate::workload::{self, Workload};
 
 #[derive(Clone, Debug, Parser, Serialize, Deserialize)]
 #[command(
@@ -23,6 +23,7 @@ use crate::workload;
 pub struct Args {
     /// Seconds that each workload is measured
     #[arg(long, value_name = "S", default_value = "6", value_parser = seconds)]
+    #[arg(default_value_if("transactions", "true", "1.5"))]
     pub seconds: f64,
 
     /// How often everything is done; systems take turns in each round
@@ -33,6 +34,7 @@ pub struct Args {
     /// Seconds of load that each system gets when it is started, so that a JVM has compiled what it
     /// runs; a second more goes before each measurement
     #[arg(long, value_name = "S", default_value = "12", value_parser = seconds)]
+    #[arg(default_value_if("transactions", "true", "40"))]
     pub warmup: f64,
 
     /// Only these workloads; may be given again
@@ -44,6 +46,7 @@ pub struct Args {
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_enum)]
     #[arg(default_value = "hutong,kafka,kafka-flush,nats,nats-always")]
     #[arg(default_value_if("tls", "true", "hutong,kafka,hutong-tls,kafka-tls"))]
+    #[arg(default_value_if("transactions", "true", "hutong,hutong-two-shards,kafka,kafka-flush"))]
     pub systems: Vec<System>,
 
     /// Short for --systems hutong,kafka,hutong-tls,kafka-tls. With a system that has TLS, the page
@@ -51,6 +54,12 @@ pub struct Args {
     #[arg(long, conflicts_with = "systems")]
     #[serde(skip)]
     pub tls: bool,
+
+    /// Compare transactions instead, in under five minutes (--seconds 1.5 --warmup 40). The page is
+    /// benchmarks-transactions.md
+    #[arg(long, conflicts_with_all = ["tls", "only"])]
+    #[serde(default)]
+    pub transactions: bool,
 
     /// Where benchmarks.md goes, and a folder benchmarks beside it
     #[arg(long, value_name = "DIR", default_value = "docs")]
@@ -83,6 +92,23 @@ pub struct Args {
 }
 
 impl Args {
+    /// The workloads that are asked for, in their order.
+    pub fn workloads(&self) -> Vec<&'static Workload> {
+        match self.transactions {
+            true => workload::transactions::ALL.iter().collect(),
+            false => workload::chosen(&self.only),
+        }
+    }
+
+    /// What the names of the page and of the raw results end with.
+    pub fn suffix(&self) -> &'static str {
+        match self.transactions {
+            true => "-transactions",
+            false if self.has_tls() => "-tls",
+            false => "",
+        }
+    }
+
     /// Whether a system with TLS is compared.
     pub fn has_tls(&self) -> bool {
         self.systems.iter().any(|system| system.has_tls())
@@ -122,6 +148,7 @@ mod tests {
         assert_eq!((args.only.len(), args.systems.as_slice()), (2, &[System::Kafka][..]));
         assert_eq!(parse(&[]).unwrap().systems, System::DEFAULT);
         assert_eq!(parse(&["--tls"]).unwrap().systems, System::OF_TLS_PAGE);
+        assert_eq!(parse(&["--transactions"]).unwrap().systems, System::OF_TRANSACTIONS_PAGE);
         for wrong in [["--only", "nothing"], ["--seconds", "0"], ["--systems", "pulsar"]] {
             assert!(parse(&wrong).is_err(), "{wrong:?}");
         }

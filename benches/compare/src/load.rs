@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use hutong_hist::summary::Summary as Percentiles;
 use serde::Deserialize;
 
@@ -15,6 +15,7 @@ use crate::host::busy_cpu_seconds;
 use crate::results::{Figures, Run};
 use crate::system::{Broker, System};
 use crate::tools::Tools;
+use crate::workload::transactions::{EAGER, MANY, ONE, WIDE};
 use crate::workload::{HIGHEST, Workload};
 
 /// What a run may take beyond its time: to make a topic, to build a backlog, to wait for answers.
@@ -25,6 +26,7 @@ const GRACE: Duration = Duration::from_secs(90);
 struct Printed {
     produced: Option<Throughput>,
     consumed: Option<Throughput>,
+    transactions: Option<Transactions>,
     backlog: Option<Backlog>,
     latency: BTreeMap<String, Percentiles>,
     errors: BTreeMap<String, u64>,
@@ -36,6 +38,11 @@ struct Printed {
 struct Throughput {
     requests_per_second: f64,
     megabytes_per_second: f64,
+}
+
+#[derive(Debug, Deserialize)]
+struct Transactions {
+    per_second: f64,
 }
 
 #[derive(Debug, Deserialize)]
@@ -56,6 +63,9 @@ impl Place<'_> {
     /// # Errors
     /// [`Interrupted`], or a sentence: nothing was acknowledged.
     pub fn warm_up(&self, system: System, broker: &Broker) -> anyhow::Result<()> {
+        if self.args.transactions {
+            return self.warm_up_transactions(system, broker);
+        }
         let e2e = ["e2e", "--connections", "4", "--consumers", "2", "--partitions", "4"];
         let batches = ["--batch-records", "16", "--record-bytes", "1024"];
         let single = ["--connections", "8", "--in-flight", "512"];
@@ -77,6 +87,19 @@ impl Place<'_> {
             if !system.is_nats() {
                 self.delete_topic(broker, &format!("warm-up-{step}"));
             }
+        }
+        Ok(())
+    }
+
+    /// Many producers make a JVM's code hot soonest. The topics stay for the measurements.
+    fn warm_up_transactions(&self, system: System, broker: &Broker) -> anyhow::Result<()> {
+        let all = if system.is_hutong() { 2.0 } else { self.args.warmup };
+        for (part, workload) in [(0.1, WIDE), (0.6, MANY), (0.2, EAGER), (0.1, ONE)] {
+            let mut words = self.words(workload.load, broker, workload.name);
+            words.extend(["--warmup=0s".into(), format!("--duration={:.3}s", all * part)]);
+            let mut load = self.start(&words)?;
+            let status = load.wait(Duration::from_secs_f64(all * part) + GRACE)?;
+            ensure!(status.success(), "the warm-up failed: {}", load.last_words());
         }
         Ok(())
     }
@@ -180,6 +203,9 @@ impl Place<'_> {
             words.extend(["--warmup".into(), format!("{}s", workload.warmup_seconds)]);
             words.extend(["--duration".into(), format!("{seconds}s")]);
         }
+        if self.args.transactions && system == System::HutongTwoShards {
+            words.push("--avoid-coordinator".into());
+        }
         if let Some(rate) = rate {
             words.extend(["--rate".into(), format!("{rate:.0}")]);
         }
@@ -227,12 +253,21 @@ fn read(said: &str) -> Run {
             return Run { failures, ..Run::default() };
         }
     };
-    let Printed { produced, consumed, backlog, latency, errors, warnings, mut failures } = printed;
+    let Printed {
+        produced,
+        consumed,
+        transactions,
+        backlog,
+        latency,
+        errors,
+        warnings,
+        mut failures,
+    } = printed;
     if produced.is_none() && failures.is_empty() {
         failures.push("nothing was acknowledged".into());
     }
     let figures = produced.map(|produced| Figures {
-        requests_per_second: produced.requests_per_second,
+        requests_per_second: transactions.map_or(produced.requests_per_second, |it| it.per_second),
         produced_mb_per_second: produced.megabytes_per_second,
         consumed_mb_per_second: consumed.map(|consumed| consumed.megabytes_per_second),
         drained_seconds: backlog.and_then(|backlog| backlog.drained_seconds),

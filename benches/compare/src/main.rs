@@ -3,7 +3,8 @@
 //! `cargo run --release -p hutong-compare` gets Kafka with Maven and NATS with Go, starts them and
 //! Hutong in turn, drives each with the same load from `hutong-load`, and writes
 //! `docs/benchmarks.md`, its plots and its raw results. `-- --help` tells what can be changed.
-//! With `--tls` it writes `docs/benchmarks-tls.md` instead.
+//! With `--tls` it writes `docs/benchmarks-tls.md` instead, and with `--transactions`
+//! `docs/benchmarks-transactions.md`.
 //!
 //! Nothing is left out because it is bad: a workload that fails for a system is written down as
 //! failed, with its reason. Processes and data end with the run, however it ends.
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> anyhow::Result<()> {
-    let suffix = if args.has_tls() { "-tls" } else { "" };
+    let suffix = args.suffix();
     let raw = args.out.join(format!("benchmarks/results{suffix}.json"));
     let page = args.out.join(format!("benchmarks{suffix}.md"));
     if args.render {
@@ -64,7 +65,15 @@ fn run(args: &Args) -> anyhow::Result<()> {
         let why = "beside a system with TLS, --systems takes only hutong and kafka";
         Args::command().error(ErrorKind::ArgumentConflict, why).exit();
     }
+    if args.transactions && !args.systems.iter().all(|it| System::OF_TRANSACTIONS_PAGE.contains(it))
+    {
+        let why = "with --transactions, --systems takes neither NATS nor a system with TLS";
+        Args::command().error(ErrorKind::ArgumentConflict, why).exit();
+    }
     let results = rounds::run(args)?;
+    if args.transactions {
+        print!("{}", markdown::transactions::figures(&results));
+    }
     write(&raw, &to_json(&results))?;
     write(&page, &markdown::page(&results))?;
     eprintln!("{} is written", page.display());

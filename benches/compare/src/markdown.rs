@@ -1,6 +1,7 @@
 //! The page: what was measured, in words, tables and pictures.
 
 mod tls;
+pub mod transactions;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -11,10 +12,13 @@ use crate::args::Args;
 use crate::plots::middle;
 use crate::results::{Figures, Results, Run, SHOWN, Spread};
 use crate::system::System;
-use crate::workload::{self, Workload};
+use crate::workload::Workload;
 
 /// The whole page.
 pub fn page(results: &Results) -> String {
+    if results.args.transactions {
+        return transactions::page(results);
+    }
     if results.args.has_tls() {
         return tls::page(results);
     }
@@ -29,7 +33,7 @@ pub fn page(results: &Results) -> String {
          Hutong's median divided by the other's: above 1 is better for throughput, below 1 for \
          latencies.\n\n",
     );
-    for workload in workload::chosen(&results.args.only) {
+    for workload in results.args.workloads() {
         section(&mut text, results, workload);
     }
     text
@@ -53,9 +57,14 @@ fn command(args: &Args) -> String {
     for only in &args.only {
         command.push_str(&format!(" --only {only}"));
     }
+    if args.transactions {
+        command.push_str(" --transactions");
+    }
+    let usual: &[System] =
+        if args.transactions { &System::OF_TRANSACTIONS_PAGE } else { &System::DEFAULT };
     if args.systems == System::OF_TLS_PAGE {
         command.push_str(" --tls");
-    } else if args.systems != System::DEFAULT {
+    } else if args.systems != usual {
         let keys: Vec<&str> = args.systems.iter().map(|system| system.key()).collect();
         command.push_str(&format!(" --systems {}", keys.join(",")));
     }
@@ -109,7 +118,7 @@ fn overview(text: &mut String, results: &Results) {
     for (name, figure, shown) in tables {
         row(text, [name.to_owned()].into_iter().chain(columns(results)));
         rule(text, 1 + columns(results).len());
-        for workload in workload::chosen(&results.args.only) {
+        for workload in results.args.workloads() {
             let median = |system| {
                 results.spread(workload.name, system, |f| figure(workload, f)).map(|s| s.median)
             };
@@ -142,7 +151,8 @@ fn columns(results: &Results) -> Vec<String> {
     columns
 }
 
-fn set_up(text: &mut String, results: &Results) {
+/// The machine, and how each system is `started`.
+fn places(text: &mut String, results: &Results, started: &str) {
     let args = &results.args;
     text.push_str("## What ran where\n\n");
     row(text, ["", ""]);
@@ -157,17 +167,19 @@ fn set_up(text: &mut String, results: &Results) {
         let title = described.system.title();
         let _ = write!(
             text,
-            "**{title}** {}, started anew with an empty directory in each round:\n\n\
+            "**{title}** {}, {started}:\n\n\
              ```sh\n{}\n```\n\n",
             described.version, described.command
         );
-        match described.system {
-            System::Hutong | System::HutongTls => {}
-            _ => {
-                let _ = write!(text, "```properties\n{}```\n\n", described.settings);
-            }
+        if !described.system.is_hutong() {
+            let _ = write!(text, "```properties\n{}```\n\n", described.settings);
         }
     }
+}
+
+fn set_up(text: &mut String, results: &Results) {
+    let args = &results.args;
+    places(text, results, "started anew with an empty directory in each round");
     let _ = writeln!(
         text,
         "{} round{}. In each every system gets {} s of load so that a JVM has compiled what it \
@@ -205,7 +217,7 @@ fn noise(text: &mut String, results: &Results) {
     }
     for system in results.compared() {
         let mut widths: Vec<f64> = Vec::new();
-        for workload in workload::chosen(&results.args.only).iter().filter(|w| free(w)) {
+        for workload in results.args.workloads().iter().filter(|w| free(w)) {
             let spread =
                 results.spread(workload.name, system, |figures| Some(figures.requests_per_second));
             widths.extend(spread.map(|spread| spread.width()));
@@ -343,6 +355,19 @@ fn ratio(ours: Option<f64>, theirs: Option<f64>) -> String {
     match (ours, theirs) {
         (Some(ours), Some(theirs)) if theirs > 0.0 => hutong_hist::units::ratio(theirs, ours),
         _ => "-".into(),
+    }
+}
+
+/// The failures and warnings of each workload that has any.
+fn all_remarks(text: &mut String, results: &Results, workloads: &[&Workload]) {
+    let mut heading = "## Failures and warnings\n\n";
+    for workload in workloads {
+        let runs = results.runs.iter().filter(|run| run.workload == workload.name);
+        let mut list = String::new();
+        remarks(&mut list, &runs.collect::<Vec<&Run>>());
+        if !list.is_empty() {
+            let _ = write!(text, "{}{}:\n\n{list}", std::mem::take(&mut heading), workload.title);
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::results::{Results, Run};
 use crate::rounds::hlog;
 use crate::system::System;
 use crate::tools::Tools;
-use crate::workload::{self, Workload};
+use crate::workload::Workload;
 
 /// Draws into `folder`.
 ///
@@ -18,7 +18,7 @@ use crate::workload::{self, Workload};
 /// A sentence: a log can't be read, or a picture can't be written.
 pub fn draw(results: &Results, tools: &Tools, work: &Path, folder: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(folder).with_context(|| format!("can't make {}", folder.display()))?;
-    for workload in workload::chosen(&results.args.only) {
+    for workload in results.args.workloads() {
         let mut plot = tools.command("hutong-hist");
         plot.arg("plot");
         let mut logs = 0;

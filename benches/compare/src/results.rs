@@ -64,7 +64,7 @@ pub struct Run {
 /// What was measured.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Figures {
-    /// Produce requests that were acknowledged.
+    /// Produce requests that were acknowledged, or transactions that have ended.
     pub requests_per_second: f64,
     /// Bytes of record batches, in units of a million.
     pub produced_mb_per_second: f64,

@@ -1,5 +1,6 @@
 //! The whole comparison: rounds in which the systems take turns.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -50,15 +51,17 @@ pub fn run(args: &Args) -> anyhow::Result<Results> {
     };
     let place = Place { args, tools: &tools, work: work.path() };
     let mut comparison = Comparison { place, others, runs: Vec::new() };
-    for round in 1..=args.rounds {
+    // A short comparison has no time to warm up a JVM more than once.
+    let at_once = if args.transactions { args.rounds } else { 1 };
+    for round in (1..=args.rounds).step_by(at_once as usize) {
         for system in turns(&results.compared(), round) {
-            comparison.take_turn(system, round)?;
+            comparison.take_turn(system, round..round + at_once)?;
         }
     }
     results.runs = comparison.runs;
     results.probes.push(Findings::ask(&tools, work.path())?.probe("after"));
-    // The page about TLS has no plots, and those in the folder belong to the other page.
-    if !args.has_tls() {
+    // Only the main page has plots.
+    if args.suffix().is_empty() {
         plots::draw(&results, &tools, work.path(), &args.out.join("benchmarks"))?;
     }
     Ok(results)
@@ -83,12 +86,14 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// All workloads on one system, started anew.
-    fn take_turn(&mut self, system: System, round: u32) -> anyhow::Result<()> {
-        let mut broker = self.start(system, round)?;
+    /// Some rounds of all workloads on one system, started anew.
+    fn take_turn(&mut self, system: System, rounds: Range<u32>) -> anyhow::Result<()> {
+        let mut broker = self.start(system, rounds.start)?;
         let mut highest = None;
-        let chosen = workload::chosen(&self.place.args.only);
-        for workload in chosen.into_iter().filter(|workload| workload.load_for(system).is_some()) {
+        let mut chosen = self.place.args.workloads();
+        chosen.retain(|workload| workload.load_for(system).is_some());
+        for (round, workload) in rounds.flat_map(|round| chosen.iter().map(move |it| (round, *it)))
+        {
             let run = match &mut broker {
                 Ok(broker) => self.measure(workload, broker, system, round, highest)?,
                 Err(why) => failed(why),
@@ -139,7 +144,7 @@ impl Comparison<'_> {
         };
         let hlog = hlog(self.place.work, workload.name, system, round);
         let run = self.place.run(workload, system, broker, rate, &hlog)?;
-        if !system.is_nats() {
+        if !system.is_nats() && !self.place.args.transactions {
             self.place.delete_topic(broker, workload.name);
         }
         Ok(run)
@@ -150,12 +155,13 @@ impl Comparison<'_> {
             Some(figures) => {
                 let tail = figures.percentile(workload.tag, "p99.99").unwrap_or_default();
                 let tail = hutong_hist::units::duration(tail);
-                format!("{:.0} requests/s, p99.99 {tail}", figures.requests_per_second)
+                let unit = if self.place.args.transactions { "transactions" } else { "requests" };
+                format!("{:.0} {unit}/s, p99.99 {tail}", figures.requests_per_second)
             }
             None => "nothing".into(),
         };
         let failed = run.failures.join("; ");
-        eprintln!("  {:<16} {:<16} {said} {failed}", system.title(), workload.name);
+        eprintln!("  {:<18} {:<16} {said} {failed}", system.title(), workload.name);
         self.runs.push(Run { workload: workload.name.into(), system: Some(system), round, ..run });
     }
 }
@@ -177,7 +183,7 @@ fn describe(args: &Args, tools: &Tools, kafka: Option<&Kafka>) -> anyhow::Result
         let dir = Path::new("DIR");
         let tls = system.certificate(dir);
         let (version, settings) = match system {
-            System::Hutong | System::HutongTls => (
+            System::Hutong | System::HutongTls | System::HutongTwoShards => (
                 format!("{}{commit}", env!("CARGO_PKG_VERSION")),
                 "none: durable is the default".to_owned(),
             ),

@@ -20,6 +20,8 @@ use crate::tools::Tools;
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(100);
+/// The arguments of [`System::HutongTwoShards`]. Its directory follows.
+const TWO_SHARDS: &str = "serve --listen 127.0.0.1:0 --shards 2 --no-pin --no-page --data-dir";
 
 /// Who is compared.
 #[derive(
@@ -29,6 +31,8 @@ const LOOK: Duration = Duration::from_millis(100);
 pub enum System {
     /// Every acknowledged record is on disk
     Hutong,
+    /// Hutong with two shards on one CPU; each transaction needs both
+    HutongTwoShards,
     /// Kafka as it comes: acknowledged records are in memory
     Kafka,
     /// Kafka with log.flush.interval.messages=1: it promises what Hutong does
@@ -59,6 +63,15 @@ impl System {
     pub const OF_TLS_PAGE: [System; 4] =
         [System::Hutong, System::Kafka, System::HutongTls, System::KafkaTls];
 
+    /// The systems of `benchmarks-transactions.md`.
+    pub const OF_TRANSACTIONS_PAGE: [System; 4] =
+        [System::Hutong, System::HutongTwoShards, System::Kafka, System::KafkaFlush];
+
+    /// Whether it is Hutong, with whatever settings.
+    pub fn is_hutong(self) -> bool {
+        matches!(self, System::Hutong | System::HutongTwoShards | System::HutongTls)
+    }
+
     /// Whether its clients come by TLS.
     pub fn has_tls(self) -> bool {
         matches!(self, System::HutongTls | System::KafkaTls)
@@ -78,6 +91,7 @@ impl System {
     pub fn key(self) -> &'static str {
         match self {
             System::Hutong => "hutong",
+            System::HutongTwoShards => "hutong-two-shards",
             System::Kafka => "kafka",
             System::KafkaFlush => "kafka-flush",
             System::Nats => "nats",
@@ -91,6 +105,7 @@ impl System {
     pub fn title(self) -> &'static str {
         match self {
             System::Hutong => "Hutong",
+            System::HutongTwoShards => "Hutong, two shards",
             System::Kafka => "Kafka",
             System::KafkaFlush => "Kafka, flushing",
             System::Nats => "NATS",
@@ -128,6 +143,11 @@ impl Broker {
         let tls = system.certificate(work);
         let tls = tls.as_ref();
         let (mut command, port) = match system {
+            System::HutongTwoShards => {
+                let mut command = tools.command("hutong");
+                command.args(TWO_SHARDS.split(' ')).arg(data.path().join("hutong"));
+                (pinned(args.broker_cpu, &command), None)
+            }
             System::Hutong | System::HutongTls => {
                 (hutong(args, tools, &data.path().join("hutong"), tls), None)
             }
@@ -185,6 +205,7 @@ impl Broker {
 pub fn command_line(system: System, args: &Args) -> String {
     let (cpu, dir) = (args.broker_cpu, Path::new("DIR"));
     match system {
+        System::HutongTwoShards => format!("taskset -c {cpu} hutong {TWO_SHARDS} DIR"),
         System::Hutong | System::HutongTls => {
             format!("hutong {}", serve(cpu, dir, system.certificate(dir).as_ref()).join(" "))
         }

@@ -1,6 +1,8 @@
 //! The workloads: each one `hutong-load` command, the same for every system that speaks Kafka.
 //! Those whose shape JetStream knows as well have a second one for that.
 
+pub mod transactions;
+
 use crate::system::System;
 
 /// What is measured.

@@ -55,3 +55,35 @@ fn the_page_about_tls_has_three_ratios_and_tells_what_failed() {
         assert!(page.contains(wanted), "no {wanted} in {page}");
     }
 }
+
+#[test]
+fn the_page_about_transactions_has_the_ratios_of_medians() {
+    let mut results = published();
+    let runs = [
+        ("txn-one", "hutong", 9000),
+        ("txn-one", "hutong", 3000),
+        ("txn-one", "hutong", 2900),
+        ("txn-wide", "hutong", 2000),
+        ("txn-one", "hutong-two-shards", 1500),
+        ("txn-one", "kafka-flush", 500),
+    ];
+    let runs = runs.map(|(workload, system, rate)| {
+        let mut run = results["runs"][0].clone();
+        (run["workload"], run["system"]) = (json!(workload), json!(system));
+        run["figures"]["requests_per_second"] = json!(rate);
+        run
+    });
+    results["runs"] = json!(runs);
+    results["args"]["systems"] = json!(["hutong", "hutong-two-shards", "kafka", "kafka-flush"]);
+    results["args"]["transactions"] = json!(true);
+    let (raw, page) = ("results-transactions.json", "benchmarks-transactions.md");
+    let page = render(&results, raw, &["--transactions"], page);
+    for wanted in [
+        " --transactions\n",
+        "Kafka, flushing | at least 5x | 6.00x | 3.00x |",
+        "| at most 2x | 1.50x | - |",
+        "| One producer, one record | 3,000 (2,900 to 9,000) | 1,500 | failed | 500 |",
+    ] {
+        assert!(page.contains(wanted), "no {wanted} in {page}");
+    }
+}

@@ -1,13 +1,11 @@
 //! The short page about TLS: Hutong beside Kafka, and each of them beside itself in plain text.
 
-use std::fmt::Write;
-
 use hutong_hist::units::{count, duration};
 
-use super::{command, free, noise, ratio, remarks, row, rule, set_up, with_range};
-use crate::results::{Figures, Results, Run};
+use super::{all_remarks, command, free, noise, ratio, row, rule, set_up, with_range};
+use crate::results::{Figures, Results};
 use crate::system::System;
-use crate::workload::{self, Workload};
+use crate::workload::Workload;
 
 /// The whole page.
 pub fn page(results: &Results) -> String {
@@ -27,7 +25,7 @@ pub fn page(results: &Results) -> String {
         results.host.date,
         command(&results.args)
     );
-    let chosen = workload::chosen(&results.args.only);
+    let chosen = results.args.workloads();
     text.push_str("## Throughput\n\n");
     text.push_str("Requests a second in the workloads that set no rate. Above 1 is better.\n\n");
     let unpaced: Vec<&Workload> = chosen.iter().copied().filter(|it| free(it)).collect();
@@ -69,17 +67,4 @@ fn table(
         row(text, figures.into_iter().chain(ratios));
     }
     text.push('\n');
-}
-
-/// The failures and warnings of each workload that has any.
-fn all_remarks(text: &mut String, results: &Results, workloads: &[&Workload]) {
-    let mut heading = "## Failures and warnings\n\n";
-    for workload in workloads {
-        let runs = results.runs.iter().filter(|run| run.workload == workload.name);
-        let mut list = String::new();
-        remarks(&mut list, &runs.collect::<Vec<&Run>>());
-        if !list.is_empty() {
-            let _ = write!(text, "{}{}:\n\n{list}", std::mem::take(&mut heading), workload.title);
-        }
-    }
 }
