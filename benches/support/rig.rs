@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::limits::CHECKPOINT_JOURNAL_BYTES;
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
 use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
 use hutong::model::release::{Level, Release};
 use hutong::model::time::{Now, Time, Wallclock};
 use hutong::security::names::principal_of;
 use hutong::shard::boundary::access::{AccessConfig, TlsPeer};
 use hutong::shard::input::Input;
-use hutong::shard::output::Output;
+use hutong::shard::output::{Output, Part};
 use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 
 use super::page::BenchPage;
@@ -134,6 +134,27 @@ impl Rig {
         self.requests
     }
 
+    /// One read of the first client, and turns until responses come. Returns these.
+    ///
+    /// # Panics
+    /// If none come.
+    #[allow(dead_code, reason = "not every bench reads responses")]
+    pub fn ask(&mut self, frames: Bytes) -> Vec<Part<BenchPage>> {
+        self.shard.handle(at(self.time), Input::Frames { connection: ConnectionId(1), frames });
+        let mut heard = Vec::new();
+        for _ in 0..20 {
+            self.turn_and_show(|output| {
+                if let Output::Respond { parts, .. } = output {
+                    heard.extend(parts.iter().cloned());
+                }
+            });
+            if !heard.is_empty() {
+                return heard;
+            }
+        }
+        panic!("the requests got no response");
+    }
+
     fn turns(&mut self, count: usize) {
         for _ in 0..count {
             self.turn();
@@ -141,6 +162,10 @@ impl Rig {
     }
 
     fn turn(&mut self) {
+        self.turn_and_show(|_| ());
+    }
+
+    fn turn_and_show(&mut self, mut show: impl FnMut(&Output<BenchPage>)) {
         self.time += TURN_NANOS;
         let now = at(self.time);
         while let Some(input) = self.done.pop_front() {
@@ -148,6 +173,7 @@ impl Rig {
         }
         self.shard.advance(now);
         while let Some(output) = self.shard.poll_output() {
+            show(&output);
             self.carry_out(output);
         }
     }
@@ -206,6 +232,7 @@ fn config(journal_cache_bytes: usize) -> ShardConfig {
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         journal_bytes: u64::MAX,
         compaction_keys: 1000,
+        producer_epoch_max: PRODUCER_EPOCH_MAX,
         auto_create_topics: true,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,

@@ -28,8 +28,10 @@ use std::sync::{Mutex, PoisonError};
 use serde::Deserialize;
 
 use support::rig::{Load, Rig};
+use transactions::Transactions;
 
 mod callgrind;
+mod transactions;
 #[path = "../../support"]
 mod support {
     pub mod acls;
@@ -51,11 +53,21 @@ struct Case {
     load: Load,
     /// Rounds that are counted; as many go before. They come to each partition several times.
     rounds: usize,
+    /// Whether a whole transaction over all partitions takes the place of a request.
+    transactional: bool,
 }
 
 impl Case {
     const fn new(connections: u64, partitions: i32, per_read: usize, rounds: usize) -> Case {
-        Case { load: Load { connections, partitions, per_read, acls: 0 }, rounds }
+        Case {
+            load: Load { connections, partitions, per_read, acls: 0 },
+            rounds,
+            transactional: false,
+        }
+    }
+
+    const fn transactions(partitions: i32, producers: usize, rounds: usize) -> Case {
+        Case { transactional: true, ..Case::new(1, partitions, producers, rounds) }
     }
 
     const fn with_acls(self, acls: usize) -> Case {
@@ -64,6 +76,9 @@ impl Case {
 
     fn name(&self) -> String {
         let Load { connections, partitions, per_read, acls } = self.load;
+        if self.transactional {
+            return format!("a transaction of {partitions} partitions, {per_read} producers");
+        }
         let acls = if acls > 0 { format!(", {acls} ACLs") } else { String::new() };
         format!(
             "{connections} connections, {partitions} partitions, {per_read} requests a read{acls}"
@@ -89,18 +104,27 @@ const CASES: &[Case] = &[
     Case::new(1, 1, 1, 4000).with_acls(100_000),
     Case::new(1, 1, 512, 120).with_acls(100_000),
     Case::new(1000, 1, 4, 20).with_acls(100_000),
+    Case::transactions(1, 1, 1000),
+    Case::transactions(100, 1, 200),
+    Case::transactions(1, 256, 40),
 ];
 
 /// The function that callgrind counts. Not inlined, so that it can be told by its name.
 #[inline(never)]
-fn measured_rounds(rig: &mut Rig, rounds: usize) {
-    rig.rounds(rounds);
+fn measured_rounds(rounds: &mut dyn FnMut()) {
+    rounds();
 }
 
 fn run(case: &Case, rounds: usize) {
     let mut rig = Rig::new(case.load, JOURNAL_CACHE_BYTES);
+    if case.transactional {
+        let mut transactions = Transactions::new(rig, case.load, 2 * rounds);
+        transactions.rounds(rounds);
+        measured_rounds(&mut || transactions.rounds(rounds));
+        return transactions.finish();
+    }
     rig.rounds(rounds);
-    measured_rounds(&mut rig, rounds);
+    measured_rounds(&mut || rig.rounds(rounds));
     rig.finish();
 }
 
