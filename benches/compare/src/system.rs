@@ -227,6 +227,7 @@ fn serve(cpu: usize, data: &Path, tls: Option<&Certificate>) -> Vec<String> {
     };
     let words = ["serve", "--data-dir", &data, listen, at, "--shards", "1", "--cpus", &cpu];
     let mut words = words.map(str::to_owned).to_vec();
+    words.push("--no-page".into());
     if let Some(tls) = tls {
         words.extend(["--ssl-certificate".into(), tls.chain(), "--ssl-key".into(), tls.key()]);
     }
@@ -250,7 +251,8 @@ fn pinned(cpu: usize, command: &Command) -> Command {
 fn told(said: &str) -> Option<String> {
     let line = said.lines().find(|line| line.contains("hutong ready:"))?;
     let at = line.split([' ', '/']).find(|word| word.starts_with("127.0.0.1:"))?;
-    Some(at.trim_end_matches(',').to_owned())
+    // Several shards have a range of ports.
+    at.split([',', '-']).next().map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -261,6 +263,10 @@ mod tests {
     fn hutong_tells_where_it_listens() {
         let said = "INFO journal: O_DSYNC\nhutong ready: node 0, 1 shard at 127.0.0.1:4711, data";
         assert_eq!(told(said).as_deref(), Some("127.0.0.1:4711"));
+        assert_eq!(
+            told("hutong ready: 2 shards at 127.0.0.1:7-8,").as_deref(),
+            Some("127.0.0.1:7")
+        );
         assert_eq!(told("INFO journal: 127.0.0.1:1"), None);
     }
 }
