@@ -324,7 +324,8 @@ pub fn serve(data_dir: &Path, port: u16, shards: u16) -> Command {
 }
 
 fn serve_at(data_dir: &Path, listen: Option<SocketAddr>, shards: u16) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+    let other = std::env::var_os("HUTONG_BIN").filter(|name| !name.is_empty());
+    let mut command = Command::new(other.unwrap_or(env!("CARGO_BIN_EXE_hutong").into()));
     command
         .arg("serve")
         .arg("--data-dir")

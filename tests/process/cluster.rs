@@ -50,31 +50,54 @@ fn start_nodes() -> (Vec<Broker>, Option<Network>) {
     (nodes, network)
 }
 
-fn start_load(nodes: &[Broker]) -> Running {
+fn start_load(nodes: &[Broker], flags: &str) -> Running {
     let brokers: Vec<String> = nodes.iter().map(Broker::address).collect();
-    let brokers = brokers.join(",");
-    let line = [
-        "--brokers",
-        &brokers,
-        "--partitions",
-        "6",
-        "--producers",
-        "2",
-        "--consumers",
-        "1",
-        "--rate",
-        "3000",
-        "--acks",
-        "all",
-        "--idempotent",
-        "--duration",
-        "1h",
-        "--request-timeout",
-        "1s",
-        "--delivery-timeout",
-        "10m",
-    ];
-    Running::start(line).unwrap()
+    let line = format!(
+        "--brokers {} --partitions 6 --rate 3000 --duration 1day --request-timeout 1s {flags}",
+        brokers.join(",")
+    );
+    Running::start(line.split(' ')).unwrap()
+}
+
+fn end_of_chaos() -> Instant {
+    let seconds = std::env::var("HUTONG_CHAOS_SECONDS").ok().and_then(|it| it.parse().ok());
+    Instant::now() + Duration::from_secs(seconds.unwrap_or(CHAOS_SECONDS))
+}
+
+/// Does something to a node, and says what.
+fn disturb(
+    nodes: &mut [Broker],
+    node: usize,
+    network: &mut Option<Network>,
+    dice: &mut Dice,
+) -> &'static str {
+    let trouble = match (dice.roll(8), network) {
+        (0..4, Some(network)) => cut_off(network, node, dice),
+        (0 | 4 | 5, _) => {
+            nodes[node].kill();
+            "killed"
+        }
+        (1 | 6, _) => {
+            nodes[node].stop();
+            "stopped"
+        }
+        _ => {
+            nodes[node].signal(Signal::SIGSTOP);
+            "paused"
+        }
+    };
+    println!("node {} is {trouble}", node + 1);
+    trouble
+}
+
+fn heal(node: &mut Broker, network: &mut Option<Network>) {
+    if let Some(network) = network {
+        network.mend();
+    }
+    match node.runs() {
+        true => node.signal(Signal::SIGCONT),
+        false => node.spawn(),
+    }
 }
 
 /// Cuts a node off in one of several ways. The other two still reach each other, and clients reach
@@ -113,42 +136,20 @@ fn whatever_happens_to_one_node_at_a_time_each_record_is_there_once_and_in_order
 }
 
 fn chaos() {
-    let seconds = std::env::var("HUTONG_CHAOS_SECONDS").ok().and_then(|it| it.parse().ok());
-    let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(CHAOS_SECONDS));
+    let until = end_of_chaos();
     let mut dice = Dice::new();
     let (mut nodes, mut network) = start_nodes();
-    let running = start_load(&nodes);
+    let running = start_load(&nodes, "--idempotent --delivery-timeout 10m");
     wait_for_records(&running, 1000);
     let mut done: BTreeMap<&str, u32> = BTreeMap::new();
     while Instant::now() < until {
         let node = dice.roll(NODES);
-        let trouble = match (dice.roll(8), &mut network) {
-            (0..4, Some(network)) => cut_off(network, node, &mut dice),
-            (0 | 4 | 5, _) => {
-                nodes[node].kill();
-                "killed"
-            }
-            (1 | 6, _) => {
-                nodes[node].stop();
-                "stopped"
-            }
-            _ => {
-                nodes[node].signal(Signal::SIGSTOP);
-                "paused"
-            }
-        };
-        println!("node {} is {trouble}", node + 1);
+        let trouble = disturb(&mut nodes, node, &mut network, &mut dice);
         *done.entry(trouble).or_default() += 1;
         // The other two go on. Sometimes this takes so long that connections to the third are given
         // up.
         wait_for_records(&running, 1000 + dice.roll(3) as u64 * 10_000);
-        if let Some(network) = &mut network {
-            network.mend();
-        }
-        match nodes[node].runs() {
-            true => nodes[node].signal(Signal::SIGCONT),
-            false => nodes[node].spawn(),
-        }
+        heal(&mut nodes[node], &mut network);
         wait_for_records(&running, 500 + dice.roll(3) as u64 * 1000);
     }
     running.stop_sending();
@@ -157,6 +158,53 @@ fn chaos() {
     assert!(report.is_clean(), "{report}");
     assert_eq!(report.acknowledged, report.sent, "no record is left without an outcome");
     assert_eq!(report.read, report.sent);
+    wait_for_equal_journals(&nodes);
+}
+
+#[test]
+#[ignore = "it takes minutes: tests/transactions_under_faults runs it"]
+fn whatever_happens_to_the_nodes_each_transaction_is_there_whole_or_not_at_all() {
+    // It needs a thread of its own, like the test above.
+    std::thread::spawn(transactions_in_chaos).join().unwrap();
+}
+
+fn transactions_in_chaos() {
+    let mut dice = Dice::new();
+    let (mut nodes, mut network) = start_nodes();
+    assert!(network.is_some(), "the network can't be cut: run this as root, with ip installed");
+    // Some faults outlast these times, so brokers abort transactions and clients give commits up.
+    let flags = "--transactions --producers 8 --consumers 2 --batch-records 2 \
+                 --transaction-timeout 3s --delivery-timeout 4s";
+    let running = start_load(&nodes, flags);
+    wait_for_records(&running, 1000);
+    let until = end_of_chaos();
+    let mut done: BTreeMap<&str, u32> = BTreeMap::new();
+    while Instant::now() < until {
+        let (first, count) = (dice.roll(NODES), [1, 1, 1, 1, 2, NODES][dice.roll(6)]);
+        let hit = (first..first + count).map(|node| node % NODES);
+        for node in hit.clone() {
+            // Only one node is cut off at a time, because two cuts may need the same rule.
+            let network = if node == first { &mut network } else { &mut None };
+            *done.entry(disturb(&mut nodes, node, network, &mut dice)).or_default() += 1;
+        }
+        std::thread::sleep(Duration::from_millis([200, 1500, 3000, 6000][dice.roll(4)]));
+        // Two nodes go on without the third. But a transaction may have to wait while there is no
+        // majority, or while two of its leaders can't reach each other.
+        if count == 1 && !nodes[first].runs() {
+            wait_for_records(&running, 500);
+        }
+        hit.for_each(|node| heal(&mut nodes[node], &mut network));
+        wait_for_records(&running, 500 + dice.roll(3) as u64 * 1000);
+    }
+    running.stop_sending();
+    let report = running.finish().unwrap();
+    println!("{done:?}\n{report}");
+    assert!(report.is_clean(), "{report}");
+    assert_eq!(report.read, report.acknowledged + report.unknown_but_there);
+    wait_for_equal_journals(&nodes);
+}
+
+fn wait_for_equal_journals(nodes: &[Broker]) {
     wait_until("the journals are equal", PROGRESS_TIMEOUT, || {
         let journals: Vec<_> = nodes.iter().map(|node| journals(&node.data_dir())).collect();
         journals.iter().all(|it| *it == journals[0] && it.iter().any(|group| group.len() > 10))

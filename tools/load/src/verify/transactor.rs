@@ -28,7 +28,7 @@ const NOT_COMMITTED: [ErrorCode; 5] = [
     ErrorCode::INVALID_TXN_STATE,
     ErrorCode::INVALID_PRODUCER_ID_MAPPING,
     ErrorCode::PRODUCER_FENCED,
-    ErrorCode(120),
+    ErrorCode::TRANSACTION_ABORTABLE,
 ];
 
 /// A producer of transactions.

@@ -59,7 +59,7 @@ impl Server {
     pub fn serve(command: Command) -> Server {
         Server::start(command, |line| {
             let at = line.strip_prefix("hutong ready:")?.split(" at ").nth(1)?;
-            Some(at.split([',', ' ']).next()?.to_owned())
+            Some(at.split([',', ' ', '-']).next()?.to_owned())
         })
     }
 
