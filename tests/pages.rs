@@ -342,7 +342,8 @@ fn the_rights_of_each_api_are_those_of_the_code() {
         let on = [needs.topic, needs.group, needs.transactional_id, needs.cluster];
         let mut row = vec![needs.api.to_owned()];
         row.extend(on.map(|operation| operation.map_or(String::new(), |it| it.to_string())));
-        row[4].extend(needs.or_cluster.map(|operation| format!("or {operation}")));
+        row[4].extend(needs.or_cluster.map(|operation| format!(" or {operation}")));
+        row[4] = row[4].trim().to_owned();
         let row = format!("\n| {} |\n", row.join(" | ")).replace("  ", " ");
         assert!(page.contains(&row), "docs/acls.md lacks {row}");
     }
