@@ -37,6 +37,17 @@ impl Cleaned {
         self.until_at(Wallclock(i64::MAX)).max(self.dropped)
     }
 
+    /// How far compaction has gone through the blocks, here or on the node that gave them.
+    pub fn reached(&self) -> Offset {
+        self.until().max(self.dropped)
+    }
+
+    /// Takes back what the rounds say about the records from this offset on.
+    pub fn undo_from(&mut self, dirty: Offset) {
+        self.rounds.iter_mut().for_each(|(until, _)| *until = dirty.min(*until));
+        self.rounds.dedup_by_key(|(until, _)| *until);
+    }
+
     /// Notes a round. Of the rounds that are older than `retention_ms`, only the last one matters.
     pub fn add_round(&mut self, until: Offset, now: Wallclock, retention_ms: i64) {
         if until <= self.until() {

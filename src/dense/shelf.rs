@@ -3,7 +3,7 @@
 //! Where two files cover an offset, the one with the higher number counts. So a job replaces blocks
 //! just by writing its file, and a start finds the same state again from the directories alone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::dense::block::bytes_of;
@@ -44,6 +44,8 @@ pub struct File {
     pub is_frail: bool,
     /// The blocks that another node must replace, by their first byte.
     pub flaws: BTreeMap<u64, Flaw>,
+    /// How far its own blocks of each partition are compacted.
+    compacted: BTreeMap<PartitionKey, Offset>,
 }
 
 /// The reason why a block must be replaced.
@@ -85,26 +87,56 @@ impl Shelf {
         DenseId(self.last_file)
     }
 
-    /// Adds a file. Its blocks replace what others have of their offsets.
+    /// Adds a file. Its blocks replace what files with lower numbers have of their offsets. Jobs of
+    /// different lanes end in any order, so there may be higher numbers already.
     pub fn add(&mut self, directory: Directory) {
         let Directory { file, class, file_bytes: bytes, blocks, cleaned, is_frail } = directory;
         let batch_bytes = bytes_of(blocks.iter().map(|(_, block)| block));
         let (live_bytes, live_blocks, flaws) = (0, 0, BTreeMap::new());
-        let added = File { class, bytes, batch_bytes, live_bytes, live_blocks, is_frail, flaws };
-        self.files.insert(file, added);
+        let compacted = cleaned.iter().map(|(key, it)| (*key, it.reached())).collect();
+        self.files.insert(
+            file,
+            File { class, bytes, batch_bytes, live_bytes, live_blocks, is_frail, flaws, compacted },
+        );
+        let mut doubted: BTreeSet<PartitionKey> = cleaned.iter().map(|(key, _)| *key).collect();
         for stretch in blocks.chunk_by(|a, b| a.0 == b.0 && a.1.next == b.1.first) {
             let (key, Block { first, .. }) = stretch[0];
             let next = stretch[stretch.len() - 1].1.next;
-            let row = self.rows.entry(key).or_default();
-            row.replace(first..next, stretch.iter().map(|(_, block)| *block), &mut self.files);
-            // These blocks aren't compacted, unless the file says so.
-            if let Some(cleaned) = row.cleaned.as_mut().filter(|it| first < it.until()) {
-                cleaned.rounds.clear();
+            for free in self.uncovered(key, first..next, |block| block.file > file) {
+                let parts = stretch.iter().map(|(_, block)| block.within(free.clone()));
+                self.rows.entry(key).or_default().replace(free.clone(), parts, &mut self.files);
             }
+            doubted.extend(self.cleaned(key).is_some_and(|it| first < it.until()).then_some(key));
         }
+        // Only one lane writes states, so they do arrive in order.
         for (key, cleaned) in cleaned {
             self.rows.entry(key).or_default().cleaned = Some(cleaned);
         }
+        doubted.into_iter().for_each(|key| self.correct_cleaned(key));
+    }
+
+    /// A state knows nothing of blocks that another job has written meanwhile, or that a lost file
+    /// had replaced.
+    fn correct_cleaned(&mut self, key: PartitionKey) {
+        let until = self.cleaned(key).map_or(Offset(0), Cleaned::until);
+        let Some(dirty) = self.never_compacted(key, Offset(0)..until).next() else { return };
+        if let Some(cleaned) = self.rows.get_mut(&key).and_then(|row| row.cleaned.as_mut()) {
+            cleaned.undo_from(dirty.first);
+        }
+    }
+
+    /// The parts of blocks within these offsets that no compaction has gone through.
+    pub fn never_compacted(
+        &self,
+        key: PartitionKey,
+        Range { start, end }: Range<Offset>,
+    ) -> impl Iterator<Item = Block> {
+        let blocks = self.blocks_from(key, start).iter().take_while(move |it| it.first < end);
+        let parts = blocks.map(move |block| {
+            let compacted = self.files[&block.file].compacted.get(&key);
+            block.within(compacted.map_or(start, |until| start.max(*until))..end)
+        });
+        parts.filter(|part| part.first < part.next)
     }
 
     /// Forgets the blocks before each partition's log start, and all of a partition without one.
@@ -156,9 +188,18 @@ impl Shelf {
 
     /// The parts of these offsets that no block without a flaw covers.
     pub fn missing(&self, key: PartitionKey, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        self.uncovered(key, offsets, |block| self.flaw(block).is_none())
+    }
+
+    fn uncovered(
+        &self,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+        covers: impl Fn(&Block) -> bool,
+    ) -> Vec<Range<Offset>> {
         let (mut missing, mut next) = (Vec::new(), offsets.start);
         let blocks = self.blocks_from(key, next).iter().take_while(|it| it.first < offsets.end);
-        for block in blocks.filter(|block| self.flaw(block).is_none()) {
+        for block in blocks.filter(|block| covers(block)) {
             missing.extend((next < block.first).then_some(next..block.first));
             next = block.next;
         }

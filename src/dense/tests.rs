@@ -127,6 +127,21 @@ fn batch(offset: usize, records: &[(u8, bool)]) -> Vec<u8> {
     batch
 }
 
+/// A file with one block, of a partition that is compacted up to offset 50.
+fn compacted_file(number: u32, offsets: Range<i64>) -> Directory {
+    let (file, first, next) = (DenseId(number), Offset(offsets.start), Offset(offsets.end));
+    let blocks = vec![(KEY, Block { first, next, max_timestamp: 1, at: 0, bytes: 100, file })];
+    let rounds = vec![(Offset(50), Wallclock(1))];
+    let cleaned = vec![(KEY, Cleaned { rounds, ..Cleaned::default() })];
+    Directory { file, class: Class::Compacted, file_bytes: 0, blocks, cleaned, is_frail: false }
+}
+
+fn shelf_of(files: &[Directory]) -> Shelf {
+    let mut shelf = Shelf::default();
+    files.iter().for_each(|file| shelf.add(file.clone()));
+    shelf
+}
+
 #[test]
 fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
     let (mut node, file) = (Node::default(), DenseId(1));
@@ -163,6 +178,28 @@ proptest! {
         prop_assert!(missing.eq((0..50).filter(|offset| !model.contains_key(offset))));
         prop_assert!(node.files.keys().all(|file| model.values().any(|it| *it == file.0 as u8)));
         prop_assert_eq!(node.records().unwrap(), Vec::from_iter(model));
+    }
+
+    #[test]
+    fn a_pass_that_reports_early_or_late_leaves_the_shelf_that_a_start_finds(
+        ranges in vec((0..20i64, 1..12i64), 2..6),
+        pass in any::<prop::sample::Index>(),
+        reports_at in any::<prop::sample::Index>(),
+    ) {
+        let files = (1..).zip(ranges).map(|(id, (at, count))| compacted_file(id, at..at + count));
+        let mut files: Vec<Directory> = files.collect();
+        let (pass, reports_at) = (pass.index(files.len()), reports_at.index(files.len()));
+        files[pass].cleaned.clear();
+        let at_start = shelf_of(&files);
+        let pass = files.remove(pass);
+        files.insert(reports_at, pass.clone());
+        let running = shelf_of(&files);
+        let blocks = running.blocks_from(KEY, Offset(0));
+        prop_assert_eq!(blocks, at_start.blocks_from(KEY, Offset(0)));
+        prop_assert_eq!(running.cleaned(KEY), at_start.cleaned(KEY));
+        let dirty = blocks.iter().find(|block| block.file == pass.file);
+        let until = running.cleaned(KEY).unwrap().until();
+        prop_assert_eq!(until, dirty.map_or(Offset(50), |block| block.first));
     }
 
     #[test]
