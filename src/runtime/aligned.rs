@@ -1,4 +1,4 @@
-//! Aligned memory and O_DIRECT files, for ordinary threads that create and probe files.
+//! Aligned memory and O_DIRECT files.
 
 use std::ffi::c_void;
 use std::fs::{File, OpenOptions};
@@ -23,7 +23,7 @@ pub struct AlignedMemory {
     bytes: usize,
 }
 
-// SAFETY: the mapping belongs to this value alone, and only changes through `&mut self`.
+// SAFETY: the mapping belongs to this value alone, and safe code needs `&mut self` to change it.
 unsafe impl Send for AlignedMemory {}
 unsafe impl Sync for AlignedMemory {}
 
@@ -51,6 +51,11 @@ impl AlignedMemory {
         let mapping = mapping.expect("the system has no memory");
         let start = mapping.as_ptr().cast::<u8>().map_addr(|at| at.next_multiple_of(page));
         AlignedMemory { mapping, mapped, start, bytes }
+    }
+
+    /// The first byte, for an owner that hands out parts of the memory and never borrows all of it.
+    pub fn as_ptr(&self) -> *mut u8 {
+        self.start
     }
 
     /// The content.

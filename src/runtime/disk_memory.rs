@@ -11,14 +11,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::io;
-use std::num::NonZero;
-use std::ptr::NonNull;
 use std::rc::Rc;
 
-use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap_anonymous, munmap};
-
 use crate::limits::ENTRY_ALIGN_BYTES;
+use crate::runtime::aligned::AlignedMemory;
 
 /// The size of the smallest block.
 const UNIT_BYTES: usize = ENTRY_ALIGN_BYTES;
@@ -89,34 +85,20 @@ impl Blocks {
 
 /// A range of memory that is divided into blocks.
 struct Region {
-    start: NonNull<u8>,
-    bytes: NonZero<usize>,
+    memory: AlignedMemory,
     blocks: RefCell<Blocks>,
 }
 
 impl Region {
-    fn new(bytes: usize) -> io::Result<Rc<Region>> {
-        let bytes =
-            NonZero::new(bytes.next_multiple_of(UNIT_BYTES)).unwrap_or(NonZero::<usize>::MIN);
-        let (access, flags) = (ProtFlags::PROT_READ | ProtFlags::PROT_WRITE, MapFlags::MAP_PRIVATE);
-        // SAFETY: a new mapping at an address of the kernel's choice touches nothing that is there.
-        let start = unsafe { mmap_anonymous(None, bytes, access, flags) }?;
-        // SAFETY: the advice changes no content. A system without huge pages refuses it.
-        let _ = unsafe { madvise(start, bytes.get(), MmapAdvise::MADV_HUGEPAGE) };
-        let blocks = RefCell::new(Blocks::new(bytes.get() / UNIT_BYTES));
-        Ok(Rc::new(Region { start: start.cast(), bytes, blocks }))
+    fn new(bytes: usize) -> Rc<Region> {
+        let units = bytes.div_ceil(UNIT_BYTES);
+        let memory = AlignedMemory::huge(units * UNIT_BYTES);
+        Rc::new(Region { memory, blocks: RefCell::new(Blocks::new(units)) })
     }
 
     fn take(self: &Rc<Self>, units: u32, len: usize) -> Option<DiskBuffer> {
         let at = self.blocks.borrow_mut().take(units)?;
         Some(DiskBuffer { region: self.clone(), at, units, len })
-    }
-}
-
-impl Drop for Region {
-    fn drop(&mut self) {
-        // SAFETY: it was mapped with this length, and no buffer is left that is part of it.
-        let _ = unsafe { munmap(self.start.cast(), self.bytes.get()) };
     }
 }
 
@@ -148,7 +130,7 @@ impl DiskBuffer {
             if let Some(buffer) = regions.iter().find_map(|region| region.take(units, bytes)) {
                 return buffer;
             }
-            let region = Region::new(BLOCK_BYTES_MAX).expect("the system has no memory");
+            let region = Region::new(BLOCK_BYTES_MAX);
             regions.push(region.clone());
             region.take(units, bytes).expect("a new region holds one block of any size")
         })
@@ -156,14 +138,14 @@ impl DiskBuffer {
 
     /// A buffer that is larger than any block.
     fn of_its_own(bytes: usize) -> DiskBuffer {
-        let region = Region::new(bytes).expect("the system has no memory");
+        let region = Region::new(bytes);
         // The region is used only for this buffer, and is dropped with it.
         DiskBuffer { region, at: 0, units: 0, len: bytes }
     }
 
     fn start(&self) -> *mut u8 {
         // SAFETY: the block is within the region.
-        unsafe { self.region.start.add(self.at as usize * UNIT_BYTES) }.as_ptr()
+        unsafe { self.region.memory.as_ptr().add(self.at as usize * UNIT_BYTES) }
     }
 
     /// The content.

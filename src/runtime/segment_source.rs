@@ -53,8 +53,12 @@ impl DirSource {
         }
     }
 
+    fn is_open(&self, path: &Path) -> bool {
+        self.open.as_ref().is_some_and(|open| open.path == path)
+    }
+
     fn open(&mut self, path: &Path) -> io::Result<()> {
-        if self.open.as_ref().is_none_or(|open| open.path != path) {
+        if !self.is_open(path) {
             let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path).ok();
             self.open =
                 Some(OpenFile { path: path.to_path_buf(), file: File::open(path)?, direct });
@@ -86,7 +90,9 @@ impl SegmentSource for DirSource {
         into: &mut [u8],
     ) -> Result<(), String> {
         let path = segment_path(&self.data_dir, group, segment);
-        self.is_young = segment == SegmentId(0) && disk_room::allocated(&path).is_some();
+        if !self.is_open(&path) {
+            self.is_young = segment == SegmentId(0) && disk_room::allocated(&path).is_some();
+        }
         self.read_file(&path, at, into)
     }
 

@@ -147,14 +147,19 @@ impl Queue {
     }
 
     fn step(&mut self, files: &mut DenseFiles, clock: Clock) {
-        let Some((job, report_to)) = self.jobs.front_mut() else { return };
-        if let Some(report) = job.step(files, clock.now().wallclock) {
-            // A shard that has stopped needs no report.
-            let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
+        if self.jobs.front_mut().is_some_and(|job| step(job, files, clock)) {
             self.jobs.pop_front();
-            files.end_job();
         }
     }
+}
+
+/// Does one step of a job. Returns whether the job is over.
+fn step((job, report_to): &mut Waiting, files: &mut DenseFiles, clock: Clock) -> bool {
+    let Some(report) = job.step(files, clock.now().wallclock) else { return false };
+    // A shard that has stopped needs no report.
+    let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
+    files.end_job();
+    true
 }
 
 /// A queue for each [`Lane`].
