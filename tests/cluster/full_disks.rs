@@ -87,3 +87,37 @@ fn a_lone_node_starts_however_often_on_a_disk_that_is_full() {
     cluster.run_ms(4000);
     assert_eq!(cluster.produce_value(0, "t", -1, &value), Outcome::At(taken));
 }
+
+#[test]
+fn a_snapshot_that_stands_still_does_not_keep_the_leaders_disk_full() {
+    let hindrances: [fn(&mut Cluster, usize, bool); 2] = [Cluster::fill_disk, Cluster::stall_disk];
+    for hinder in hindrances {
+        let mut cluster = Cluster::start_with(3, |_, config| {
+            (config.segment_bytes, config.journal_cache_bytes) = (256 << 10, 16 << 10);
+            config.journal_bytes = 1 << 20;
+        });
+        let produce = |cluster: &mut Cluster| {
+            let leader = cluster.leader();
+            matches!(cluster.produce_value(leader, "t", -1, &[7; 30_000]), Outcome::At(_))
+        };
+        cluster.create_topic("t", 1);
+        cluster.kill(2);
+        assert!((0..60).all(|_| produce(&mut cluster)));
+        cluster.restart(2);
+        hinder(&mut cluster, 2, true);
+        cluster.run_ms(3000);
+        assert!(cluster.is_marked(2), "{:#?}", cluster.log_of(2));
+        let first = cluster.first_segment(0);
+        assert!((0..30).all(|_| produce(&mut cluster)));
+        // Otherwise node 1 would take over the lead.
+        (0..2).for_each(|node| cluster.limit_disk(node, cluster.segment_count(node) as usize));
+        assert!(!(0..200).all(|_| produce(&mut cluster)));
+        assert_eq!(cluster.first_segment(0), first, "the snapshot keeps the journal");
+        cluster.run_ms(21_000);
+        assert!(cluster.leads(0) && cluster.first_segment(0) > first, "{:#?}", cluster.log_of(0));
+        hinder(&mut cluster, 2, false);
+        cluster.run_ms(15_000);
+        assert!(!cluster.is_marked(2), "{:#?}", cluster.log_of(2));
+        cluster.assert_tails_agree();
+    }
+}

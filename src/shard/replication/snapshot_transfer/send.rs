@@ -22,6 +22,10 @@ use crate::shard::replication::snapshot_transfer::helps;
 /// A member that is silent for this long is given up. The journal kept for it may then be trimmed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
+/// On a full disk, the journal is only kept this long for transfers that stand still. Their members
+/// may have full disks too, and a snapshot of a shorter journal needs less room there.
+const STANDSTILL_MAX: Duration = Duration::from_secs(10);
+
 /// How long to wait before taking a checkpoint again, or repeating an offer that got no answer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -39,6 +43,10 @@ pub struct Snapshots {
     /// The term in which this node leads. What members said in an earlier one no longer counts.
     term: Term,
     next_read: u64,
+    /// Since when this node's disk is full and no member has taken any entries.
+    stuck_since: Option<Time>,
+    /// Whether that has lasted so long that the transfers keep no journal.
+    gives_way: bool,
     pub metrics: SnapshotMetrics,
 }
 
@@ -203,7 +211,26 @@ impl Snapshots {
         // If damage counted here, entries that all others may have trimmed would stay for ever.
         let pins = |it: &&Sending| !matches!(it.stage, Stage::Wanting(_) | Stage::Damaged(_));
         let members = self.members.values().filter(pins);
-        members.map(|it| it.has).chain(kept).min()
+        members.map(|it| it.has).chain(kept).min().filter(|_| !self.gives_way)
+    }
+
+    /// Ends the transfers that are over, or whose next entries were trimmed. The members that still
+    /// need a snapshot then get a new one.
+    fn prune<P: Page>(&mut self, journal: &Journal<P>, now: Time) {
+        self.members.retain(|_, sending| {
+            let needed = match sending.stage {
+                Stage::Wanting(_) => journal.start(),
+                Stage::Damaged(_) => next_place(journal, sending),
+                _ => journal.entry_start(sending.has),
+            };
+            !sending.is_over(now) && needed >= journal.start()
+        });
+        self.kept.take_if(|kept| self.members.is_empty() || kept.offer.start < journal.start());
+    }
+
+    fn watch_disk(&mut self, is_full: bool, now: Time) {
+        self.stuck_since = is_full.then_some(self.stuck_since.unwrap_or(now));
+        self.gives_way = self.stuck_since.is_some_and(|since| now.since(since) >= STANDSTILL_MAX);
     }
 
     /// How many members are waiting for a snapshot or receiving one.
@@ -220,6 +247,9 @@ impl Snapshots {
     pub fn heard(&mut self, node: NodeId, now: Time) {
         if let Some(sending) = self.members.get_mut(&node) {
             sending.heard = now;
+            if sending.stage == Stage::Done {
+                self.stuck_since = None;
+            }
         }
     }
 
@@ -268,14 +298,9 @@ impl<P: Page> Group<P> {
 
     /// Continues all snapshot transfers.
     pub fn send_snapshots(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
-        let journal = &self.log.journal;
-        self.snapshots.members.retain(|_, sending| {
-            let is_damaged = matches!(sending.stage, Stage::Damaged(_));
-            let is_trimmed = is_damaged && next_place(journal, sending) < journal.start();
-            !sending.is_over(now) && !is_trimmed
-        });
+        self.snapshots.watch_disk(self.log.space_deadline().is_some(), now);
+        self.snapshots.prune(&self.log.journal, now);
         if self.snapshots.members.is_empty() {
-            self.snapshots.kept = None;
             return Vec::new();
         }
         let mut work = self.snapshots.offer(now);
@@ -445,6 +470,9 @@ impl<P: Page> Group<P> {
             return self.take_over(from, filled, at, now);
         };
         sending.heard = now;
+        if at > sending.has {
+            self.snapshots.stuck_since = None;
+        }
         sending.has = at.max(filled.offer.start);
         let taken = |(of, end): &(PartOf, u64)| match of {
             PartOf::Checkpoint => *end <= filled.checkpoint,
