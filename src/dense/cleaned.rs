@@ -12,9 +12,10 @@ const ROUNDS_MAX: usize = 4;
 pub struct Cleaned {
     /// Since each of these times, no key has two records before the offset. Oldest first.
     pub rounds: Vec<(Offset, Wallclock)>,
-    /// Tombstones before this offset may be gone. So are the records that they deleted.
+    /// Tombstones and markers before this offset may be gone. So are the records that they deleted
+    /// or aborted.
     pub dropped: Offset,
-    /// The first tombstone that the last round has kept.
+    /// The first tombstone that the last round has kept, or the first marker without batches.
     pub tombstone: Option<Offset>,
     /// A replaced record has stayed, because its batch couldn't be rebuilt. So all tombstones stay.
     pub has_leftovers: bool,

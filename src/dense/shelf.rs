@@ -53,7 +53,7 @@ pub struct File {
 pub enum Flaw {
     /// It couldn't be read, or its checksum was wrong.
     Rotten,
-    /// It may have records whose tombstones no node has any more.
+    /// It may have records whose tombstones or abort markers are gone.
     Stale,
 }
 

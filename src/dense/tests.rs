@@ -9,18 +9,24 @@ use proptest::prelude::*;
 use super::jobs::Task;
 use super::jobs::copy::{Parcel, Store};
 use super::jobs::key_map::KeyMap;
+use super::jobs::outcomes::Outcomes;
 use super::jobs::rewrite::{Rewrite, Round, Source};
 use super::reader::BlockReader;
 use super::*;
 use crate::kafka::compact;
+use crate::kafka::control_batch::Marker;
+use crate::kafka::crc::crc32c;
 use crate::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 use crate::model::failure::IoFailure;
 use crate::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
 use crate::model::position::Offset;
 use crate::model::time::Wallclock;
+use crate::partition::transactions::Aborted;
 
 const GROUP: GroupId = GroupId(3);
 const KEY: PartitionKey = PartitionKey(5);
+/// Stands for the key of a marker.
+const MARKER: u8 = u8::MAX;
 
 type Io = Result<(), IoFailure>;
 
@@ -28,6 +34,7 @@ type Io = Result<(), IoFailure>;
 struct Node {
     files: BTreeMap<DenseId, Vec<u8>>,
     shelf: Shelf,
+    aborted: Vec<Aborted>,
 }
 
 impl Storage for Node {
@@ -92,8 +99,9 @@ impl Node {
         let last = Offset(until.0 - 1);
         let round = Some(Round { until, tombstones_before, last, delete_retention_ms: 0 });
         let blocks = self.shelf.blocks_from(KEY, Offset(0)).to_vec();
+        let (key, period_ms, outcomes) = (KEY, i64::MAX, Outcomes::new(self.aborted.clone()));
         let source =
-            Source { key: KEY, blocks, period_ms: i64::MAX, joined_bytes_max: 300, cleaned, round };
+            Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
         let output = (self.shelf.next_file(), Class::Compacted);
         self.run(Task::Rewrite(Rewrite::new(output, vec![source], KeyMap::new(1, 7), false)));
         self.shelf.cleaned(KEY).unwrap().until()
@@ -105,7 +113,9 @@ impl Node {
         let shelf = self.shelf.clone();
         for block in shelf.blocks_from(KEY, Offset(0)) {
             let batches = reader.read(self, GROUP, (KEY, *block)).ok()?;
-            for (range, _) in record_batch::batches(batches) {
+            for (range, header) in record_batch::batches(batches) {
+                records
+                    .extend(header.is_control().then_some((header.base_offset as usize, MARKER)));
                 compact::keys(&batches[range], &mut Vec::new(), |record| {
                     records.push((record.offset as usize, record.key.unwrap()[0]));
                 });
@@ -125,6 +135,18 @@ fn batch(offset: usize, records: &[(u8, bool)]) -> Vec<u8> {
     let mut batch = build_timed_batch(&records.collect::<Vec<_>>(), 1, Producer::NONE);
     record_batch::set_base_offset_and_epoch(&mut batch, offset as i64, 1);
     batch
+}
+
+/// A marker with this outcome, or else a transactional batch with this key.
+fn transactional(offset: usize, producer_id: i64, key: u8, commit: Option<bool>) -> Vec<u8> {
+    let marker = |commit| Marker { producer_id, epoch: 0, commit, coordinator_epoch: 0 }.encode(1);
+    let mut bytes = commit.map_or(batch(0, &[(key, true)]), |commit| marker(commit).to_vec());
+    bytes[22] |= 0x10;
+    bytes[43..51].copy_from_slice(&producer_id.to_be_bytes());
+    let crc = crc32c(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    record_batch::set_base_offset_and_epoch(&mut bytes, offset as i64, 1);
+    bytes
 }
 
 /// A file with one block, of a partition that is compacted up to offset 50.
@@ -200,6 +222,43 @@ proptest! {
         let dirty = blocks.iter().find(|block| block.file == pass.file);
         let until = running.cleaned(KEY).unwrap().until();
         prop_assert_eq!(until, dirty.map_or(Offset(50), |block| block.first));
+    }
+
+    #[test]
+    fn only_the_last_committed_values_and_their_markers_stay(
+        steps in vec((0..3i64, 0..12u8, prop::option::weighted(0.3, any::<bool>())), 1..40),
+    ) {
+        let steps = [steps, (0..3).map(|producer| (producer, 0, Some(true))).collect()].concat();
+        let (mut node, mut open, mut latest) = (Node::default(), vec![vec![]; 3], BTreeMap::new());
+        let mut batches = Vec::new();
+        for (at, &(producer_id, key, commit)) in steps.iter().enumerate() {
+            batches.extend(transactional(at, producer_id, key, commit));
+            let records = &mut open[producer_id as usize];
+            match commit {
+                None => records.push((at, key)),
+                Some(true) => records.drain(..).for_each(|(offset, key)| {
+                    let known = latest.entry(key).or_insert((offset, at));
+                    *known = (offset, at).max(*known);
+                }),
+                Some(false) => node.aborted.extend(records.drain(..).next().map(|(first, _)| {
+                    Aborted { producer_id, first: Offset(first as i64), marker: Offset(at as i64) }
+                })),
+            }
+        }
+        node.store(0..steps.len(), batches);
+        let until = Offset(steps.len() as i64);
+        while node.compact(until) < until {
+            let dropped = node.shelf.cleaned(KEY).unwrap().dropped;
+            node.aborted.retain(|it| it.marker >= dropped);
+        }
+        node.compact(until);
+        let mut expected = BTreeMap::from([(steps.len() - 1, MARKER)]);
+        for (key, (offset, marker)) in latest {
+            expected.extend([(offset, key), (marker, MARKER)]);
+        }
+        prop_assert_eq!(node.records().unwrap(), Vec::from_iter(expected));
+        let waiting = node.shelf.cleaned(KEY).unwrap().tombstone;
+        prop_assert!(waiting.is_none_or(|at| at.0 == until.0 - 1), "no further round is due");
     }
 
     #[test]

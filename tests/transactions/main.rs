@@ -12,3 +12,4 @@ mod reading;
 #[path = "../cluster/rig/mod.rs"]
 #[allow(dead_code, reason = "the tests of clusters use more of it")]
 mod rig;
+mod settled;

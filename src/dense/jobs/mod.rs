@@ -3,6 +3,7 @@
 pub mod check;
 pub mod copy;
 pub mod key_map;
+pub mod outcomes;
 pub mod rewrite;
 pub mod settle;
 

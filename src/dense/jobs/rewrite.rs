@@ -3,6 +3,7 @@
 
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::key_map::KeyMap;
+use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::{Desk, Done, Progress, Stop};
 use crate::dense::{Block, Class, Cleaned, Storage};
 use crate::kafka::compact::{self, Keyed};
@@ -22,6 +23,8 @@ pub struct Source {
     pub cleaned: Option<Cleaned>,
     /// Set for compaction. Then the blocks begin at the log start, and have no gaps between them.
     pub round: Option<Round>,
+    /// Only a round needs them.
+    pub outcomes: Outcomes,
 }
 
 /// One round of compaction.
@@ -29,9 +32,9 @@ pub struct Source {
 pub struct Round {
     /// Where the round ends. It ends earlier if the keys don't fit into the map.
     pub until: Offset,
-    /// Tombstones before this offset are dropped.
+    /// Tombstones before this offset are dropped, and so are markers that have no batches left.
     pub tombstones_before: Offset,
-    /// The partition's last record. It always stays, so that every fetch finds a record.
+    /// The last record before the stable offset. It stays, so that every fetch finds a record.
     pub last: Offset,
     pub delete_retention_ms: i64,
 }
@@ -98,17 +101,8 @@ impl Rewrite {
         self.read_bytes += u64::from(block.bytes);
         let mut batches = desk.reader.read(storage, desk.group, (source.key, block))?;
         if let Some(round) = source.round {
-            let cleaned = source.cleaned.get_or_insert_default();
             self.kept.clear();
-            for (range, _) in record_batch::batches(batches) {
-                let (batch, start, mut keeps_all) = (&batches[range], self.kept.len(), true);
-                compact::retain(batch, &mut self.scratch, &mut self.kept, |record| {
-                    let keeps = round.keeps(&record, &self.keys, cleaned);
-                    keeps_all &= keeps;
-                    keeps
-                });
-                cleaned.has_leftovers |= !keeps_all && self.kept[start..] == *batch;
-            }
+            source.sift(&round, batches, &self.keys, &mut self.scratch, &mut self.kept);
             batches = &self.kept;
         }
         // A block that was partly clean would count as dirty.
@@ -134,6 +128,7 @@ impl Rewrite {
         let (block, dirty) = (source.blocks[self.mapped], cleaned.until());
         if self.mapped == 0 {
             cleaned.tombstone = None;
+            source.outcomes.begin();
             self.keys.begin((round.until.0 - dirty.max(block.first).0).max(0) as usize);
         }
         self.mapped += 1;
@@ -141,7 +136,8 @@ impl Rewrite {
             return Ok(Progress::Bytes(0));
         }
         let batches = desk.reader.read(storage, desk.group, (source.key, block))?;
-        for (range, _) in record_batch::batches(batches) {
+        let all = record_batch::batches(batches);
+        for (range, _) in all.filter(|(_, header)| !source.outcomes.is_aborted(header)) {
             compact::keys(&batches[range], &mut self.scratch, |Keyed { offset, key, .. }| {
                 if (dirty.0..round.until.0).contains(&offset)
                     && key.is_some_and(|key| !self.keys.insert(key, offset))
@@ -176,7 +172,55 @@ impl Rewrite {
     }
 }
 
+impl Source {
+    /// Appends what stays of the next batches to `kept`.
+    fn sift(
+        &mut self,
+        round: &Round,
+        batches: &[u8],
+        keys: &KeyMap,
+        scratch: &mut Vec<u8>,
+        kept: &mut Vec<u8>,
+    ) {
+        let cleaned = self.cleaned.get_or_insert_default();
+        for (range, header) in record_batch::batches(batches) {
+            let (batch, offset) = (&batches[range], Offset(header.base_offset));
+            if offset >= round.until {
+                kept.extend_from_slice(batch);
+            } else if header.is_control() {
+                if self.outcomes.end(&header) || round.keeps_lone_marker(offset, cleaned) {
+                    kept.extend_from_slice(batch);
+                }
+            } else if !self.outcomes.is_aborted(&header) {
+                let (start, mut keeps_all) = (kept.len(), true);
+                compact::retain(batch, scratch, kept, |record| {
+                    let keeps = round.keeps(&record, keys, cleaned);
+                    keeps_all &= keeps;
+                    keeps
+                });
+                cleaned.has_leftovers |= !keeps_all && kept[start..] == *batch;
+                if kept.len() > start {
+                    self.outcomes.keep(&header);
+                }
+            }
+        }
+    }
+}
+
 impl Round {
+    /// A marker without batches is the tombstone of its transaction.
+    fn keeps_lone_marker(&self, offset: Offset, cleaned: &mut Cleaned) -> bool {
+        // The members have agreed to `dropped` before. Without it, each round that replaces an old
+        // value would need a second one for the marker.
+        let stays = offset >= self.tombstones_before.max(cleaned.dropped).min(self.last);
+        if stays {
+            cleaned.tombstone.get_or_insert(offset);
+        } else {
+            cleaned.dropped = cleaned.dropped.max(Offset(offset.0 + 1));
+        }
+        stays
+    }
+
     fn keeps(&self, record: &Keyed<'_>, keys: &KeyMap, cleaned: &mut Cleaned) -> bool {
         let offset = Offset(record.offset);
         if offset >= self.until {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::dense::block::bytes_of;
-use crate::dense::{Cleaned, Shelf};
+use crate::dense::shelf::Flaw;
+use crate::dense::{Block, Cleaned, Shelf};
 use crate::journal::page::Page;
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position};
@@ -61,7 +62,9 @@ pub enum Waits {
     Lag,
     /// They are fewer than `min.cleanable.dirty.ratio` asks for.
     Ratio,
-    /// Its tombstones stay until all members have compacted that far.
+    /// An open transaction has begun before them, or in their block.
+    Transaction,
+    /// Its tombstones and markers stay until all members have compacted that far.
     Members,
     /// It is due, or under way.
     Turn,
@@ -78,6 +81,7 @@ impl Waits {
             Waits::Settling => "settling",
             Waits::Lag => "lag",
             Waits::Ratio => "ratio",
+            Waits::Transaction => "transaction",
             Waits::Members => "members",
             Waits::Turn => "turn",
             Waits::Space => "space",
@@ -109,6 +113,7 @@ impl Settled {
     pub fn adopt(&mut self, partitions: &Partitions) {
         self.trim(partitions);
         (self.unsaved, self.saving) = Default::default();
+        partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
         self.may_lack = partitions.iter().any(|partition| !self.missing(partition).is_empty());
         if self.may_lack || !self.shelf.unreadable.is_empty() {
             self.plan_now();
@@ -120,6 +125,31 @@ impl Settled {
         // An outdated catalog may have made a deleted partition anew.
         let live = |key| partitions.by_key(key).filter(|partition| !partition.is_new());
         self.shelf.trim(|key| live(key).map(Partition::log_start));
+    }
+
+    /// Lets the partitions forget the aborted transactions whose markers compaction has dropped.
+    ///
+    /// Each member does so for itself. An entry that told all of them would also reach a new member
+    /// that has just got the aborted records with the journal.
+    pub fn forget_aborted(&mut self, partitions: &mut Partitions) {
+        let with_aborted = partitions.iter().filter(|it| it.aborted_count() > 0);
+        let due = with_aborted.filter_map(|it| Some((it.key, self.shelf.cleaned(it.key)?.dropped)));
+        for (key, dropped) in due.collect::<Vec<_>>() {
+            let Some(partition) = partitions.by_key_mut(key) else { continue };
+            let known_from = partition.forgotten().max(partition.log_start());
+            // Blocks of other nodes may cover records that a start would still find in the journal.
+            partition.forget_aborted(dropped.min(self.saved_until(partition)));
+            self.distrust(key, known_from..partition.forgotten());
+        }
+    }
+
+    /// Has the blocks replaced that may hold records of forgotten transactions. They are left from
+    /// before a snapshot, or count again because a newer file is lost.
+    pub fn distrust(&mut self, key: PartitionKey, forgotten: Range<Offset>) {
+        let stale: Vec<Block> = self.shelf.never_compacted(key, forgotten).collect();
+        for block in &stale {
+            self.may_lack |= self.shelf.set_flaw(key, block, Flaw::Stale);
+        }
     }
 
     /// The offsets of a partition that neither the journal nor an intact block has.

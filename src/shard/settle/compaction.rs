@@ -55,7 +55,11 @@ impl<P: Page> Settle<'_, P> {
         let (clean, all_dirty) = blocks.split_at(blocks.partition_point(|it| it.next <= cleaned));
         let age = |block: &Block| self.now.wallclock.0.saturating_sub(block.max_timestamp);
         let is_old = |block: &Block| rules.min_lag_ms == 0 || age(block) >= rules.min_lag_ms;
-        let dirty = all_dirty.iter().take_while(|block| block.next <= end && is_old(block));
+        let stable = partition.stable_offset();
+        let last = Offset(stable.0 - 1);
+        // The record before an open transaction must stay, and a round keeps no aborted one.
+        let limit = if stable < end { last } else { end };
+        let dirty = all_dirty.iter().take_while(|block| block.next <= limit && is_old(block));
         let dirty = &all_dirty[..dirty.count()];
         let cleanable = dirty.last().map_or(cleaned, |block| block.next);
         let (dirty_bytes, clean_bytes) = (u128::from(bytes_of(dirty)), u128::from(bytes_of(clean)));
@@ -69,8 +73,11 @@ impl<P: Page> Settle<'_, P> {
         };
         let tombstones_before = self.tombstones_before(partition, rules);
         let blocks = &blocks[..blocks.partition_point(|block| block.first < until)];
-        if blocks.is_empty() || until > end || (until == cleaned && tombstones_before.is_none()) {
+        if blocks.is_empty() || until > stable || (until == cleaned && tombstones_before.is_none())
+        {
+            let is_held = stable < end && all_dirty.get(dirty.len()).is_some_and(is_old);
             let reasons = [
+                (is_held, Waits::Transaction),
                 (self.ripe_here(partition, rules).is_some(), Waits::Members),
                 (dirty_bytes > 0, Waits::Ratio),
                 (dirty.len() < all_dirty.len(), Waits::Lag),
@@ -84,7 +91,7 @@ impl<P: Page> Settle<'_, P> {
         let round = Some(Round {
             until,
             tombstones_before: tombstones_before.unwrap_or_default(),
-            last: Offset(end.0 - 1),
+            last,
             delete_retention_ms: rules.delete_retention_ms,
         });
         Ok((dirty_ppm, Source { round, ..self.source(key, blocks.to_vec()) }))

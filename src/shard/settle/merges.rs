@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::key_map::KeyMap;
+use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::rewrite::{Rewrite, Source};
 use crate::dense::shelf::File;
 use crate::dense::{Block, Class};
@@ -89,6 +90,12 @@ impl<P: Page> Settle<'_, P> {
             fits
         });
         rounds.sort_unstable_by_key(|source| source.key);
+        for source in &mut rounds {
+            let found = self.group.partitions.by_key(source.key).zip(source.round);
+            let (partition, round) = found.expect("its round was just planned");
+            let aborted = partition.aborted_by_marker(partition.log_start(), round.until);
+            source.outcomes = Outcomes::new(aborted.collect());
+        }
         self.begin_rewrite(Class::Compacted, rounds, self.is_disk_full())
     }
 
@@ -152,7 +159,8 @@ impl<P: Page> Settle<'_, P> {
         let cleaned = self.group.settled.shelf.cleaned(key).cloned();
         let kept = settings(self.catalog, key).and_then(|it| it.retention_bytes);
         let joined_bytes_max = kept.map_or(u64::MAX, |bytes| bytes / PERIODS as u64);
-        Source { key, blocks, period_ms, joined_bytes_max, cleaned, round: None }
+        let outcomes = Outcomes::default();
+        Source { key, blocks, period_ms, joined_bytes_max, cleaned, round: None, outcomes }
     }
 
     fn begin_rewrite(&mut self, class: Class, sources: Vec<Source>, frees_space: bool) -> bool {

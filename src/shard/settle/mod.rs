@@ -4,19 +4,22 @@
 //! missing records (`pull`, `give`), and whether tombstones may go (`tombstones`).
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::dense::jobs::{Done, Stop, Task};
-use crate::dense::{Class, Job, Lane, Report};
+use crate::dense::{Class, Directory, Job, Lane, Report};
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::metadata::topic_config::TopicConfig;
 use crate::model::failure::IoFailure;
 use crate::model::ids::{DenseId, NodeId, PartitionKey};
+use crate::model::position::Offset;
 use crate::model::time::{Now, Time};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::log::partitions::Partitions;
 use crate::shard::peers::Peers;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::repair::Repairs;
@@ -111,6 +114,7 @@ impl<P: Page> Settle<'_, P> {
         if !self.group.is_filling() {
             let log = &mut self.group.log;
             log.settled.trim(&log.partitions);
+            log.settled.forget_aborted(&mut log.partitions);
         }
         let (group, Plan { dead, in_use, .. }) = (self.group.id, &mut *self.plan);
         dead.extend(self.group.log.settled.shelf.take_dead());
@@ -121,9 +125,9 @@ impl<P: Page> Settle<'_, P> {
     /// A job is over.
     pub fn on_report(&mut self, Report { lane, files, outcome, .. }: Report) {
         self.plan.running.remove(&lane);
-        let settled = &mut self.group.log.settled;
         let written: u64 = files.iter().map(|file| file.file_bytes).sum();
-        files.into_iter().for_each(|file| settled.shelf.add(file));
+        files.into_iter().for_each(|file| self.shelve(file));
+        let settled = &mut self.group.log.settled;
         match lane {
             Lane::Settle => settled.reading = None,
             Lane::Rewrite => self.plan.in_use.clear(),
@@ -145,6 +149,25 @@ impl<P: Page> Settle<'_, P> {
             Err(Stop::Rotten(key, block)) => self.on_rotten(key, &block),
             Err(Stop::Io(failure)) => self.on_failure(lane, &failure),
         }
+    }
+
+    fn shelve(&mut self, file: Directory) {
+        let keys = file.blocks.chunk_by(|a, b| a.0 == b.0).map(|blocks| blocks[0].0);
+        let forgotten: Vec<_> = keys.map(|key| (key, self.forgotten(key))).collect();
+        let settled = &mut self.group.log.settled;
+        settled.shelf.add(file);
+        // The job may have begun before a snapshot arrived.
+        forgotten.into_iter().for_each(|(key, offsets)| settled.distrust(key, offsets));
+    }
+
+    /// The partitions of the snapshot that is arriving, or else the group's own.
+    fn partitions(&self) -> &Partitions {
+        self.group.snapshot().map_or(&self.group.partitions, |it| &it.partitions)
+    }
+
+    /// The offsets of a partition in which aborted records would pass for committed ones.
+    fn forgotten(&self, key: PartitionKey) -> Range<Offset> {
+        self.partitions().by_key(key).map(|it| it.log_start()..it.forgotten()).unwrap_or_default()
     }
 
     fn on_failure(&mut self, lane: Lane, failure: &IoFailure) {

@@ -123,7 +123,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// Lists what is missing, and tells the log when that begins and ends.
     fn find_missing(&mut self, has_others: bool) -> Vec<Wanted> {
-        let partitions = self.group.snapshot().map_or(&self.group.partitions, |it| &it.partitions);
+        let partitions = self.partitions();
         let mut wanted = Vec::new();
         for partition in partitions.iter().filter(|it| !self.catalog.was_deleted(it.key)) {
             let missing = self.group.settled.missing(partition);
@@ -210,15 +210,20 @@ impl<P: Page> Settle<'_, P> {
         if goes_on { self.ask() } else { self.end_visit() }
     }
 
-    /// Keeps a parcel, unless it could bring a deleted value back. Returns false if it shows that
-    /// more is missing than the visit asks for.
-    fn take_parcel(&mut self, visit: &mut Visit, parcel: Parcel) -> bool {
+    /// Keeps a parcel, unless it could bring a deleted or aborted value back. Returns false if it
+    /// shows that more is missing than the visit asks for.
+    fn take_parcel(&mut self, visit: &mut Visit, mut parcel: Parcel) -> bool {
+        let forgotten = self.forgotten(parcel.key).end;
         let (key, settled) = (parcel.key, &mut self.group.log.settled);
         let own = settled.shelf.cleaned(key).cloned().unwrap_or_default();
         let replacing = self.plan.pull.replacing.get(&key).copied().unwrap_or_default();
-        let dropped = own.dropped.max(replacing);
+        let dropped = own.dropped.max(replacing).max(forgotten);
         if parcel.offsets.start < dropped && parcel.purged < dropped {
             return true;
+        }
+        if parcel.offsets.start < forgotten {
+            // The new file must say that it is compacted, even if the member still has the markers.
+            parcel.dropped = parcel.dropped.max(forgotten);
         }
         if parcel.dropped > own.purged().max(replacing) {
             // The member has dropped tombstones of values that this node may still have.

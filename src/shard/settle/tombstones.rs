@@ -1,7 +1,8 @@
 //! Decides when tombstones go: `delete.retention.ms` after *every* member has compacted past them.
 //!
 //! A consumer may read a value on one node, and go on at another. If that one had dropped the
-//! tombstone alone, the consumer would keep the value forever.
+//! tombstone alone, the consumer would keep the value forever. The marker of a transaction counts
+//! as a tombstone once its batches are gone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +45,7 @@ impl<P: Page> Settle<'_, P> {
     ) -> Option<(Offset, Offset)> {
         let first = self.group.settled.shelf.cleaned(partition.key)?.tombstone?;
         let until = self.ripe(partition, rules.delete_retention_ms);
-        (first < until && first.0 < partition.high_watermark().0 - 1).then_some((first, until))
+        (first < until && first.0 < partition.stable_offset().0 - 1).then_some((first, until))
     }
 
     /// The offset before which tombstones may go, if there is one before it.
