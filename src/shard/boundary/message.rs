@@ -38,6 +38,8 @@ pub enum ShardMessage {
     Quorum { request: u64, told: Vec<PartitionData> },
     /// What the sender's clients have spent of each budget of a quota, since the last such message.
     QuotasSpent { spent: Vec<(u64, Duration)> },
+    /// The sender has had to do with transactions, for the first time.
+    HasTransactions,
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
     Transactions { group: GroupId, messages: Bytes },
 }

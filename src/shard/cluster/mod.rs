@@ -9,11 +9,15 @@ use crate::model::ids::{
     BROKERS_PER_NODE, CATALOG_GROUP, GroupId, ListenerId, NodeId, ShardId, broker_id,
     shard_of_group,
 };
+use crate::model::time::Time;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::message::{Leader, Node};
 
 pub mod catalog_control;
 pub mod changes;
+
+/// How long producers and consumers are still told of a lost node, as in Kafka.
+const LINGER_MS: u32 = 9000;
 
 /// The cluster as this shard knows it.
 #[derive(Clone, Debug)]
@@ -36,6 +40,10 @@ pub struct Cluster {
     resigned: BTreeSet<GroupId>,
     /// Whether more than half of the nodes are reachable, including this one.
     reaches_majority: bool,
+    /// Whether a shard of this node has had to do with transactions.
+    pub has_transactions: bool,
+    /// Until when each lost node lingers.
+    lingering: BTreeMap<NodeId, Time>,
 }
 
 /// A broker in a Metadata response.
@@ -60,6 +68,8 @@ impl Cluster {
             nodes: BTreeMap::from([(config.node, own)]),
             leaders: vec![None; config.groups as usize],
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
+            has_transactions: false,
+            lingering: BTreeMap::new(),
             resigned: BTreeSet::new(),
             reaches_majority: false,
         };
@@ -243,8 +253,24 @@ impl Cluster {
     /// off. So it returns all brokers. A client that only knows this node would never ask another
     /// one.
     pub fn brokers(&self, listener: ListenerId) -> impl Iterator<Item = Broker<'_>> {
-        let all = self.all_brokers(listener);
-        all.filter(|(_, is_up)| self.is_told(*is_up)).map(|(broker, _)| broker)
+        self.brokers_at(listener, Time::NEVER)
+    }
+
+    /// Lets a node that was just lost linger, if transactions are in use. librdkafka 2.16 never
+    /// looks for a new coordinator of a transaction's offsets if the old one has left the list of
+    /// brokers before that.
+    pub fn linger(&mut self, id: NodeId, now: Time) {
+        if self.has_transactions {
+            self.lingering.insert(id, now.after_ms(LINGER_MS));
+        }
+    }
+
+    /// Like `brokers`, with those that still linger at this time.
+    pub fn brokers_at(&self, listener: ListenerId, now: Time) -> impl Iterator<Item = Broker<'_>> {
+        self.all_brokers(listener).filter_map(move |(broker, is_up)| {
+            let until = self.lingering.get(&NodeId((broker.id / BROKERS_PER_NODE) as u32));
+            (self.is_told(is_up) || until.is_some_and(|until| now < *until)).then_some(broker)
+        })
     }
 
     /// Whether clients are told about a node, depending on whether it is reachable.
@@ -437,6 +463,11 @@ mod tests {
         assert_eq!(ids(&cluster), [0, 1, 1000, 1001, 2000, 2001]);
         cluster.lost_node(NodeId(1));
         assert_eq!(ids(&cluster), [0, 1, 2000, 2001], "one is gone");
+        for (has_transactions, ms, count) in [(false, 0, 4), (true, 0, 6), (true, LINGER_MS, 4)] {
+            cluster.has_transactions = has_transactions;
+            cluster.linger(NodeId(1), Time(0));
+            assert_eq!(cluster.brokers_at(FIRST, Time(0).after_ms(ms)).count(), count);
+        }
         cluster.lost_node(NodeId(2));
         assert_eq!(ids(&cluster), [0, 1, 1000, 1001, 2000, 2001], "or is it this one?");
     }

@@ -85,12 +85,16 @@ impl<P: Page> Shard<P> {
                 self.cluster.resign(group);
             }
             ShardMessage::Node { id, node } => {
+                if !node.is_up {
+                    self.cluster.linger(id, now.time);
+                }
                 self.cluster.learn_node(id, node);
             }
             ShardMessage::AskQuorum { request, groups } => {
                 self.admin().tell_quorum(from, request, &groups, now);
             }
             ShardMessage::Quorum { request, told } => self.admin().on_quorum(request, &told),
+            ShardMessage::HasTransactions => self.cluster.has_transactions = true,
             ShardMessage::Transactions { group, messages } => {
                 self.transactions.on_shard_messages(group, messages);
             }

@@ -130,7 +130,7 @@ impl<P: Page> Shard<P> {
                 self.spread_node(id, Node { endpoints, shards, is_up: true });
                 self.tell_leads_to(id);
             }
-            PeerEvent::Down { node } => self.on_node_down(node),
+            PeerEvent::Down { node } => self.on_node_down(node, now),
             PeerEvent::Raft { from, group, message, reply } => {
                 self.on_raft(from, group, &message, reply);
             }
@@ -246,11 +246,12 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn on_node_down(&mut self, id: NodeId) {
+    fn on_node_down(&mut self, id: NodeId, now: Now) {
         for group in self.groups.iter_mut() {
             group.unreachable(id);
         }
         if let Some(node) = self.cluster.lost_node(id) {
+            self.cluster.linger(id, now.time);
             self.spread_node(id, node);
         }
     }

@@ -7,6 +7,8 @@ use crate::journal::page::Page;
 use crate::kafka::header::RequestHeader;
 use crate::kafka::produce::PRODUCE_KEY;
 use crate::model::time::Now;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::transactions::Parked;
 use crate::shard::{Shard, State};
@@ -18,6 +20,10 @@ impl<P: Page> Shard<P> {
     /// a transaction is opened before its offsets are staged.
     #[inline(never)]
     pub(super) fn tend_transactions(&mut self, now: Now) -> bool {
+        if !std::mem::replace(&mut self.cluster.has_transactions, true) {
+            let tell = |to| Output::SendShard { to, message: ShardMessage::HasTransactions };
+            self.outputs.extend(self.cluster.other_shards().map(tell));
+        }
         let is_serving = self.state == State::Serving;
         self.transacting(now).advance(is_serving);
         let resumable = std::mem::take(&mut self.transactions.resumable);

@@ -24,6 +24,7 @@ use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
 use crate::metadata::{CatalogError, PartitionPlacement, Topic};
 use crate::model::ids::{ConnectionId, ListenerId, TopicId};
+use crate::model::time::Time;
 use crate::security::acl::{CLUSTER_NAME, ResourceKind};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::admin::{Admin, error_code, text};
@@ -114,7 +115,10 @@ impl<P: Page> Admin<'_, P> {
             let name = topic.name.as_ref().map_or("", |name| name.as_str());
             topic.topic_authorized_operations = self.topic_operations(name);
         }
-        let brokers = self.cluster.brokers(listener).map(|broker| {
+        // Tools that go on to ask every broker name no topic. A lost node would make them fail.
+        let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
+        let at = if names_topics { self.connections.now() } else { Time::NEVER };
+        let brokers = self.cluster.brokers_at(listener, at).map(|broker| {
             MetadataResponseBroker::default()
                 .with_node_id(BrokerId(broker.id))
                 .with_host(StrBytes::from_string(broker.host.to_string()))
