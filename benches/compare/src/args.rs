@@ -34,7 +34,7 @@ pub struct Args {
     /// Seconds of load that each system gets when it is started, so that a JVM has compiled what it
     /// runs; a second more goes before each measurement
     #[arg(long, value_name = "S", default_value = "12", value_parser = seconds)]
-    #[arg(default_value_if("transactions", "true", "40"))]
+    #[arg(default_value_if("transactions", "true", "35"))]
     pub warmup: f64,
 
     /// Only these workloads; may be given again
@@ -55,7 +55,7 @@ pub struct Args {
     #[serde(skip)]
     pub tls: bool,
 
-    /// Compare transactions instead, in under five minutes (--seconds 1.5 --warmup 40). The page is
+    /// Compare transactions instead, in under five minutes (--seconds 1.5 --warmup 35). The page is
     /// benchmarks-transactions.md
     #[arg(long, conflicts_with_all = ["tls", "only"])]
     #[serde(default)]

@@ -225,8 +225,8 @@ fn noise(text: &mut String, results: &Results) {
         if let Some(widths) = Spread::of(widths) {
             let _ = write!(
                 text,
-                " {}'s rounds differ by {:.0} % in throughput (median of the workloads that set no \
-                 rate; at most {:.0} %).",
+                " The rounds of {} differ by {:.0} % in throughput (median of the workloads that \
+                 set no rate; at most {:.0} %).",
                 system.title(),
                 widths.median * 100.0,
                 widths.max * 100.0

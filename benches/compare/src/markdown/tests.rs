@@ -91,7 +91,7 @@ fn tables_hold_medians_ranges_and_ratios() {
     assert!(page.contains("![latency](benchmarks/single.svg)"));
     assert!(page.contains("--brokers HOST:PORT --rate HALF --hlog FILE"));
     assert!(page.contains("took 0.25 CPUs"));
-    assert!(page.contains("Hutong's rounds differ by 30 %"));
+    assert!(page.contains("The rounds of Hutong differ by 30 %"));
     assert!(page.contains("| `disk.write` | p50 1 us |"));
 }
 

@@ -45,7 +45,8 @@ pub fn page(results: &Results) -> String {
     let _ = write!(
         text,
         "Kafka gets {} s of transactions so that its JVM has compiled what it runs. Then each \
-         round runs each workload in turn: a warm-up, and {} s measured. There are no replicas.\n\n",
+         round runs each workload in turn: a warm-up, and {} s measured. There are no \
+         replicas.\n\n",
         args.warmup, args.seconds
     );
     noise(&mut text, results);

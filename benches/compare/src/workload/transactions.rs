@@ -3,7 +3,7 @@
 
 use super::{PLAIN, Workload};
 
-const TRANSACTIONAL: Workload = Workload { tag: "txn", warmup_seconds: 0.5, ..PLAIN };
+const TRANSACTIONAL: Workload = Workload { tag: "txn", warmup_seconds: 0.3, ..PLAIN };
 
 /// One producer, and one record in each transaction.
 pub const ONE: Workload = Workload {

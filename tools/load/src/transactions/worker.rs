@@ -101,8 +101,9 @@ impl Worker {
         let timeout = if self.load.shared.args.place.spin { Duration::ZERO } else { IDLE_WAIT };
         let stop = self.load.shared.stop.clone();
         let goes_on = |result: &anyhow::Result<()>| result.is_ok() && !stop.load(Ordering::Relaxed);
-        let (mut end, mut result) = (0, Ok(()));
         self.driver.wake();
+        // Each producer runs at least one transaction, however late this thread has started.
+        let (mut end, mut result) = (0, self.driver.turn(&mut self.load, timeout));
         while goes_on(&result) && end < span.end() {
             end = span.interval_end(end);
             while goes_on(&result) && clock.nanos() < end {
