@@ -273,8 +273,8 @@ requests! {
 ///
 /// `header` must come from the same frame. Frames longer than `SMALL_FRAME_BYTES_MAX` are refused,
 /// with higher limits for some APIs (see `bounds`). If the version of an ApiVersions request is
-/// unsupported, the caller must answer with `UNSUPPORTED_VERSION` and the table. For other APIs it
-/// must close the connection.
+/// unsupported, the caller must answer with [`api_versions_response`]. For other APIs it must close
+/// the connection.
 pub fn decode_request(header: &RequestHeader, frame: &Bytes) -> Result<Request, DecodeError> {
     let (api_key, api_version) = (header.api_key, header.api_version);
     if api(api_key).is_none() {
@@ -367,7 +367,9 @@ pub fn encode_response<M: Encodable + HeaderVersion>(
 pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> ApiVersionsResponse {
     let offered = is_offered(API_VERSIONS_KEY, version);
     let unsupported = super::error_code::ErrorCode::UNSUPPORTED_VERSION.code();
-    let ranges = APIS.iter().map(|api| {
+    // A refusal names only this API, as in Kafka (KIP-511). Given the whole table, franz-go doesn't
+    // ask again, and so never learns the features.
+    let ranges = APIS.iter().filter(|api| offered || api.key == API_VERSIONS_KEY).map(|api| {
         ApiVersion::default()
             .with_api_key(api.key)
             .with_min_version(api.min)

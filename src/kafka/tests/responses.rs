@@ -57,7 +57,8 @@ fn api_versions_from_the_future_is_answered_in_version_0() {
         encode_response(&mut out, &header(18, version), &response).expect("encodable");
         let read = ApiVersionsResponse::decode(&mut &out[8..], 0).expect("decodable");
         assert_eq!(read.error_code, ErrorCode::UNSUPPORTED_VERSION.code());
-        assert!(read.api_keys.iter().any(|api| api.api_key == 18));
+        let named: Vec<_> = read.api_keys.iter().map(|it| (it.api_key, it.max_version)).collect();
+        assert_eq!(named, [(18, 4)]);
     }
 }
 
