@@ -30,8 +30,24 @@ fn assert_sentence(args: &[&str], code: i32, parts: &[&str]) {
 }
 
 #[test]
+fn a_transaction_is_named_by_its_id_or_by_a_whole_place() {
+    for (line, part) in [
+        ("abort", "<ID>"),
+        ("abort --topic t --partition 0", "--start-offset"),
+        ("abort id --start-offset 0", "cannot be used with"),
+        ("describe id --partition 0", "cannot be used with"),
+        ("list --state open", "Ongoing"),
+        ("list --older-than 5", "30s"),
+    ] {
+        // Nothing can listen at port 0, should a line be accepted.
+        let line = format!("transaction {line} --bootstrap 127.0.0.1:0");
+        assert_sentence(&line.split(' ').collect::<Vec<_>>(), 2, &[part]);
+    }
+}
+
+#[test]
 fn each_command_has_help_with_examples() {
-    let commands: [&[&str]; 18] = [
+    let commands: [&[&str]; 22] = [
         &[],
         &["cluster"],
         &["cluster", "status"],
@@ -39,6 +55,10 @@ fn each_command_has_help_with_examples() {
         &["produce"],
         &["consume"],
         &["man"],
+        &["transaction"],
+        &["transaction", "list"],
+        &["transaction", "describe"],
+        &["transaction", "abort"],
         &["doctor"],
         &["journal"],
         &["journal", "inspect"],

@@ -30,6 +30,7 @@ mod serve;
 pub mod signals;
 mod top;
 mod topic;
+mod transaction;
 mod user;
 
 use std::io::Write;
@@ -84,6 +85,7 @@ enum Command {
     Consume(consume::ConsumeArgs),
     Topic(topic::TopicArgs),
     Group(group::GroupArgs),
+    Transaction(transaction::TransactionArgs),
     Cluster(cluster_cmd::ClusterArgs),
     User(user::UserArgs),
     Acl(acl::AclArgs),
@@ -137,6 +139,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Consume(args) => consume::run(&args),
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
+        Command::Transaction(args) => transaction::run(&args),
         Command::Cluster(args) => cluster_cmd::run(&args),
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),

@@ -94,6 +94,17 @@ pub fn human_duration(duration: Duration) -> String {
     }
 }
 
+/// A longer time such as `5 s`, `1 min 5 s` or `2 days 1 h`.
+pub fn human_age(age: Duration) -> String {
+    let seconds = age.as_secs();
+    match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60) {
+        (0, 0, 0) => format!("{seconds} s"),
+        (0, 0, minutes) => format!("{minutes} min {} s", seconds % 60),
+        (0, hours, minutes) => format!("{hours} h {minutes} min"),
+        (days, hours, _) => format!("{} {hours} h", plural(days as usize, "day")),
+    }
+}
+
 /// A count with commas between its thousands.
 pub fn human_count(count: u64) -> String {
     let digits = count.to_string();
@@ -143,6 +154,15 @@ mod tests {
         assert_eq!(human_count(0), "0");
         assert_eq!(human_count(999), "999");
         assert_eq!(human_count(1_234_567), "1,234,567");
+    }
+
+    #[test]
+    fn ages_read_well() {
+        let shown = |seconds| human_age(Duration::from_secs(seconds));
+        assert_eq!(shown(5), "5 s");
+        assert_eq!(shown(65), "1 min 5 s");
+        assert_eq!(shown(3_700), "1 h 1 min");
+        assert_eq!(shown(90_000), "1 day 1 h");
     }
 
     #[test]

@@ -237,7 +237,9 @@ impl ShardIo {
                     let core = shard.numbers();
                     let cpu = clock.now().map(Duration::from).unwrap_or_default();
                     let counters = self.counters.clone();
-                    let _ = reply.try_send(Box::new(ShardReport { core, counters, cpu }));
+                    let transactions = shard.transaction_numbers(self.clock.now().wallclock);
+                    let report = ShardReport { core, transactions, counters, cpu };
+                    let _ = reply.try_send(Box::new(report));
                 }
                 Question::Offsets(from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.committed_offsets(&from));

@@ -84,7 +84,9 @@ async function look(view) {
 async function search(fields) {
   for (const [name, value] of Object.entries(fields)) {
     const field = page.locator(`[name=${name}]`);
-    await (["from", "keyAs"].includes(name) ? field.selectOption(value) : field.fill(value));
+    await (["from", "keyAs", "show"].includes(name)
+      ? field.selectOption(value)
+      : field.fill(value));
   }
   await click("button", "Search");
   const status = page.locator(".bar:not(:has([aria-disabled])) > [role=status]");
@@ -115,7 +117,9 @@ test("records are found by offset, time and key, each once and in order", async 
   await click("link", "orders");
   const all = times(240, (number) => number);
   assert.deepEqual(await search({}), all.toReversed());
-  assert.deepEqual(await search({ from: "oldest" }), all);
+  const asksForAll = page.waitForRequest(/api\/records\?.*show=all/);
+  assert.deepEqual(await search({ from: "oldest", show: "all" }), all);
+  await asksForAll;
   const time = new Date(BEGAN + 231_000).toISOString().slice(0, 19);
   assert.deepEqual(await search({ from: "time", time }), all.slice(231));
   await look("records");

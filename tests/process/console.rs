@@ -16,14 +16,14 @@ use crate::broker::{Scratch, kill_with_test, wait_until};
 use crate::group_members::PATIENCE;
 
 /// A command that runs, with its output in files.
-struct Tool {
+pub struct Tool {
     child: Child,
     dir: Scratch,
 }
 
 impl Tool {
     /// `line` is split at spaces.
-    fn start(bootstrap: &str, line: &str) -> Tool {
+    pub fn start(bootstrap: &str, line: &str) -> Tool {
         Tool::start_into(bootstrap, line, None)
     }
 
@@ -47,7 +47,7 @@ impl Tool {
         std::fs::read_to_string(self.dir.path.join("out")).unwrap()
     }
 
-    fn said(&self) -> String {
+    pub fn said(&self) -> String {
         std::fs::read_to_string(self.dir.path.join("err")).unwrap()
     }
 
@@ -56,7 +56,7 @@ impl Tool {
     }
 
     /// Ends the input, expects this exit code, and returns the output.
-    fn ends_with(&mut self, code: i32) -> String {
+    pub fn ends_with(&mut self, code: i32) -> String {
         drop(self.child.stdin.take());
         wait_until("the command ends", PATIENCE, || self.child.try_wait().unwrap().is_some());
         assert_eq!(self.child.wait().unwrap().code(), Some(code), "{}", self.said());
@@ -77,15 +77,15 @@ impl Drop for Tool {
 }
 
 /// The output of a command that must succeed.
-fn run(bootstrap: &str, line: &str) -> String {
+pub fn run(bootstrap: &str, line: &str) -> String {
     Tool::start(bootstrap, line).ends_with(0)
 }
 
-fn produce(bootstrap: &str, line: &str, input: impl AsRef<[u8]>) -> String {
+pub fn produce(bootstrap: &str, line: &str, input: impl AsRef<[u8]>) -> String {
     Tool::start(bootstrap, &format!("produce {line}")).feed(input).ends_with(0)
 }
 
-fn consume(bootstrap: &str, line: &str) -> String {
+pub fn consume(bootstrap: &str, line: &str) -> String {
     run(bootstrap, &format!("consume {line} --until-end"))
 }
 

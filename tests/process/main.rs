@@ -46,5 +46,6 @@ mod settled;
 mod snapshots;
 mod stops_and_refusals;
 mod tls;
+mod transactions;
 mod upgrade;
 mod verified;

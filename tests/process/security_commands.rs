@@ -171,7 +171,8 @@ fn certificates_are_made_and_never_replaced_unasked() {
 fn each_command_logs_in_or_names_what_is_missing() {
     let site = Site::start("SASL_SSL", "");
     let verify = site.verify();
-    for line in ["topic list", "group list", "cluster upgrade", "cluster transfer 0 0", &verify] {
+    let lists = ["topic list", "group list", "transaction list"];
+    for line in lists.into_iter().chain(["cluster upgrade", "cluster transfer 0 0", &verify]) {
         site.tool(ADMIN).ok(line);
         site.tool("").fails(line, "expects TLS; give --ssl-ca");
         site.tool("--ssl-ca ca.crt").fails(line, "expects a login; give --user");
@@ -255,6 +256,7 @@ fn acls_take_effect_as_they_are_explained() {
     for line in [
         "topic create t",
         "group describe g",
+        "transaction abort x",
         "cluster status",
         "user list",
         "acl list",

@@ -44,7 +44,8 @@ pub fn server_error(code: i16, message: Option<&StrBytes>) -> String {
         _ => name,
     };
     // A message of Hutong may name the command itself.
-    match cure(code).filter(|_| !said.contains("hutong acl")) {
+    let has_cure = ["hutong acl", "hutong cluster upgrade"].iter().any(|it| said.contains(it));
+    match cure(code).filter(|_| !has_cure) {
         Some(cure) => format!("{}; {cure}", said.trim_end_matches('.')),
         None => said,
     }
@@ -65,6 +66,7 @@ fn cure(code: i16) -> Option<String> {
     let resource = match ResponseError::try_from_code(code)? {
         ResponseError::TopicAuthorizationFailed => "--topic NAME",
         ResponseError::GroupAuthorizationFailed => "--group NAME",
+        ResponseError::TransactionalIdAuthorizationFailed => "--transactional-id ID",
         ResponseError::ClusterAuthorizationFailed => "--cluster",
         ResponseError::SecurityDisabled => return Some("'hutong acl enable' turns ACLs on".into()),
         _ => return None,

@@ -1,5 +1,6 @@
 //! A member of a consumer group in the classic protocol: joins, sends heartbeats, commits, leaves.
 
+use std::collections::BTreeSet;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
-    SyncGroupRequest,
+    SyncGroupRequest, TopicName,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
@@ -23,7 +24,7 @@ use super::session::TICK;
 use crate::cli::client::{check, code_of};
 use crate::cli::cluster::{Cluster, text, topic};
 use crate::cli::complain;
-use crate::cli::group::coordinator::{committed, coordinator, group_id};
+use crate::cli::group::coordinator::{Subject, fetch_offsets, group_id};
 use crate::cli::group::member_data::{
     Subscription, assigned, assignment_bytes, subscription_bytes,
 };
@@ -37,6 +38,8 @@ const SESSION_TIMEOUT_MS: i32 = 45_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 /// A rebalance waits for the slowest member, and other clients may take five minutes.
 const REBALANCE_WAIT: Duration = Duration::from_secs(310);
+/// How often offsets are asked for while a transaction may still change them.
+const UNSTABLE_PAUSE: Duration = Duration::from_millis(200);
 /// The time between heartbeats, and between commits.
 const BEAT: Duration = Duration::from_secs(1);
 /// Cooperative members hand over partitions in a second round, after a heartbeat of theirs.
@@ -132,12 +135,8 @@ impl<'a> Member<'a> {
     /// Commits and sends a heartbeat. False if the member must join again.
     fn beat(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<bool> {
         self.last_beat = Instant::now();
-        let request = HeartbeatRequest::default()
-            .with_group_id(group_id(self.group))
-            .with_generation_id(self.generation)
-            .with_member_id(self.id.clone());
-        let beaten = self.commit(cluster, offsets).and_then(|()| self.send(cluster, &request));
-        match beaten.and_then(|answer| check(answer.error_code, None)) {
+        let beaten = self.commit(cluster, offsets).and_then(|()| self.send_heartbeat(cluster));
+        match beaten {
             Err(error) if asks_to_join(&error) => return Ok(false),
             outcome => outcome?,
         }
@@ -149,6 +148,14 @@ impl<'a> Member<'a> {
         };
         *looked = Instant::now();
         Ok(count_partitions(cluster, counts.keys().cloned().collect())? == *counts)
+    }
+
+    fn send_heartbeat(&mut self, cluster: &mut Cluster) -> Result<()> {
+        let request = HeartbeatRequest::default()
+            .with_group_id(group_id(self.group))
+            .with_generation_id(self.generation)
+            .with_member_id(self.id.clone());
+        check(self.send(cluster, &request)?.error_code, None)
     }
 
     /// Commits before the partitions go to others.
@@ -197,12 +204,33 @@ impl<'a> Member<'a> {
             .with_assignments(shares);
         let synced = self.send_and_wait(cluster, request)?;
         check(synced.error_code, None)?;
-        let offsets = committed(cluster, self.group)?;
         let own = assigned(&synced.assignment).into_iter().filter(|it| it.0.as_str() == self.topic);
-        let own: Assigned = own.map(|key| (key.1, offsets.get(&key).copied())).collect();
+        let own = self.stable_offsets(cluster, own.collect())?;
         self.committed = own.iter().filter_map(|&(it, offset)| Some((it, offset?))).collect();
         self.joined = Some(Instant::now());
         Ok(own)
+    }
+
+    /// The group's offsets in these partitions. If a former member has left offsets in an open
+    /// transaction, this waits for its end. Otherwise the group would get those records twice.
+    fn stable_offsets(
+        &mut self,
+        cluster: &mut Cluster,
+        own: BTreeSet<(TopicName, i32)>,
+    ) -> Result<Assigned> {
+        let (group, mut has_waited) = (self.group, false);
+        loop {
+            let (offsets, unstable) = fetch_offsets(cluster, group, true)?;
+            if !unstable.iter().any(|key| own.contains(key)) {
+                return Ok(own.iter().map(|key| (key.1, offsets.get(key).copied())).collect());
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                complain(&format!("an open transaction has offsets of group {group}; waiting"));
+            }
+            std::thread::sleep(UNSTABLE_PAUSE);
+            self.patience.check_stop()?;
+            self.send_heartbeat(cluster)?;
+        }
     }
 
     fn send_join(&mut self, cluster: &mut Cluster) -> Result<JoinGroupResponse> {
@@ -260,7 +288,8 @@ impl<'a> Member<'a> {
     }
 
     fn coordinator(&mut self, cluster: &mut Cluster) -> Result<i32> {
-        let broker = self.coordinator.map_or_else(|| coordinator(cluster, self.group), Ok)?;
+        let broker =
+            self.coordinator.map_or_else(|| Subject::Group(self.group).coordinator(cluster), Ok)?;
         Ok(*self.coordinator.insert(broker))
     }
 

@@ -7,16 +7,13 @@ use anyhow::{Context, Result};
 
 use crate::cli::client::check;
 use crate::cli::cluster::{Cluster, topic};
-use crate::cli::group::target::Moment;
+use crate::cli::group::target::{Moment, age};
 use crate::cli::records::leaders::Leaders;
 use crate::cli::records::now_ms;
 use crate::cli::topic::offsets::{EARLIEST, LATEST, list_offsets};
 
 /// An offset for each of some partitions.
 pub type Offsets = BTreeMap<i32, i64>;
-
-const AGE_UNITS_MS: [(char, i64); 4] =
-    [('s', 1000), ('m', 60_000), ('h', 3_600_000), ('d', 86_400_000)];
 
 /// A place in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,12 +41,9 @@ impl FromStr for Position {
     }
 }
 
-fn ago(age: &str) -> Option<i64> {
-    let age = age.strip_prefix('-').unwrap_or(age);
-    AGE_UNITS_MS.iter().find_map(|&(unit, ms)| {
-        let count: u32 = age.strip_suffix(unit)?.parse().ok()?;
-        Some((now_ms() - i64::from(count) * ms).max(0))
-    })
+fn ago(text: &str) -> Option<i64> {
+    let age = age(text.strip_prefix('-').unwrap_or(text)).ok()?;
+    Some((now_ms() - age.as_millis() as i64).max(0))
 }
 
 fn moment(text: &str) -> Option<i64> {

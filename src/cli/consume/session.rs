@@ -109,9 +109,14 @@ impl Session<'_> {
 
     fn find_range(&mut self) -> Result<()> {
         let (partitions, committed_only) = (self.chosen(), !self.args.uncommitted);
-        self.starts = self.find(self.args.from, &partitions, committed_only)?;
+        // An offset or a time may lie behind the start of an open transaction.
+        let from_end = matches!(self.args.from, Position::BeforeEnd(_));
+        self.starts = self.find(self.args.from, &partitions, committed_only && from_end)?;
         if let Some(stop) = self.args.stop() {
-            self.stops = self.find(stop, &partitions, committed_only)?;
+            self.stops = self.find(stop, &partitions, false)?;
+            if committed_only {
+                self.stop_at_open_transactions(stop, &partitions)?;
+            }
         }
         if let Position::Offset(wanted @ 1..) = self.args.from
             && let Some((partition, start)) = self.starts.iter().find(|(_, at)| **at != wanted)
@@ -120,6 +125,20 @@ impl Session<'_> {
                 "partition {partition} has no offset {wanted}; beginning at {start}"
             ));
         }
+        Ok(())
+    }
+
+    /// Moves the stops before open transactions. The user is told, since even records of other
+    /// producers are missing then.
+    fn stop_at_open_transactions(&mut self, stop: Position, partitions: &[i32]) -> Result<()> {
+        let stable = self.find(stop, partitions, true)?;
+        if let Some((partition, at)) = stable.iter().find(|(it, at)| **at < self.stops[*it]) {
+            complain(&format!(
+                "partition {partition} is read up to offset {at}, as a transaction is open; \
+                 --uncommitted reads on"
+            ));
+        }
+        self.stops = stable;
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsReque
 
 use super::super::client::explained;
 use super::super::cluster::Cluster;
-use super::coordinator::{ask, coordinator, group_id};
+use super::coordinator::{Subject, group_id};
 use super::member_data::assigned;
 
 /// The protocol type of consumers. Other clients may use any other word.
@@ -69,10 +69,10 @@ impl ConsumerGroup {
 /// Asks a group's coordinator to describe it. The request for groups of the consumer protocol comes
 /// first, if the broker knows it.
 pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
-    let broker = coordinator(cluster, id)?;
+    let broker = Subject::Group(id).coordinator(cluster)?;
     if cluster.broker(broker)?.version::<ConsumerGroupDescribeRequest>().is_ok() {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
-        let answer = ask(cluster, id, &request, |answer| {
+        let answer = Subject::Group(id).ask(cluster, &request, |answer| {
             answer.groups.iter().map(|group| group.error_code).collect()
         })?;
         let group = answer.groups.into_iter().next().context("the answer names no group")?;
@@ -84,7 +84,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
         }
     }
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
-    let answer = ask(cluster, id, &request, |answer| {
+    let answer = Subject::Group(id).ask(cluster, &request, |answer| {
         answer.groups.iter().map(|group| group.error_code).collect()
     })?;
     let group = answer.groups.into_iter().next().context("the answer names no group")?;

@@ -7,7 +7,7 @@ use kafka_protocol::messages::DeleteGroupsRequest;
 use super::super::client::explained;
 use super::super::cluster::Cluster;
 use super::super::output::{print, printable};
-use super::coordinator::{ask, group_id};
+use super::coordinator::{Subject, group_id};
 
 /// Kafka's error code for a group that doesn't exist.
 const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -36,7 +36,7 @@ pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
     let mut failures = Vec::new();
     for id in &args.groups {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(id)]);
-        let answer = ask(cluster, id, &request, |answer| {
+        let answer = Subject::Group(id).ask(cluster, &request, |answer| {
             answer.results.iter().map(|result| result.error_code).collect()
         })?;
         let code = answer.results.first().map_or(0, |result| result.error_code);

@@ -1,6 +1,6 @@
 //! The `hutong group describe` command.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use clap::Args;
@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::super::cluster::Cluster;
 use super::super::output::{Table, plural, print, print_json, printable};
-use super::super::topic::offsets::{Offsets, offsets};
+use super::super::topic::offsets::{Offsets, held_back, offsets};
 use super::consumer_group::{ConsumerGroup, group};
-use super::coordinator::{Committed, committed, coordinator};
+use super::coordinator::{Committed, Subject, committed};
 use super::list::or_dash;
 
 #[derive(Debug, Args)]
@@ -23,7 +23,8 @@ use super::list::or_dash;
                   record, LAG how many records lie between, without those that were deleted: none \
                   where nothing is committed. The first line \
                   has the sum, and how many partitions have a reader that never committed: it may \
-                  be stuck at its first record.\n\n\
+                  be stuck at its first record. Consumers of committed records wait where a \
+                  transaction is open, which a line below the table tells.\n\n\
                   Examples:\n\n  \
                   hutong group describe billing\n  \
                   hutong group describe billing --json | jq '[.[].partitions[].lag] | add'"
@@ -43,6 +44,8 @@ pub struct Told {
     group: ConsumerGroup,
     committed: Committed,
     ends: Offsets,
+    /// The first offset of the oldest open transaction, in the partitions that have one.
+    held_at: BTreeMap<(TopicName, i32), i64>,
 }
 
 /// Shows the groups in the order in which they were asked for. Fails at the end if one of them
@@ -66,21 +69,22 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
 
 /// Asks for a group's members and offsets, and for the ends of its partitions.
 pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
-    let coordinator = coordinator(cluster, id)?;
+    let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
     let committed = committed(cluster, id)?;
     let owned = group.owners();
     let topics: BTreeSet<String> =
         committed.keys().chain(owned.keys()).map(|(topic, _)| topic.0.to_string()).collect();
-    let ends = if topics.is_empty() {
-        Offsets::new()
+    let topics = if topics.is_empty() {
+        Vec::new()
     } else {
         let topics: Vec<String> = topics.into_iter().collect();
-        let topics = cluster.metadata(Some(&topics))?.topics;
-        offsets(cluster, &topics)
+        cluster.metadata(Some(&topics))?.topics
     };
+    let ends = offsets(cluster, &topics);
+    let held_at = held_back(cluster, &topics, &ends);
     drop(owned);
-    Ok(Told { coordinator, group, committed, ends })
+    Ok(Told { coordinator, group, committed, ends, held_at })
 }
 
 /// A partition that has a committed offset, or that a member reads.
@@ -90,6 +94,7 @@ struct Row<'a> {
     committed: Option<i64>,
     latest: Option<i64>,
     lag: Option<i64>,
+    held_at: Option<i64>,
     member: Option<&'a str>,
 }
 
@@ -100,9 +105,9 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
     let row = |key: &(TopicName, i32)| {
         let committed = told.committed.get(key).copied();
         let ends = told.ends.get(key).and_then(|ends| ends.as_ref().ok());
-        // The metric of lag follows the same rules. Without a committed offset there is no lag,
-        // because the client decides where such a group starts to read. Deleted records don't count
-        // as lag.
+        // Without a committed offset there is no lag, because the client decides where such a group
+        // starts to read. Deleted records don't count. The metric of lag follows the same rules,
+        // and also leaves out markers at the end, which ListOffsets doesn't tell.
         let lag = ends.zip(committed).map(|(ends, read)| {
             let next = read.max(ends.earliest);
             (ends.latest - next).max(0)
@@ -120,7 +125,8 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
         }
         let (committed, latest, lag) = row(&key);
         let member = owners.get(&key).map(|member| member.id.as_str());
-        rows.push(Row { topic, partition: *partition, committed, latest, lag, member });
+        let held_at = told.held_at.get(&key).copied();
+        rows.push(Row { topic, partition: *partition, committed, latest, lag, held_at, member });
     }
     rows.sort_by(|a, b| (a.topic, a.partition).cmp(&(b.topic, b.partition)));
     rows
@@ -165,7 +171,7 @@ fn to_text(told: &Told) -> String {
     if !rows.is_empty() {
         let headings = ["TOPIC", "PARTITION", "COMMITTED", "LATEST", "LAG", "MEMBER"];
         let mut table = Table::new(2, &headings);
-        for row in rows {
+        for row in &rows {
             table.row([
                 printable(row.topic),
                 row.partition.to_string(),
@@ -177,7 +183,16 @@ fn to_text(told: &Told) -> String {
         }
         text.push_str(&table.render());
     }
-    text
+    text + &open_transactions(&rows)
+}
+
+/// A line for each partition in which the group may wait for a transaction.
+fn open_transactions(rows: &[Row<'_>]) -> String {
+    let lines = rows.iter().filter_map(|row| {
+        let (topic, partition, at) = (printable(row.topic), row.partition, row.held_at?);
+        Some(format!("  {topic}-{partition}: a transaction is open from offset {at} on\n"))
+    });
+    lines.collect()
 }
 
 fn number(n: Option<i64>) -> String {
@@ -207,6 +222,7 @@ pub fn to_json(told: &Told) -> Value {
             "committed": row.committed,
             "latest": row.latest,
             "lag": row.lag,
+            "open_transaction_at": row.held_at,
             "member": row.member,
         })
     });
@@ -254,8 +270,13 @@ mod tests {
         };
         let ends = |latest| Ok(Ends { earliest: 5, latest });
         let ends = (0..4).map(|p| ((topic("t"), p), ends(10 * i64::from(p) + 10)));
-        let mut told =
-            Told { coordinator: 0, group, committed: Committed::new(), ends: ends.collect() };
+        let mut told = Told {
+            coordinator: 0,
+            group,
+            committed: Committed::new(),
+            ends: ends.collect(),
+            held_at: BTreeMap::new(),
+        };
         assert!(to_text(&told).starts_with(
             "g  Stable  consumer range  1 member  coordinator 0  lag -, 3 partitions never \
                      committed\n"

@@ -64,7 +64,7 @@ fn kind(text: &str) -> Result<String, String> {
 
 /// Finds the word whatever its case, and returns it as brokers spell it. Older brokers accept only
 /// that spelling.
-fn one_of(words: &[&str], text: &str) -> Result<String, String> {
+pub fn one_of(words: &[&str], text: &str) -> Result<String, String> {
     let found = words.iter().find(|word| word.eq_ignore_ascii_case(text));
     found.map(|word| (*word).to_owned()).ok_or_else(|| format!("it is one of {}", words.join(", ")))
 }

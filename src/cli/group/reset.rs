@@ -17,7 +17,7 @@ use super::super::cluster::Cluster;
 use super::super::output::{Table, plural, print, print_json, printable};
 use super::super::topic::offsets::{Offsets, at_time, offsets};
 use super::consumer_group::group;
-use super::coordinator::{Committed, ask, committed, group_id};
+use super::coordinator::{Committed, Subject, committed, group_id};
 use super::plan::from_file;
 use super::target::{Moment, Partitions};
 
@@ -227,7 +227,7 @@ fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyho
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.map(|partition| partition.error_code).collect()
     };
-    let answer = ask(cluster, group, &request, codes)?;
+    let answer = Subject::Group(group).ask(cluster, &request, codes)?;
     match codes(&answer).into_iter().find(|code| *code != 0) {
         None => Ok(()),
         Some(UNKNOWN_MEMBER_ID) => {

@@ -1,5 +1,10 @@
 //! The values of options that say which offsets to set, and where to.
 
+use std::time::Duration;
+
+/// The units of an age, in seconds.
+const AGE_UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
+
 /// A topic with all or some of its partitions, such as `orders` or `orders:0,3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partitions {
@@ -25,6 +30,15 @@ impl std::str::FromStr for Partitions {
         }
         Ok(Partitions { topic: topic.to_owned(), numbers })
     }
+}
+
+/// Reads an age such as `15m`.
+pub fn age(text: &str) -> Result<Duration, &'static str> {
+    let age = AGE_UNITS.iter().find_map(|&(unit, seconds)| {
+        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+        Some(Duration::from_secs(u64::from(count) * seconds))
+    });
+    age.ok_or("give an age like 30s, 15m, 2h or 7d")
 }
 
 /// A moment, in milliseconds since 1970.

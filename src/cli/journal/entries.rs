@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::output::{Table, human_bytes, printable};
 use super::inspect::topic_partition;
+use super::transactions::{markers_to_json, markers_to_text, records_to_json, records_to_text};
 use crate::coordinator::Record;
 use crate::journal::format::{Entry, Run, RunKind};
 use crate::kafka::record_batch;
@@ -64,7 +65,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
                 "kind": "records", "topic": topic, "partition": partition, "key": run.partition.0,
                 "bytes": run.bytes, "batches": run.batches, "base_offset": run.base_offset.0,
                 "last_offset": run.last_offset.0, "max_timestamp": run.max_timestamp,
-                "crc_ok": crc_ok,
+                "crc_ok": crc_ok, "markers": markers_to_json(data),
             })
         }
         RunKind::LogStart => json!({
@@ -74,7 +75,9 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
         RunKind::Coordinator => json!({
             "kind": "consumer groups", "bytes": run.bytes, "records": coordinator_records(data),
         }),
-        RunKind::Transactions => json!({ "kind": "transactions", "bytes": run.bytes }),
+        RunKind::Transactions => json!({
+            "kind": "transactions", "bytes": run.bytes, "records": records_to_json(data, catalog),
+        }),
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({
             "kind": "command", "bytes": run.bytes,
@@ -151,13 +154,15 @@ fn run_to_text(run: &Value) -> String {
     let place = || format!("{}-{}", run["topic"].as_str().unwrap_or("?"), run["partition"]);
     match run["kind"].as_str() {
         Some("records") => format!(
-            "{}: offsets {} to {}, {}, {}",
+            "{}: offsets {} to {}, {}, {}{}",
             place(),
             run["base_offset"],
             run["last_offset"],
             batches(run),
-            human_bytes(run["bytes"].as_u64().unwrap_or(0))
+            human_bytes(run["bytes"].as_u64().unwrap_or(0)),
+            markers_to_text(run)
         ),
+        Some("transactions") => printable(&records_to_text(run)),
         Some("log start") => format!("{}: begins at offset {}", place(), run["log_start"]),
         Some("consumer groups") => {
             let records = run["records"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -165,7 +170,7 @@ fn run_to_text(run: &Value) -> String {
                 let field = |name: &str| record[name].as_str().unwrap_or("?").to_owned();
                 format!("consumer group {}: {}", field("group"), field("record"))
             });
-            told.collect::<Vec<_>>().join("; ")
+            printable(&told.collect::<Vec<_>>().join("; "))
         }
         _ => printable(run["command"].as_str().unwrap_or_default()),
     }

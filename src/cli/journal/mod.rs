@@ -13,6 +13,7 @@ mod inspect_report;
 mod running;
 mod settled;
 mod stopped;
+mod transactions;
 mod verify;
 mod walk;
 

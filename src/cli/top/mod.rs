@@ -7,6 +7,7 @@ mod consumers;
 mod page;
 mod rates;
 mod screen;
+mod transactions;
 mod view;
 
 use std::io::IsTerminal;

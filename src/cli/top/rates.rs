@@ -6,6 +6,7 @@ use hdrhistogram::Histogram;
 
 use crate::cli::top::consumers::ConsumerRates;
 use crate::cli::top::page::Page;
+use crate::cli::top::transactions::TransactionRates;
 use crate::runtime::metrics::families::{self, Family};
 
 /// The stages of a produce request, in the order in which it passes them.
@@ -24,6 +25,7 @@ pub struct Rates {
     pub cpu: f64,
     pub shards: Vec<ShardRates>,
     pub groups: Vec<GroupRates>,
+    pub transactions: TransactionRates,
     pub consumer_groups: Vec<ConsumerRates>,
     /// Responses with errors: the shard, the API, the error, and how many there were per second.
     pub errors: Vec<(String, String, String, f64)>,
@@ -101,6 +103,7 @@ impl Rates {
             resident_bytes: now.number(families::RESIDENT, &[]),
             cpu: between.rate(families::CPU, &[]),
             groups: shards.iter().flat_map(|shard| between.groups(shard)).collect(),
+            transactions: TransactionRates::new(now, |family| between.rate(family, &[])),
             consumer_groups: ConsumerRates::between(between.before, now, between.seconds),
             errors: shards.iter().flat_map(|shard| between.errors(shard)).collect(),
             shards: shards.iter().map(|shard| between.shard(shard)).collect(),

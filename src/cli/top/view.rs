@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
-use crate::cli::output::{Table, human_bytes, human_count, human_duration, plural, printable};
+use crate::cli::output::{Table, human_age, human_bytes, human_count, human_duration, printable};
 use crate::cli::top::consumers;
 use crate::cli::top::rates::{GroupRates, Rates, ShardRates};
 
@@ -48,7 +48,7 @@ pub fn text(rates: &Rates, at: &str) -> String {
         "hutong {} node {} at {at}, up {}: the last {:.1} s\n",
         printable(&rates.version),
         printable(&rates.node),
-        uptime(rates.uptime),
+        human_age(rates.uptime),
         rates.took.as_secs_f64()
     );
     text.push_str(&format!(
@@ -63,6 +63,10 @@ pub fn text(rates: &Rates, at: &str) -> String {
     text.push_str(&times(&rates.shards));
     text.push('\n');
     text.push_str(&groups(&rates.groups));
+    if let Some(transactions) = rates.transactions.text() {
+        text.push('\n');
+        text.push_str(&transactions);
+    }
     if !rates.consumer_groups.is_empty() {
         text.push('\n');
         text.push_str(&consumers::text(&rates.consumer_groups));
@@ -74,17 +78,8 @@ pub fn text(rates: &Rates, at: &str) -> String {
     text
 }
 
-fn uptime(uptime: Duration) -> String {
-    let seconds = uptime.as_secs();
-    match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60) {
-        (0, 0, 0) => format!("{seconds} s"),
-        (0, 0, minutes) => format!("{minutes} min {} s", seconds % 60),
-        (0, hours, minutes) => format!("{hours} h {minutes} min"),
-        (days, hours, _) => format!("{} {hours} h", plural(days as usize, "day")),
-    }
-}
-
-fn per_second(rate: f64) -> String {
+/// A rate, with a decimal if it is small.
+pub fn per_second(rate: f64) -> String {
     if rate > 0.0 && rate < 10.0 { format!("{rate:.1}") } else { human_count(rate as u64) }
 }
 
@@ -274,6 +269,7 @@ pub fn json(rates: &Rates) -> Value {
         "data_dir_size_bytes": number(rates.disk_size),
         "shards": rates.shards.iter().map(shard_json).collect::<Vec<_>>(),
         "groups": rates.groups.iter().map(group_json).collect::<Vec<_>>(),
+        "transactions": rates.transactions,
         "consumer_groups": consumers::json(&rates.consumer_groups),
         "errors": rates.errors.iter().map(|(shard, api, error, rate)| {
             json!({ "shard": shard, "api": api, "error": error, "rate": rate })
@@ -389,14 +385,5 @@ mod tests {
         times.record(15_000_000).unwrap();
         times.record(30_000_000_000).unwrap();
         assert_eq!(bars(&times), "█............▁........▁");
-    }
-
-    #[test]
-    fn times_of_running_read_well() {
-        let shown = |seconds| uptime(Duration::from_secs(seconds));
-        assert_eq!(shown(5), "5 s");
-        assert_eq!(shown(65), "1 min 5 s");
-        assert_eq!(shown(3_700), "1 h 1 min");
-        assert_eq!(shown(90_000), "1 day 1 h");
     }
 }

@@ -66,6 +66,30 @@ pub fn at_time(
     found
 }
 
+/// Where an open transaction holds consumers of committed records back, for each partition in which
+/// that is before its end. `ends` must have been asked for earlier, since partitions grow.
+pub fn held_back(
+    cluster: &mut Cluster,
+    topics: &[MetadataResponseTopic],
+    ends: &Offsets,
+) -> BTreeMap<(TopicName, i32), i64> {
+    let latest = |key: &(TopicName, i32)| Some(ends.get(key)?.as_ref().ok()?.latest);
+    let mut found = BTreeMap::new();
+    for (leader, partitions) in by_leader(topics) {
+        // A leader that has just failed isn't waited for again.
+        if partitions.iter().all(|key| latest(key).is_none()) {
+            continue;
+        }
+        let stable = list_offsets(cluster, leader, &partitions, LATEST, true).unwrap_or_default();
+        for (key, it) in stable {
+            if it.error_code == 0 && latest(&key).is_some_and(|latest| it.offset < latest) {
+                found.insert(key, it.offset);
+            }
+        }
+    }
+    found
+}
+
 type Keys = Vec<(TopicName, i32)>;
 type Answers = Result<BTreeMap<(TopicName, i32), ListOffsetsPartitionResponse>, String>;
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::runtime::metrics::families::{self, Family};
 use crate::runtime::metrics::lag::ConsumerGroups;
 use crate::runtime::metrics::{NodeFacts, ShardReport, process, security};
-use crate::shard::report::numbers::{GroupNumbers, ShardNumbers};
+use crate::shard::report::numbers::{GroupNumbers, ShardNumbers, TransactionNumbers};
 
 /// One value of a metric.
 #[derive(Clone, Debug)]
@@ -131,6 +131,9 @@ pub fn page(
         for group in &report.core.groups {
             of_group(&mut page, &shard, group);
             dense_files(&mut page, &shard, group);
+        }
+        for (group, numbers) in &report.transactions {
+            of_transactions(&mut page, [&shard, &group.0.to_string()], numbers);
         }
     }
     consumer_groups(&mut page, consumers);
@@ -296,4 +299,17 @@ fn dense_files(page: &mut Page, shard: &str, group: &GroupNumbers) {
     page.number(families::PULLED, labels, settled.pulled_bytes);
     page.number(families::DENSE_DAMAGED, labels, settled.damaged);
     page.number(families::MISSING, labels, settled.missing);
+}
+
+fn of_transactions(page: &mut Page, labels: [&str; 2], numbers: &TransactionNumbers) {
+    let oldest = Duration::from_millis(numbers.oldest_open_ms);
+    page.number(families::TRANSACTIONAL_IDS, labels, numbers.ids);
+    page.number(families::TRANSACTIONS_OPEN, labels, numbers.open);
+    page.number(families::OLDEST_TRANSACTION, labels, oldest);
+    page.number(families::TRANSACTIONS_HANGING, labels, numbers.hanging);
+    page.number(families::TRANSACTIONS_UNCONFIRMED, labels, numbers.unconfirmed);
+    page.number(families::ABORTED_KEPT, labels, numbers.aborted_kept);
+    page.number(families::TRANSACTIONS_COMMITTED, labels, numbers.committed);
+    page.number(families::TRANSACTIONS_ABORTED, labels, numbers.aborted);
+    page.number(families::TRANSACTIONS_TIMED_OUT, labels, numbers.timed_out);
 }

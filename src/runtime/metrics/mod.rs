@@ -23,7 +23,7 @@ use crate::runtime::metrics::topics::Topics;
 use crate::shard::boundary::ends::EndsPart;
 use crate::shard::peers::pulse::Pulse;
 use crate::shard::report::lag::{OffsetsFrom, OffsetsPart};
-use crate::shard::report::numbers::ShardNumbers;
+use crate::shard::report::numbers::{ShardNumbers, TransactionNumbers};
 use crate::shard::report::pulse::Surroundings;
 use crate::shard::report::topics::{TopicsFrom, TopicsPart};
 
@@ -51,6 +51,7 @@ const COLLECT_PAUSE: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub struct ShardReport {
     pub core: ShardNumbers,
+    pub transactions: Vec<(GroupId, TransactionNumbers)>,
     pub counters: Counters,
     /// The CPU time that the thread has used.
     pub cpu: Duration,

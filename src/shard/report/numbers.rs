@@ -3,8 +3,10 @@
 use hdrhistogram::Histogram;
 
 use crate::journal::page::Page;
+use crate::model::ids::GroupId;
 use crate::model::position::LogIndex;
 use crate::model::qos::Qos;
+use crate::model::time::Wallclock;
 use crate::shard::counters::{AccessMetrics, ApiTraffic, FetchMetrics, Stages};
 use crate::shard::log::settled::SettledMetrics;
 use crate::shard::peers::PeerMetrics;
@@ -13,6 +15,7 @@ use crate::shard::repair::scrub::Scrub;
 use crate::shard::replication::Group;
 use crate::shard::replication::snapshot_transfer::send::SnapshotMetrics;
 use crate::shard::{Shard, State};
+pub use crate::transactions::Numbers as TransactionNumbers;
 
 /// All numbers of a shard at one moment. Counters begin at the start of the process.
 #[derive(Clone, Debug)]
@@ -152,6 +155,11 @@ impl<P: Page> Shard<P> {
             ],
             groups: self.groups.iter().map(|it| it.numbers(&self.repairs.scrub)).collect(),
         }
+    }
+
+    /// The numbers of each group's transactions.
+    pub fn transaction_numbers(&self, now: Wallclock) -> Vec<(GroupId, TransactionNumbers)> {
+        self.groups.iter().map(|it| (it.id, it.log.transaction_numbers(now))).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests the page at its HTTP boundary. `tests/browser` tests what a browser makes of it.
 
 mod access;
-mod browser;
+pub mod browser;
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};

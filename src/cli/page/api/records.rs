@@ -18,7 +18,7 @@ use crate::cli::client::explained;
 use crate::cli::cluster::Cluster;
 use crate::cli::records::{FetchOptions, Record, fetch};
 use crate::cli::topic::list::name;
-use crate::cli::topic::offsets::{at_time, offsets};
+use crate::cli::topic::offsets::{at_time, held_back, offsets};
 use crate::kafka::error_code::ErrorCode;
 use crate::limits::{
     PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
@@ -57,7 +57,8 @@ impl Shown {
 }
 
 /// The number, first offset and end of each partition that has records. The query may name one
-/// `partition`, and a `time` before which records don't count.
+/// `partition`, and a `time` before which records don't count. Partitions end before open
+/// transactions, unless `show` is `all`.
 pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut topic = visitor.topic(form)?;
     if let Some(only) = form.optional("partition")? {
@@ -72,10 +73,12 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let time = form.optional::<i64>("time")?.map(|time| time.max(0));
     let mut starts = time.map(|time| at_time(cluster, &topics, time)).unwrap_or_default();
     let mut ranges = Vec::new();
-    for (key, ends) in offsets(cluster, &topics) {
+    let ends = offsets(cluster, &topics);
+    let held = if committed_only(form) { held_back(cluster, &topics, &ends) } else { [].into() };
+    for (key, ends) in ends {
         let range = ends.and_then(|ends| {
             let start = starts.remove(&key).unwrap_or(Ok(Some(ends.earliest)))?;
-            Ok(start.unwrap_or(ends.latest)..ends.latest)
+            Ok(start.unwrap_or(ends.latest)..held.get(&key).copied().unwrap_or(ends.latest))
         });
         match range {
             Ok(range) if range.is_empty() => {}
@@ -83,7 +86,11 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             Err(why) => problem = Some(format!("partition {} is left out: {why}", key.1)),
         }
     }
-    Ok(json!({ "ranges": ranges, "problem": problem }))
+    Ok(json!({ "ranges": ranges, "heldBack": held.len(), "problem": problem }))
+}
+
+fn committed_only(form: &Form) -> bool {
+    form.text("show") != "all"
 }
 
 /// One step of a search. Of each of the `ranges`, it returns the first `limit` records whose key
@@ -103,9 +110,10 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (wanted, keeps_last) = (key_pattern(form.text("key"))?, form.text("keep") == "last");
     let topic = visitor.topic(form)?;
     let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
+    let (cluster, committed_only) = (&mut visitor.cluster, committed_only(form));
     for (partition, from, to) in ranges {
         let mut found = VecDeque::new();
-        let next = read(&mut visitor.cluster, &topic, partition, from..to, until, |record| {
+        let next = read(cluster, &topic, partition, from..to, committed_only, until, |record| {
             if wanted.as_ref().is_none_or(|it| it.is_match(record.key.unwrap_or_default())) {
                 found.drain(..usize::from(found.len() == limit));
                 found.push_back(Shown::new(record, PAGE_PREVIEW_BYTES));
@@ -128,7 +136,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (partition, offset) = (form.number("partition")?, form.number::<i64>("offset")?);
     let (topic, range) = (visitor.topic(form)?, offset..offset.saturating_add(1));
     let mut found = None;
-    read(&mut visitor.cluster, &topic, partition, range, Instant::now(), |record| {
+    read(&mut visitor.cluster, &topic, partition, range, false, Instant::now(), |record| {
         let field = |bytes| Field::new(bytes, PAGE_PREVIEW_BYTES);
         let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
         let shown = found.insert(json!(Shown::new(record, PAGE_FIELD_BYTES_MAX)));
@@ -167,13 +175,14 @@ fn read(
     topic: &MetadataResponseTopic,
     partition: i32,
     mut range: Range<i64>,
+    committed_only: bool,
     until: Instant,
     mut take: impl FnMut(&Record<'_>) -> bool,
 ) -> Result<i64> {
     let leader = leader(topic, partition)?;
     let (mut bytes, mut goes_on) = (PAGE_FETCH_BYTES_FIRST, true);
     while goes_on && !range.is_empty() {
-        let options = FetchOptions { wait: Duration::ZERO, bytes, committed_only: false };
+        let options = FetchOptions { wait: Duration::ZERO, bytes, committed_only };
         let from = [(partition, range.start)];
         let fetched = fetch(cluster.broker(leader)?, &name(topic), &from, options)?.pop();
         // A broker sends no partitions to a client that is over its quota.

@@ -58,6 +58,8 @@ export class Search {
   read = 0;
   /** Why a partition was given up. */
   problem = "";
+  /** How many partitions end early, before an open transaction. */
+  heldBack = 0;
   #lanes;
   #query;
   #sign;

@@ -13,6 +13,7 @@ const SEARCH_MS = 15_000;
 /** Beyond this number, the first rows make room for new ones. */
 const ROWS_MAX = 1000;
 const STARTS = { newest: "Newest", oldest: "Oldest", offset: "Offset", time: "Time" };
+const SHOWN = { "": "Committed", all: "Also open and aborted" };
 const HEADINGS = { Offset: "", Partition: "", Time: "", Key: "", Value: "", Size: "number" };
 
 function searchForm(query, search) {
@@ -32,6 +33,7 @@ function searchForm(query, search) {
       input("key", { type: "search", maxlength: 1024, autocapitalize: "none" }),
     ),
     field("Key is", select({ name: "keyAs" }, { text: "Text", hex: "Hex" }, query.keyAs)),
+    field("Transactions", select({ name: "show" }, SHOWN, query.show)),
     h("button", { class: "primary" }, "Search"),
   );
 
@@ -60,12 +62,12 @@ function keyInHex({ key = "", keyAs }) {
 }
 
 async function begin(query, signal) {
-  const { topic, partition = "", from = "newest" } = query;
+  const { topic, partition = "", from = "newest", show = "" } = query;
   const key = keyInHex(query);
   const since = from === "time" ? new Date(query.time).getTime() : "";
-  const { ranges, problem } = await get("ranges", { topic, partition, time: since }, signal);
+  const { ranges, ...notes } = await get("ranges", { topic, partition, time: since, show }, signal);
   if (from === "offset") for (const range of ranges) range[1] = Math.max(range[1], query.offset);
-  return Object.assign(new Search(ranges, { backward: from === "newest", key }), { problem });
+  return Object.assign(new Search(ranges, { backward: from === "newest", key }), notes);
 }
 
 function row(record, open) {
@@ -88,16 +90,20 @@ function row(record, open) {
 function summary(search, found) {
   const end = search.isDone ? "That is all." : `${plural(search.read, "offset")} read so far.`;
   const order = search.isOrdered || found < 2 ? "" : " They are in order within each partition.";
+  const held = search.heldBack
+    ? ` Open transactions hold back the newest records of ${plural(search.heldBack, "partition")}.`
+    : "";
   return found === 0 && search.isDone
-    ? "No records."
-    : `${plural(found, "record")}. ${end}${order}`;
+    ? `No records.${held}`
+    : `${plural(found, "record")}. ${end}${order}${held}`;
 }
 
 function results(query, signal) {
   const [body, alert, more] = [h("tbody"), alertBox(), button("More", load)];
   const status = h("span", { class: "muted", role: "status" }, "Searching…");
-  const ask = (step) => get("records", { topic: query.topic, ...step }, signal);
-  const open = (record) => openRecord(query.topic, record, signal);
+  const { topic, show = "" } = query;
+  const ask = (step) => get("records", { topic, show, ...step }, signal);
+  const open = (record) => openRecord(topic, record, signal);
   let [search, found] = [null, 0];
 
   async function fill() {

@@ -1,0 +1,100 @@
+//! Records about transactions and their markers, as `inspect --entries` shows them.
+
+use serde_json::{Value, json};
+
+use super::inspect::full_name;
+use crate::kafka::control_batch::Marker;
+use crate::kafka::record_batch::batches;
+use crate::metadata::Catalog;
+use crate::transactions::{Part, Phase, Record};
+
+/// The records of a run of transactions.
+pub fn records_to_json(data: &[u8], catalog: &Catalog) -> Value {
+    let told = Record::decode_all(data).map(|record| match record {
+        Ok(record) => record_to_json(&record, catalog),
+        Err(error) => json!({ "unreadable": error.to_string() }),
+    });
+    told.collect()
+}
+
+fn record_to_json(record: &Record, catalog: &Catalog) -> Value {
+    match record {
+        Record::Id { id, state } => json!({
+            "transactional_id": **id, "record": phase_name(state.phase), "number": state.number,
+            "producer_id": state.producer.id, "epoch": state.producer.epoch,
+            "groups": state.groups.iter().map(|group| group.0).collect::<Value>(),
+            "unconfirmed": state.unconfirmed.iter().map(|(group, _)| group.0).collect::<Value>(),
+        }),
+        Record::Added { id, parts } => {
+            let names = parts.iter().map(|part| match part {
+                Part::Partition(key) => full_name(catalog, *key),
+                Part::Offsets(group) => format!("offsets in group {group}"),
+            });
+            json!({ "transactional_id": **id, "record": "adds", "parts": names.collect::<Value>() })
+        }
+        Record::Expired { id } => json!({ "transactional_id": **id, "record": "expired" }),
+        Record::Opened(it) => json!({
+            "transactional_id": *it.id, "record": "opens here", "number": it.number,
+            "producer_id": it.producer.id, "epoch": it.producer.epoch, "home": it.home.0,
+        }),
+        Record::Ended { producer_id, commit } => json!({
+            "record": if *commit { "commits here" } else { "aborts here" },
+            "producer_id": producer_id,
+        }),
+    }
+}
+
+fn phase_name(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Empty => "empty",
+        Phase::Ongoing => "ongoing",
+        Phase::Committed => "committed",
+        Phase::Aborted => "aborted",
+    }
+}
+
+/// The markers in a run of record batches.
+pub fn markers_to_json(data: &[u8]) -> Value {
+    let markers = batches(data).filter_map(|(range, header)| {
+        let marker = Marker::read(&data[range])?;
+        Some(json!({
+            "offset": header.base_offset, "outcome": if marker.commit { "commit" } else { "abort" },
+            "producer_id": marker.producer_id, "epoch": marker.epoch,
+        }))
+    });
+    markers.collect()
+}
+
+/// The records of a run in one line.
+pub fn records_to_text(run: &Value) -> String {
+    items(&run["records"]).map(record_to_text).collect::<Vec<_>>().join("; ")
+}
+
+fn record_to_text(record: &Value) -> String {
+    let (what, producer) = (word(&record["record"]), &record["producer_id"]);
+    let Some(id) = record["transactional_id"].as_str() else {
+        return match record["unreadable"].as_str() {
+            Some(why) => format!("unreadable: {why}"),
+            None => format!("producer {producer} {what}"),
+        };
+    };
+    let details = match record["epoch"].as_i64() {
+        Some(epoch) => format!("(producer {producer}, epoch {epoch})"),
+        None => items(&record["parts"]).map(word).collect::<Vec<_>>().join(", "),
+    };
+    format!("transaction {id}: {what} {details}").trim_end().to_owned()
+}
+
+/// The markers of a run, each with a comma before it.
+pub fn markers_to_text(run: &Value) -> String {
+    let told = |it: &Value| format!(", {} marker at {}", word(&it["outcome"]), it["offset"]);
+    items(&run["markers"]).map(told).collect()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn word(value: &Value) -> &str {
+    value.as_str().unwrap_or("?")
+}

@@ -1,0 +1,181 @@
+//! The `hutong transaction describe` command.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use kafka_protocol::messages::ListTransactionsRequest;
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use serde_json::{Value, json};
+
+use super::ids;
+use super::partitions::{Open, open_in};
+use crate::cli::cluster::Cluster;
+use crate::cli::complain;
+use crate::cli::group::coordinator::Subject;
+use crate::cli::output::{Table, human_age, print, print_json, printable};
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Show transactions by their ids, or those that are open in a topic",
+    long_about = "Show transactions by their ids, or those that are open in a topic.\n\n\
+                  START OFFSET is the offset of the transaction's first record in a partition. \
+                  Consumers of committed records wait there until the transaction ends.\n\n\
+                  Examples:\n\n  \
+                  hutong transaction describe billing-1\n  \
+                  hutong transaction describe --topic orders --partition 3 --json"
+)]
+pub struct DescribeArgs {
+    /// The transactional ids
+    #[arg(value_name = "ID", required_unless_present = "topic",
+          conflicts_with_all = ["topic", "partition"],
+          value_parser = NonEmptyStringValueParser::new())]
+    ids: Vec<String>,
+    /// Show the transactions that are open in this topic
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Look only at this partition of the topic
+    #[arg(long, value_name = "NUMBER", requires = "topic")]
+    partition: Option<i32>,
+    /// Print JSON: an array with an object for each id, or for each row of a topic
+    #[arg(long)]
+    json: bool,
+}
+
+/// A transactional id and everything that is shown of it.
+struct Told {
+    coordinator: i32,
+    found: TransactionState,
+    /// The start offset in each partition. There is none before the first record.
+    starts: BTreeMap<(String, i32), Option<i64>>,
+}
+
+/// Shows a topic's transactions, or the ids in the order in which they were asked for. Fails at the
+/// end if one of them couldn't be described.
+pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
+    if let Some(topic) = &args.topic {
+        return show_topic(cluster, topic, args);
+    }
+    let (mut told, mut problem) = (Vec::new(), None);
+    for id in &args.ids {
+        match tell(cluster, id).with_context(|| format!("can't describe transaction {id}")) {
+            Ok(one) => told.push(one),
+            Err(error) => _ = problem.get_or_insert(error),
+        }
+    }
+    if args.json {
+        print_json(&told.iter().map(to_json).collect())?;
+    } else {
+        print(&told.iter().map(to_text).collect::<Vec<_>>().join("\n"))?;
+    }
+    problem.map_or(Ok(()), Err)
+}
+
+fn tell(cluster: &mut Cluster, id: &str) -> Result<Told> {
+    let found = ids::describe(cluster, id)?;
+    let mut starts = BTreeMap::new();
+    for topic in &found.topics {
+        let name = topic.topic.as_str();
+        starts.extend(topic.partitions.iter().map(|number| ((name.to_owned(), *number), None)));
+        // The rest is worth showing without a leader, or without the right to read the topic.
+        let open = open_in(cluster, name, &topic.partitions).unwrap_or_else(|error| {
+            complain(&format!("the start offsets in topic {name} are left out: {error:#}"));
+            Vec::new()
+        });
+        for it in open.iter().filter(|it| it.producer.producer_id == found.producer_id) {
+            let start = it.producer.current_txn_start_offset;
+            starts.insert((name.to_owned(), it.partition), Some(start));
+        }
+    }
+    Ok(Told { coordinator: Subject::Transaction(id).coordinator(cluster)?, found, starts })
+}
+
+fn to_text(Told { coordinator, found, starts }: &Told) -> String {
+    let mut text = format!(
+        "{}  {}{}  time-out {}  producer {}  epoch {}  coordinator {coordinator}\n",
+        printable(&found.transactional_id),
+        printable(&found.transaction_state),
+        ids::open_for(found).map_or(String::new(), |age| format!("  open for {}", human_age(age))),
+        human_age(Duration::from_millis(found.transaction_timeout_ms.max(0) as u64)),
+        *found.producer_id,
+        found.producer_epoch,
+    );
+    if !starts.is_empty() {
+        let mut table = Table::new(2, &["TOPIC", "PARTITION", "START OFFSET"]);
+        for ((topic, partition), start) in starts {
+            let start = start.map_or("-".to_owned(), |start| start.to_string());
+            table.row([printable(topic), partition.to_string(), start]);
+        }
+        text.push_str(&table.render());
+    }
+    text
+}
+
+fn to_json(Told { coordinator, found, starts }: &Told) -> Value {
+    let partitions = starts.iter().map(|((topic, partition), start)| {
+        json!({ "topic": topic, "partition": partition, "start_offset": start })
+    });
+    json!({
+        "transactional_id": found.transactional_id.as_str(),
+        "state": found.transaction_state.as_str(),
+        "began_at_ms": ids::began(found),
+        "open_ms": ids::open_for(found).map(|age| age.as_millis()),
+        "timeout_ms": found.transaction_timeout_ms,
+        "producer_id": *found.producer_id,
+        "epoch": found.producer_epoch,
+        "coordinator": coordinator,
+        "partitions": partitions.collect::<Value>(),
+    })
+}
+
+fn show_topic(cluster: &mut Cluster, topic: &str, args: &DescribeArgs) -> Result<()> {
+    let open = open_in(cluster, topic, args.partition.as_slice())
+        .with_context(|| format!("can't describe the transactions of topic {topic}"))?;
+    // A coordinator that is away may be just why a transaction stays open.
+    let names = ids_of_producers(cluster, &open).unwrap_or_else(|error| {
+        complain(&format!("the transactional ids are left out: {error:#}"));
+        BTreeMap::new()
+    });
+    if args.json {
+        let objects = open.iter().map(|Open { partition, producer, .. }| {
+            json!({
+                "topic": topic,
+                "partition": partition,
+                "start_offset": producer.current_txn_start_offset,
+                "transactional_id": names.get(&producer.producer_id.0),
+                "producer_id": *producer.producer_id,
+                "epoch": producer.producer_epoch,
+            })
+        });
+        return print_json(&objects.collect());
+    }
+    if open.is_empty() {
+        return print("no transaction is open there\n");
+    }
+    let headings = ["PARTITION", "START OFFSET", "TRANSACTIONAL ID", "PRODUCER", "EPOCH"];
+    let mut table = Table::new(0, &headings);
+    for Open { partition, producer, .. } in &open {
+        table.row([
+            partition.to_string(),
+            producer.current_txn_start_offset.to_string(),
+            names.get(&producer.producer_id.0).map_or("-".to_owned(), |id| printable(id)),
+            producer.producer_id.to_string(),
+            producer.producer_epoch.to_string(),
+        ]);
+    }
+    print(&table.render())
+}
+
+/// The transactional id of each producer id, as far as the user may know it.
+fn ids_of_producers(cluster: &mut Cluster, open: &[Open]) -> Result<BTreeMap<i64, String>> {
+    // An empty filter would list all ids.
+    if open.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let producers: BTreeSet<_> = open.iter().map(|it| it.producer.producer_id).collect();
+    let request =
+        ListTransactionsRequest::default().with_producer_id_filters(Vec::from_iter(producers));
+    Ok(ids::list(cluster, &request)?.into_iter().map(|(id, it)| (it.producer_id, id)).collect())
+}

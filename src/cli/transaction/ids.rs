@@ -1,0 +1,80 @@
+//! What coordinators know of transactional ids.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId,
+};
+
+use crate::cli::client::check;
+use crate::cli::cluster::{Cluster, text};
+use crate::cli::group::coordinator::{LOADING, Subject, patiently};
+use crate::cli::records::now_ms;
+use crate::kafka::error_code::ErrorCode;
+
+/// The state of a transaction that nobody has decided yet.
+pub const ONGOING: &str = "Ongoing";
+/// The states in which a transaction may hold consumers back.
+pub const OPEN_STATES: [&str; 4] = [ONGOING, "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+
+/// A transactional id in a broker's list.
+pub struct Listed {
+    pub coordinator: i32,
+    pub state: String,
+    pub producer_id: i64,
+}
+
+/// Asks every broker for the ids that pass the request's filters.
+pub fn list(
+    cluster: &mut Cluster,
+    request: &ListTransactionsRequest,
+) -> Result<BTreeMap<String, Listed>> {
+    let mut found = BTreeMap::new();
+    for broker in cluster.metadata(Some(&[]))?.brokers {
+        let coordinator = *broker.node_id;
+        let connection = cluster.broker(coordinator)?;
+        let answer = patiently(|| Ok(connection.send(request)?), |it| it.error_code == LOADING)?;
+        check(answer.error_code, None)
+            .with_context(|| format!("broker {coordinator} can't list its transactions"))?;
+        for it in answer.transaction_states {
+            let state = it.transaction_state.to_string();
+            let listed = Listed { coordinator, state, producer_id: *it.producer_id };
+            found.insert(it.transactional_id.to_string(), listed);
+        }
+    }
+    Ok(found)
+}
+
+/// The request that asks a coordinator about these ids.
+pub fn describe_request(ids: &[&str]) -> DescribeTransactionsRequest {
+    let ids = ids.iter().map(|id| TransactionalId(text(id)));
+    DescribeTransactionsRequest::default().with_transactional_ids(ids.collect())
+}
+
+/// Asks an id's coordinator about it. An unknown id is an error.
+pub fn describe(cluster: &mut Cluster, id: &str) -> Result<TransactionState> {
+    let mut answer = Subject::Transaction(id).ask(cluster, &describe_request(&[id]), |answer| {
+        answer.transaction_states.iter().map(|it| it.error_code).collect()
+    })?;
+    let found = answer.transaction_states.pop().context("the answer leaves it out")?;
+    ensure!(
+        ErrorCode(found.error_code) != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND,
+        "there is no such transactional id; 'hutong transaction list' shows those that exist"
+    );
+    check(found.error_code, None)?;
+    Ok(found)
+}
+
+/// When the open transaction began, in milliseconds since 1970. `None` if none is open.
+pub fn began(found: &TransactionState) -> Option<i64> {
+    let is_open = OPEN_STATES.contains(&found.transaction_state.as_str());
+    Some(found.transaction_start_time_ms).filter(|began| is_open && *began >= 0)
+}
+
+/// How long the transaction has been open, by this machine's clock.
+pub fn open_for(found: &TransactionState) -> Option<Duration> {
+    began(found).map(|began| Duration::from_millis((now_ms() - began).max(0) as u64))
+}

@@ -1,0 +1,67 @@
+//! The transactions that are open in partitions, as their leaders know them.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use kafka_protocol::messages::DescribeProducersRequest;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::describe_producers_response::ProducerState;
+
+use crate::cli::client::{check, code_of};
+use crate::cli::cluster::{Cluster, topic};
+use crate::cli::group::coordinator::patiently;
+use crate::cli::records::leaders::Leaders;
+use crate::kafka::error_code::ErrorCode;
+
+/// An answer has all producers of each partition, so a request names only so many.
+const PARTITIONS_PER_REQUEST: usize = 100;
+
+/// A producer's open transaction in one partition.
+pub struct Open {
+    pub partition: i32,
+    pub leader: i32,
+    pub producer: ProducerState,
+}
+
+/// The open transactions of a topic, by partition and start offset. An empty list of `partitions`
+/// stands for all.
+pub fn open_in(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<Vec<Open>> {
+    let has_moved = |asked: &Result<_>| {
+        asked.as_ref().err().and_then(code_of) == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    };
+    patiently(|| Ok(ask_leaders(cluster, name, partitions)), has_moved)?
+}
+
+fn ask_leaders(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<Vec<Open>> {
+    let leaders = Leaders::find(cluster, name, false)?
+        .context("the topic doesn't exist; 'hutong topic list' shows those that do")?;
+    let all: Vec<i32> = (0..leaders.count()).collect();
+    let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    for &partition in if partitions.is_empty() { &all } else { partitions } {
+        leaders.check_partition(partition)?;
+        by_leader.entry(leaders.of(partition)?).or_default().push(partition);
+    }
+    let mut found = Vec::new();
+    for (leader, led) in by_leader {
+        for some in led.chunks(PARTITIONS_PER_REQUEST) {
+            found.extend(ask_leader(cluster, leader, name, some)?);
+        }
+    }
+    found.sort_by_key(|it| (it.partition, it.producer.current_txn_start_offset));
+    Ok(found)
+}
+
+fn ask_leader(cluster: &mut Cluster, leader: i32, name: &str, led: &[i32]) -> Result<Vec<Open>> {
+    let asked = TopicRequest::default().with_name(topic(name)).with_partition_indexes(led.into());
+    let request = DescribeProducersRequest::default().with_topics(vec![asked]);
+    let answer = cluster.broker(leader)?.send(&request)?;
+    let mut found = Vec::new();
+    for told in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
+        let partition = told.partition_index;
+        check(told.error_code, told.error_message.as_ref())
+            .with_context(|| format!("partition {partition}"))?;
+        let open = told.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
+        found.extend(open.map(|producer| Open { partition, leader, producer }));
+    }
+    Ok(found)
+}

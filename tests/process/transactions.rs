@@ -1,0 +1,189 @@
+//! Tests transactions with the real process and librdkafka. `tools` tests what our own commands,
+//! the metrics and the page make of them.
+
+mod tools;
+
+use std::time::Duration;
+
+use futures_lite::future::block_on;
+use rdkafka::Message;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+
+use crate::broker::{Broker, Scratch, wait_until};
+use crate::console::{Tool, consume, produce, run};
+use crate::group_members::PATIENCE;
+use crate::records::{config, consumer, create_topic};
+use crate::released::{check, unpack};
+
+/// It has a partition on each of two shards. So one of them is away from any transaction's home.
+const TOPIC: &str = "t";
+const GROUP: &str = "readers";
+
+fn start(flags: &[&str]) -> (Broker, String) {
+    let broker = Broker::start(2, &[&["--segment-bytes", "32MiB"], flags].concat());
+    let at = broker.address();
+    create_topic(&at, TOPIC, 2);
+    (broker, at)
+}
+
+/// A transactional producer whose time-out never comes within a test.
+struct Writer(FutureProducer);
+
+impl Writer {
+    fn try_new(at: &str, id: &str) -> Result<Writer, KafkaError> {
+        let producer: FutureProducer = config(at)
+            .set("transactional.id", id)
+            .set("transaction.timeout.ms", "900000")
+            .set("message.timeout.ms", PATIENCE.as_millis().to_string())
+            .create()?;
+        // Left alone, librdkafka waits a second before it asks for the topic.
+        producer.client().fetch_metadata(Some(TOPIC), PATIENCE)?;
+        producer.init_transactions(PATIENCE)?;
+        Ok(Writer(producer))
+    }
+
+    fn new(at: &str, id: &str) -> Writer {
+        Writer::try_new(at, id).unwrap()
+    }
+
+    fn begin(&self, value: &str) -> &Writer {
+        self.0.begin_transaction().unwrap();
+        self.send(value)
+    }
+
+    /// Writes the value to both partitions.
+    fn send(&self, value: &str) -> &Writer {
+        let record = |number| FutureRecord::<(), _>::to(TOPIC).partition(number).payload(value);
+        for sent in [0, 1].map(|number| self.0.send_result(record(number)).unwrap()) {
+            block_on(sent).unwrap().unwrap();
+        }
+        self
+    }
+
+    /// Adds the group's offset of partition 0.
+    fn stage(&self, member: &BaseConsumer, offset: i64) -> &Writer {
+        let group = member.group_metadata().unwrap();
+        self.0.send_offsets_to_transaction(&place(offset), &group, PATIENCE).unwrap();
+        self
+    }
+
+    fn commit(&self) {
+        self.0.commit_transaction(PATIENCE).unwrap();
+    }
+
+    fn abort(&self) {
+        self.0.abort_transaction(PATIENCE).unwrap();
+    }
+
+    fn assert_fenced(&self) {
+        let error = self.0.commit_transaction(PATIENCE).unwrap_err();
+        assert_eq!(error.rdkafka_error_code(), Some(RDKafkaErrorCode::Fenced), "{error}");
+    }
+}
+
+fn place(offset: i64) -> TopicPartitionList {
+    let mut list = TopicPartitionList::new();
+    list.add_partition_offset(TOPIC, 0, Offset::Offset(offset)).unwrap();
+    list
+}
+
+fn member(at: &str) -> BaseConsumer {
+    config(at).set("group.id", GROUP).create().unwrap()
+}
+
+/// The group's offset of partition 0, once no transaction may change it.
+fn offset(member: &BaseConsumer) -> Offset {
+    member.committed_offsets(place(0), PATIENCE).unwrap().elements()[0].offset()
+}
+
+/// A consumer of committed records gets just these from each partition, up to the last of them.
+#[track_caller]
+fn assert_committed(at: &str, expected: &[&str]) {
+    for consumer in [0, 1].map(|partition| consumer(at, TOPIC, partition)) {
+        let mut read = Vec::new();
+        wait_until("the records come", PATIENCE, || {
+            if let Some(message) = consumer.poll(Duration::from_millis(100)) {
+                read.push(message.unwrap().payload_view::<str>().unwrap().unwrap().to_owned());
+            }
+            read.len() == expected.len()
+        });
+        assert_eq!(read, expected);
+    }
+}
+
+/// The command must fail with one line that has this part.
+#[track_caller]
+fn assert_refused(at: &str, line: &str, part: &str) {
+    let mut tool = Tool::start(at, line);
+    tool.ends_with(1);
+    let said = tool.said();
+    assert!(said.contains(part) && said.lines().count() == 1, "{line}: {said}");
+}
+
+#[test]
+fn records_and_offsets_count_if_committed_and_not_if_aborted_or_fenced() {
+    let (_broker, at) = &start(&[]);
+    let (old, member) = (Writer::new(at, "writer"), &member(at));
+    old.begin("first").stage(member, 1).commit();
+    assert_eq!(offset(member), Offset::Offset(1));
+    old.begin("aborted").stage(member, 2).abort();
+    assert_eq!(offset(member), Offset::Offset(1));
+    old.begin("fenced").stage(member, 3);
+    let new = Writer::new(at, "writer");
+    new.begin("last");
+    old.assert_fenced();
+    new.commit();
+    assert_eq!(offset(member), Offset::Offset(1));
+    assert_committed(at, &["first", "last"]);
+    assert_eq!(consume(at, "t -p 0 --uncommitted"), "first\naborted\nfenced\nlast\n");
+}
+
+#[test]
+fn open_transactions_outlive_a_kill_and_a_stop() {
+    let (broker, at) = &mut start(&[]);
+    let [kept, lost] = ["kept", "lost"].map(|id| Writer::new(at, id));
+    kept.begin("aborted").abort();
+    kept.begin("before").stage(&member(at), 7);
+    lost.begin("lost");
+    produce(at, "t -p 0", "plain\n");
+    produce(at, "t -p 1", "plain\n");
+    broker.kill();
+    broker.restart();
+    assert_eq!(consume(at, TOPIC), "");
+    kept.send("after").commit();
+
+    // This time the state comes from checkpoints, and not from the journals.
+    assert!(broker.stop().0.success());
+    broker.restart();
+    assert_committed(at, &["before"]);
+    assert_eq!(consume(at, TOPIC), "before\nbefore\n");
+    assert_eq!(offset(&member(at)), Offset::Offset(7));
+    Writer::new(at, "lost");
+    lost.assert_fenced();
+    assert_committed(at, &["before", "plain", "after"]);
+}
+
+#[test]
+fn a_node_of_ff60e78_offers_transactions_after_its_upgrade_and_not_before() {
+    let dir = Scratch::new();
+    unpack("ff60e78/lone.tar.zst", &dir.path.join("data"));
+    let mut broker = Broker::start_in(dir, 2, &["--no-pin"]);
+    let at = &broker.address();
+    create_topic(at, TOPIC, 2);
+    let refusal = Writer::try_new(at, "writer").err().expect("it is refused").to_string();
+    assert!(refusal.contains("hutong cluster upgrade"), "{refusal}");
+    assert_refused(at, "transaction describe writer", "hutong cluster upgrade");
+    assert_eq!(run(at, "transaction list"), "there are no transactions\n");
+
+    crate::page::browser::hutong(&broker, "cluster upgrade");
+    let writer = Writer::new(at, "writer");
+    writer.begin("aborted").abort();
+    writer.begin("committed").commit();
+    broker.kill();
+    broker.restart();
+    assert_committed(at, &["committed"]);
+    check(at, "ff60e78/lone.json.gz");
+}
