@@ -7,6 +7,7 @@ mod common;
 
 use common::{Broker, request_frame};
 use hutong::kafka::api::APIS;
+use hutong::model::release::Level;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
@@ -199,6 +200,7 @@ fn body(key: i16, version: i16, id: Uuid) -> Option<Vec<u8>> {
             request.include_fenced_brokers = version >= 2;
             encode!(request)
         }
+        24..=28 | 61 | 65 | 66 => transaction_body(key, version),
         68 | 69 => consumer_body(key, version),
         75 => {
             use describe_topic_partitions_request::TopicRequest;
@@ -206,6 +208,56 @@ fn body(key: i16, version: i16, id: Uuid) -> Option<Vec<u8>> {
                 ["there", "not-there"].map(|name| TopicRequest::default().with_name(topic(name)));
             encode!(DescribeTopicPartitionsRequest::default().with_topics(topics.to_vec()))
         }
+        _ => None,
+    }
+}
+
+/// Requests about a transaction that doesn't exist. `tests/access` sends each version about one
+/// that does.
+fn transaction_body(key: i16, version: i16) -> Option<Vec<u8>> {
+    use add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+    use describe_producers_request::TopicRequest;
+    use txn_offset_commit_request::TxnOffsetCommitRequestTopic;
+    use write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+    macro_rules! encode {
+        ($request:expr) => {
+            Some(request_frame(key, version, &$request))
+        };
+    }
+    let (id, group) = (TransactionalId(text("no-id")), GroupId(text("group")));
+    let names = ["there", "not-there"].map(topic);
+    match key {
+        24 => {
+            let part = AddPartitionsToTxnTopic::default().with_partitions(vec![0, 7]);
+            let topics = names.map(|name| part.clone().with_name(name)).to_vec();
+            let request = AddPartitionsToTxnRequest::default().with_v3_and_below_topics(topics);
+            encode!(request.with_v3_and_below_transactional_id(id))
+        }
+        25 => encode!(
+            AddOffsetsToTxnRequest::default().with_transactional_id(id).with_group_id(group)
+        ),
+        26 => encode!(EndTxnRequest::default().with_transactional_id(id)),
+        27 => {
+            let part = WritableTxnMarkerTopic::default().with_partition_indexes(vec![0, 7]);
+            let topics = names.map(|name| part.clone().with_name(name)).to_vec();
+            let abort = WritableTxnMarker::default().with_topics(topics);
+            let markers = vec![abort.clone().with_transaction_result(true), abort];
+            encode!(WriteTxnMarkersRequest::default().with_markers(markers))
+        }
+        28 => {
+            let part =
+                TxnOffsetCommitRequestTopic::default().with_partitions(vec![Default::default()]);
+            let topics = names.map(|name| part.clone().with_name(name)).to_vec();
+            let request = TxnOffsetCommitRequest::default().with_topics(topics);
+            encode!(request.with_transactional_id(id).with_group_id(group))
+        }
+        61 => {
+            let part = TopicRequest::default().with_partition_indexes(vec![0, 7]);
+            let topics = names.map(|name| part.clone().with_name(name)).to_vec();
+            encode!(DescribeProducersRequest::default().with_topics(topics))
+        }
+        65 => encode!(DescribeTransactionsRequest::default().with_transactional_ids(vec![id])),
+        66 => encode!(ListTransactionsRequest::default().with_state_filters(vec![text("None")])),
         _ => None,
     }
 }
@@ -351,7 +403,12 @@ fn offset_fetch(version: i16) -> OffsetFetchRequest {
 
 #[test]
 fn every_version_of_every_api_is_answered() {
-    let mut broker = Broker::start();
+    // At the first level, some APIs are only refused.
+    ask_everything(Broker::start_at(Level(1)));
+    ask_everything(Broker::start());
+}
+
+fn ask_everything(mut broker: Broker) {
     broker.create_topic("there", 1);
     let id = broker.topic_id("there");
     for api in APIS.iter().filter(|api| api.key != 0) {

@@ -9,6 +9,7 @@ mod kafka_decode;
 mod pending_responses_ops;
 mod record_lookup;
 mod sasl_messages;
+mod transaction_records;
 
 pub use group_records::group_records;
 pub use journal_recover::journal_recover;
@@ -16,6 +17,7 @@ pub use kafka_decode::kafka_decode;
 pub use pending_responses_ops::pending_responses_ops;
 pub use record_lookup::record_lookup;
 pub use sasl_messages::sasl_messages;
+pub use transaction_records::transaction_records;
 
 /// Takes numbers off the front of an input. An input that has ended goes on with zeros.
 pub(crate) struct Numbers<'a>(pub &'a [u8]);

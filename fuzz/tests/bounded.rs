@@ -101,6 +101,11 @@ fn group_records() {
 }
 
 #[test]
+fn transaction_records() {
+    fuzz(hutong_fuzz::transaction_records, &seeds::transactions(), 20_000, 200);
+}
+
+#[test]
 fn sasl_messages() {
     fuzz(hutong_fuzz::sasl_messages, &seeds::sasl(), 20_000, 100);
 }

@@ -15,8 +15,9 @@ use crate::manage::*;
 use crate::node::{Node, decode, errors, frame, with_length};
 use crate::requests::*;
 use crate::sasl::{PASSWORD, SHA_256, delete_user, handshake, put_user, token};
+use crate::transactions::{REFUND, Transactor, describe_transaction};
 
-// All names of topics and groups have six letters, so that one can replace another in a frame.
+// All names have six letters, so that one can replace another in a frame.
 const T: &str = "orders";
 /// A group with a committed offset and no members.
 const G: &str = "ledger";
@@ -38,6 +39,8 @@ struct Case {
     tolerated: i16,
     /// The error of a denial, if the kind of the resource doesn't say it.
     denial: Option<i16>,
+    /// Another operation on the same resource that would do as well.
+    or: Option<i8>,
 }
 
 fn case<R: Request<Response: Debug>>(version: i16, rights: &[Right], request: R) -> Case {
@@ -48,6 +51,7 @@ fn case<R: Request<Response: Debug>>(version: i16, rights: &[Right], request: R)
         print: |version, answer| format!("{:?}", decode::<R::Response>(version, answer)),
         tolerated: 0,
         denial: None,
+        or: None,
     }
 }
 
@@ -161,6 +165,34 @@ fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
     })
 }
 
+/// The requests that name a transactional id, or ask about transactions.
+fn transaction_cases(api: &str, v: i16, open: Transactor) -> Vec<Case> {
+    let (write, describe) = ((WRITE, Transaction(REFUND)), (DESCRIBE, Transaction(REFUND)));
+    let (write_topic, read_topic, read_group) =
+        ((WRITE, Topic(T)), (READ, Topic(T)), (READ, Group(G)));
+    vec![match api {
+        "FindCoordinator" if v > 0 => {
+            case(v, &[describe], find_coordinator(v, REFUND).with_key_type(1))
+        }
+        "InitProducerId" => case(v, &[write], Transactor::init(REFUND)),
+        "Produce" => case(v, &[write, write_topic], open.produce(T, 1)),
+        "AddPartitionsToTxn" => case(v, &[write, write_topic], open.add_partitions(&[T])),
+        "AddOffsetsToTxn" => case(v, &[write, read_group], open.add_offsets(G)),
+        "TxnOffsetCommit" => case(v, &[write, read_group, read_topic], open.stage(G, &[T])),
+        "EndTxn" => case(v, &[write], open.commit()),
+        "WriteTxnMarkers" => {
+            let either = |right| case(v, &[(right, Cluster)], open.abort_marker(T));
+            let cases = [(ALTER, CLUSTER_ACTION), (CLUSTER_ACTION, ALTER)];
+            return cases.map(|(right, other)| Case { or: Some(other), ..either(right) }).into();
+        }
+        "DescribeProducers" => case(v, &[read_topic], describe_producers(&[T])),
+        "DescribeTransactions" => case(v, &[describe], describe_transaction()),
+        // It leaves out what is forbidden, which `transactions` tests.
+        "ListTransactions" => case(v, &[], ListTransactionsRequest::default()),
+        _ => return Vec::new(),
+    }]
+}
+
 fn find_coordinator(version: i16, key: &str) -> FindCoordinatorRequest {
     match version {
         4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![text(key)]),
@@ -232,10 +264,7 @@ fn cluster_case(api: &str, v: i16) -> Option<Case> {
 fn cases(api: &str, version: i16, id: Uuid) -> Vec<Case> {
     let single = group_case(api, version, id).or_else(|| cluster_case(api, version));
     let several = topic_cases(api, version, id).or_else(|| config_cases(api, version));
-    let all = single.map(|case| vec![case]).or(several);
-    all.unwrap_or_else(|| {
-        panic!("{api} is offered, and this table doesn't say which rights it needs")
-    })
+    single.map(|case| vec![case]).or(several).unwrap_or_default()
 }
 
 /// A node with one of everything that a denial could change or give away.
@@ -268,7 +297,7 @@ fn check_denied(node: &mut Node, case: &Case, user: &str, on: On) -> Result<(), 
     if codes != Vec::from_iter(Some(case.denial.unwrap_or(code)).filter(|code| *code != 0)) {
         return Err(format!("the errors are {codes:?}: {answer}"));
     }
-    for secret in [T, G, MODERN, "hidden", "keeper", "/data", "xxxx"] {
+    for secret in [T, G, MODERN, REFUND, "hidden", "keeper", "/data", "xxxx"] {
         if answer.contains(secret) && swap(&case.frame, secret.as_bytes(), b"").is_none() {
             return Err(format!("the denial tells {secret}: {answer}"));
         }
@@ -290,6 +319,9 @@ fn check(node: &mut Node, case: &Case) -> Result<(), String> {
         // One user has no right on the resource. The other has all but the needed one.
         let users = [format!("lacking-{number}"), format!("barred-{number}")];
         node.grant(&[allow(&users[1], ALL, on), deny(&users[1], operation, on)]);
+        if let Some(other) = case.or {
+            node.grant(&[deny(&users[1], other, on)]);
+        }
         for user in &users {
             for other in case.rights.iter().filter(|right| right.1 != on) {
                 node.grant(&[allow(user, other.0, other.1)]);
@@ -308,35 +340,26 @@ fn check(node: &mut Node, case: &Case) -> Result<(), String> {
 #[test]
 fn each_version_of_each_api_needs_exactly_its_rights() {
     let keeper = put_user("keeper", SHA_256, PASSWORD);
-    // The seed makes the id the same on each node.
+    // The seed makes the ids the same on each node.
     let id = furnished(&keeper).topic_id(T);
+    let open = Transactor::begin(&mut furnished(&keeper), &[T], G);
     let mut wrong = Vec::new();
     for api in APIS {
         for version in api.accepted_min..=api.max {
-            for case in cases(api.name, version, id) {
-                if let Err(why) = check(&mut furnished(&keeper), &case) {
+            let plain = cases(api.name, version, id).into_iter().map(|case| (case, false));
+            let others = transaction_cases(api.name, version, open).into_iter();
+            let all: Vec<_> = plain.chain(others.map(|case| (case, true))).collect();
+            assert!(!all.is_empty(), "this table doesn't say which rights {} needs", api.name);
+            for (case, in_transaction) in all {
+                let node = &mut furnished(&keeper);
+                if in_transaction {
+                    Transactor::begin(node, &[T], G);
+                }
+                if let Err(why) = check(node, &case) {
                     wrong.push(format!("{} {version} {:?}: {why}", api.name, case.rights));
                 }
             }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-/// Hutong has no transactions. With the right, a client gets the same refusal as a super user.
-#[test]
-fn a_transactional_id_needs_a_right_of_its_own() {
-    let (on, id) = (Transaction("refund"), Some(text::<TransactionalId>("refund")));
-    for case in [
-        case(11, &[(WRITE, on)], produce(&[T], 10).with_transactional_id(id.clone())),
-        case(5, &[(WRITE, on)], InitProducerIdRequest::default().with_transactional_id(id)),
-        case(3, &[(DESCRIBE, on)], find_coordinator(3, "refund").with_key_type(1)),
-        case(6, &[(DESCRIBE, on)], find_coordinator(6, "refund").with_key_type(1)),
-    ] {
-        let node = &mut furnished(&put_user("keeper", SHA_256, PASSWORD));
-        node.grant(&[Topic("*"), Group("*"), Cluster].map(|on| allow("ann", ALL, on)));
-        assert_eq!(check_denied(node, &case, "ann", on), Ok(()));
-        node.grant(&[allow("ann", case.rights[0].0, on)]);
-        assert_eq!(case.ask(node, "ann", &case.frame), case.ask(node, "root", &case.frame));
-    }
 }

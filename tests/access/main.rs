@@ -23,6 +23,7 @@ mod quotas;
 mod restarts;
 mod sessions;
 mod topics;
+mod transactions;
 mod users;
 
 /// Kafka's error codes. They are repeated here, so that a wrong number in the broker shows.

@@ -383,7 +383,7 @@ pub fn decode<M: Decodable + HeaderVersion>(version: i16, mut answer: Bytes) -> 
 
 /// The error codes other than 0 anywhere in a response, in their order.
 pub fn errors(response: &dyn Debug) -> Vec<i16> {
-    let printed = format!("{response:?}");
+    let printed = format!("{response:?}").replace("partition_error_code", "error_code");
     let code = |rest: &str| rest.split([',', ' ']).next().unwrap().parse().unwrap();
     printed.split(" error_code: ").skip(1).map(code).filter(|code| *code != 0).collect()
 }

@@ -9,7 +9,7 @@ pub fn text<T: From<StrBytes>>(text: &str) -> T {
     StrBytes::from_string(text.into()).into()
 }
 
-fn each<T>(topics: &[&str], part: impl Fn(TopicName) -> T) -> Vec<T> {
+pub fn each<T>(topics: &[&str], part: impl Fn(TopicName) -> T) -> Vec<T> {
     topics.iter().map(|name| part(text(name))).collect()
 }
 
@@ -61,6 +61,12 @@ pub fn metadata(topics: &[&str]) -> MetadataRequest {
 pub fn describe_partitions(topics: &[&str]) -> DescribeTopicPartitionsRequest {
     let topic = |name| describe_topic_partitions_request::TopicRequest::default().with_name(name);
     DescribeTopicPartitionsRequest::default().with_topics(each(topics, topic))
+}
+
+pub fn describe_producers(topics: &[&str]) -> DescribeProducersRequest {
+    let topic = describe_producers_request::TopicRequest::default().with_partition_indexes(vec![0]);
+    let topics = each(topics, |name| topic.clone().with_name(name));
+    DescribeProducersRequest::default().with_topics(topics)
 }
 
 pub fn create_topics(topics: &[&str], partitions: i32) -> CreateTopicsRequest {

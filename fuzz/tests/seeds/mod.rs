@@ -33,6 +33,16 @@ pub fn requests() -> Vec<Vec<u8>> {
         21 messages::DeleteRecordsRequest::default(),
         22 messages::InitProducerIdRequest::default(),
         23 messages::OffsetForLeaderEpochRequest::default(),
+        24 messages::AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_topics(vec![Default::default()]),
+        25 messages::AddOffsetsToTxnRequest::default(),
+        26 messages::EndTxnRequest::default(),
+        27 messages::WriteTxnMarkersRequest::default().with_markers(vec![Default::default()]),
+        28 messages::TxnOffsetCommitRequest::default().with_topics(vec![Default::default()]),
+        61 messages::DescribeProducersRequest::default().with_topics(vec![Default::default()]),
+        65 messages::DescribeTransactionsRequest::default()
+            .with_transactional_ids(vec![Default::default()]),
+        66 messages::ListTransactionsRequest::default().with_producer_id_filters(vec![7.into()]),
         32 messages::DescribeConfigsRequest::default(),
         33 messages::AlterConfigsRequest::default(),
         35 messages::DescribeLogDirsRequest::default(),
@@ -232,7 +242,13 @@ pub fn groups() -> Vec<Vec<u8>> {
     let key = PartitionKey(1);
     let state = ClassicState { generation: 3, members: vec![member], ..ClassicState::default() };
     let all = [
-        Record::OffsetsCommitted { group: group(), offsets: vec![(key, offset)] },
+        Record::OffsetsCommitted { group: group(), offsets: vec![(key, offset.clone())] },
+        Record::OffsetsStaged {
+            group: group(),
+            producer_id: 7,
+            number: 1,
+            offsets: vec![(key, offset)],
+        },
         Record::Classic { group: group(), state },
         Record::Modern { group: group(), records },
         Record::Modern { group: group(), records: vec![ModernRecord::MemberGone { id }] },
@@ -254,5 +270,37 @@ pub fn groups() -> Vec<Vec<u8>> {
         b"\0\x02\0\0\0\x01\0\x01t\0\0\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x03\0\0\0\x05".to_vec(),
     );
     seeds.push(b"\0\x01\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x03\xff\xff\xff\xff".to_vec());
+    seeds
+}
+
+/// The records of one transaction, a marker, and a message of each kind.
+pub fn transactions() -> Vec<Vec<u8>> {
+    use hutong::kafka::control_batch::Marker;
+    use hutong::model::ids::{GroupId, PartitionKey};
+    use hutong::model::time::Wallclock;
+    use hutong::transactions::{Envelope, Opened, Part, Producer, Record};
+
+    let (id, producer) = (|| "".into(), Producer { id: 0, epoch: 1 });
+    let (home, since) = (GroupId(1), Wallclock(1000));
+    // Zeros are a valid value of nearly every field, so a kind and zeros make a whole item.
+    let with_kind = |before: usize, kind: u8| [vec![0; before], vec![kind], vec![0; 64]].concat();
+    let state = Record::decode_all(&with_kind(0, 1)).next().unwrap().unwrap();
+    let parts = vec![Part::Partition(PartitionKey(1)), Part::Offsets(home)];
+    let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
+    for record in [
+        state,
+        Record::Added { id: id(), parts },
+        Record::Opened(Opened { id: id(), home, producer, number: 1, since, timeout_ms: 9 }),
+        Record::Ended { producer_id: 0, commit: true },
+        Record::Expired { id: id() },
+    ] {
+        record.encode(&mut bytes);
+        seeds.push(bytes.clone());
+    }
+    let is_head = |at: &usize| Envelope::decode_all(&with_kind(*at, 1)).any(|it| it.is_ok());
+    let head = (0..64).find(is_head).expect("the kind of a message follows its head");
+    seeds.extend((1..=8).map(|kind| with_kind(head, kind)));
+    let marker = Marker { producer_id: 0, epoch: 1, commit: true, coordinator_epoch: 2 };
+    seeds.push(marker.encode(1000).to_vec());
     seeds
 }
