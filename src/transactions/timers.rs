@@ -41,11 +41,13 @@ pub(super) struct Clock {
     /// The time that had passed before this leader's term.
     earlier_ms: i64,
     timer: Time,
+    /// The number of the last outcome that was owed when the timer last ran.
+    owed_then: u64,
 }
 
 impl Clock {
     pub(super) fn new(now: Time) -> Clock {
-        Clock { started: now, earlier_ms: 0, timer: Time::NEVER }
+        Clock { started: now, earlier_ms: 0, timer: Time::NEVER, owed_then: 0 }
     }
 
     pub(super) fn restart(&mut self, now: Time) {
@@ -80,6 +82,7 @@ impl Leader {
         live.parts.extend(&stored.parts);
         self.parts += live.parts.len();
         let state = &mut live.state;
+        live.clock.owed_then = state.number;
         // If the clock was set back, each new leader would otherwise give the whole time again.
         live.has_news = state.since > now.wallclock;
         state.since = state.since.min(now.wallclock);
@@ -124,7 +127,11 @@ impl Leader {
         live.waiters.retain(|waiter| waiter.until > now);
         let (is_open, owes) = (live.state.phase == Phase::Ongoing, live.state.unconfirmed.len());
         let is_durable = self.outbox.is_applied(live.recorded);
-        for (to, outcome) in &live.state.unconfirmed {
+        // The timer may run just after a decision. An outcome that is on its way isn't repeated.
+        let newest = live.state.unconfirmed.last().map_or(0, |(_, outcome)| outcome.number);
+        let owed_then = std::mem::replace(&mut live.clock.owed_then, newest);
+        let old = if live.clock.started.after_ms(REPEAT_MS) <= now { newest } else { owed_then };
+        for (to, outcome) in live.state.unconfirmed.iter().filter(|(_, it)| it.number <= old) {
             let message = Message::Outcome { number: outcome.number, commit: outcome.commit };
             if is_durable {
                 self.outbox.send(*to, &id, outcome.producer, message);
