@@ -416,7 +416,7 @@ impl<P: Page> PartitionReader<P> {
             .map_or(records.len(), |(range, _)| range.start)
     }
 
-    /// How many bytes of complete batches before the end fit into `room`, and the offset after them.
+    /// How many bytes of whole batches before the end fit into `room`, and the offset after them.
     fn whole_batches(&self, records: &[u8], room: usize) -> (usize, Offset) {
         let mut end = 0;
         let mut next = self.next;
