@@ -48,7 +48,7 @@ impl Layout {
     /// The same with another configuration.
     pub fn start_with(self, change: impl Fn(&mut ShardConfig)) -> Cluster {
         let nodes = |count, groups| {
-            Cluster::start_with(count, |_, config| {
+            Cluster::boot(count, |_, config| {
                 config.groups = groups;
                 change(config);
             })
@@ -56,10 +56,11 @@ impl Layout {
         let mut cluster = match self {
             Layout::OneGroup => nodes(1, 1),
             Layout::OneShard => nodes(1, 3),
-            Layout::Shards => Cluster::start_shards(3, &change),
+            Layout::Shards => Cluster::boot_shards(3, &change),
             Layout::Replicated => nodes(3, 1),
             Layout::Nodes => nodes(3, 3),
         };
+        cluster.wait_for_preferred_leaders();
         cluster.create_topic_at(0, "t", 3);
         cluster.run_ms(10);
         cluster
@@ -129,6 +130,19 @@ impl Cluster {
     pub fn restart_all(&mut self) {
         (0..self.node_count()).for_each(|node| self.kill(node));
         (0..self.node_count()).for_each(|node| self.restart(node));
-        self.run_ms(if self.config_of(0).formed.len() == 1 { 100 } else { 5000 });
+        self.wait_for_preferred_leaders();
+    }
+
+    /// Waits until the nodes lead the groups in turn, as a new cluster prefers, or for 5 seconds.
+    fn wait_for_preferred_leaders(&mut self) {
+        let (until, count) = (self.now_ms() + 5000, self.node_count());
+        for group in 0..self.config_of(0).groups {
+            while self.leader_of_group(GroupId(group)) != group as usize % count
+                && self.now_ms() < until
+            {
+                self.run_ms(10);
+            }
+        }
+        self.run_ms(100);
     }
 }

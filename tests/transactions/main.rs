@@ -4,12 +4,25 @@
 //! group with records or offsets of a transaction. A test named `trap_…` shows that a mistake
 //! which brokers are known to make isn't made here.
 
+mod bad_input;
 mod calls;
+mod deaths;
+mod epochs;
+mod faults;
+mod late;
 mod layouts;
+mod model;
+mod operators;
+mod outcomes;
+mod placement;
 mod producer;
 mod reader;
 mod reading;
 #[path = "../cluster/rig/mod.rs"]
 #[allow(dead_code, reason = "the tests of clusters use more of it")]
 mod rig;
+mod sequences;
 mod settled;
+mod storage;
+mod tables;
+mod time_outs;

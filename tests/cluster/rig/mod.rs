@@ -2,7 +2,7 @@
 //! controls the time.
 //!
 //! A "node" of the rig is one shard with its disks. Usually that is a whole node of the cluster.
-//! After [`Cluster::start_shards`], they are the shards of a lone node.
+//! After [`Cluster::boot_shards`], they are the shards of a lone node.
 
 pub mod clients;
 #[path = "../../common/disk.rs"]

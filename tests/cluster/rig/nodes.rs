@@ -20,6 +20,14 @@ impl Cluster {
     }
 
     pub fn start_with(count: usize, change: impl Fn(usize, &mut ShardConfig)) -> Cluster {
+        let mut cluster = Cluster::boot(count, change);
+        // After this time, each group is led by its preferred leader.
+        cluster.run_ms(5000);
+        cluster
+    }
+
+    /// Starts nodes, and lets no time pass.
+    pub fn boot(count: usize, change: impl Fn(usize, &mut ShardConfig)) -> Cluster {
         let addresses: Vec<NodeAddress> = (0..count)
             .map(|node| NodeAddress {
                 node: NodeId(node as u32),
@@ -71,14 +79,12 @@ impl Cluster {
             hung_up: Vec::new(),
         };
         (0..count).for_each(|node| cluster.restart(node));
-        // After this time, each group is led by its preferred leader.
-        cluster.run_ms(5000);
         cluster
     }
 
-    /// Starts a lone node with a group on each of its shards. They must be killed together.
-    pub fn start_shards(shards: u16, change: impl Fn(&mut ShardConfig)) -> Cluster {
-        Cluster::start_with(shards.into(), |shard, config| {
+    /// The same for a lone node with a group on each of its shards. They must be killed together.
+    pub fn boot_shards(shards: u16, change: impl Fn(&mut ShardConfig)) -> Cluster {
+        Cluster::boot(shards.into(), |shard, config| {
             (config.node, config.shard) = (NodeId(0), ShardId(shard as u16));
             (config.shards, config.groups) = (shards, shards.into());
             (config.directory, config.endpoints) = (1, Endpoints::unnamed("0", 9092));

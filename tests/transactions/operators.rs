@@ -1,0 +1,189 @@
+//! Tests the requests by which operators find transactions and abort them.
+
+use hutong::kafka::error_code::ErrorCode;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::describe_producers_response::ProducerState;
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use kafka_protocol::messages::{
+    DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest,
+    WriteTxnMarkersRequest,
+};
+
+use crate::calls::{text, unless};
+use crate::faults::{HOME, MEMBER};
+use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, Partition, in_each};
+use crate::producer::{Producer, Protocol};
+use crate::reader::{ABORT, COMMIT};
+use crate::rig::Cluster;
+
+impl Cluster {
+    /// What the home says about a transactional id.
+    pub fn describe(&mut self, id: &str) -> TransactionState {
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id)]);
+        let node = self.coordinator_of(id);
+        self.call(node, 0, &request).transaction_states.remove(0)
+    }
+
+    /// The state of a producer's transactional id, by Kafka's name.
+    pub fn state_of(&mut self, producer: &Producer) -> String {
+        self.describe(&producer.name).transaction_state.to_string()
+    }
+
+    /// Asks a partition's leader for a marker, as `kafka-transactions.sh abort` does.
+    pub fn write_marker(
+        &mut self,
+        of: &Producer,
+        to: Partition,
+        commit: bool,
+    ) -> Result<(), ErrorCode> {
+        let node = self.leader_of(to);
+        let answer = self.call(node, 1, &marker_request(of, to, commit));
+        unless(answer.markers[0].topics[0].partitions[0].error_code, ())
+    }
+
+    fn producers(&mut self, node: usize, of: Partition) -> Result<Vec<ProducerState>, ErrorCode> {
+        let topic =
+            TopicRequest::default().with_name(text(of.0)).with_partition_indexes(vec![of.1]);
+        let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+        let partition = self.call(node, 0, &request).topics.remove(0).partitions.remove(0);
+        unless(partition.error_code, partition.active_producers)
+    }
+
+    /// The ids that all brokers list together, sorted.
+    fn list(&mut self, request: ListTransactionsRequest) -> Vec<String> {
+        let answers = (0..self.node_count()).map(|node| self.call(node, 2, &request));
+        let states =
+            answers.flat_map(|it| unless(it.error_code, it.transaction_states).expect("a list"));
+        let mut ids: Vec<_> = states.map(|state| state.transactional_id.to_string()).collect();
+        ids.sort();
+        ids
+    }
+}
+
+fn marker_request(of: &Producer, to: Partition, commit: bool) -> WriteTxnMarkersRequest {
+    let topic = WritableTxnMarkerTopic::default().with_name(text(to.0));
+    let marker = WritableTxnMarker::default()
+        .with_producer_id(of.id.into())
+        .with_producer_epoch(of.epoch)
+        .with_transaction_result(commit)
+        .with_topics(vec![topic.with_partition_indexes(vec![to.1])]);
+    WriteTxnMarkersRequest::default().with_markers(vec![marker])
+}
+
+/// Kafka's tool calls a transaction hanging if the home doesn't name its partition.
+#[test]
+fn a_description_has_the_producer_the_times_and_the_partitions() {
+    in_each(&[Layout::OneGroup, Layout::Shards], |cluster, mut producer| {
+        assert_eq!(cluster.describe(&producer.name).transaction_start_time_ms, -1);
+        let began = cluster.clocks().wallclock.0;
+        for to in [NEAR, FAR] {
+            producer.send(cluster, to, "a");
+            cluster.run_ms(100);
+        }
+        let mut told = cluster.describe(&producer.name);
+        assert_eq!((told.producer_id.0, told.producer_epoch), (producer.id, producer.epoch));
+        assert_eq!((&*told.transaction_state, told.transaction_timeout_ms), ("Ongoing", 60_000));
+        assert!((began..began + 20).contains(&told.transaction_start_time_ms));
+        told.topics[0].partitions.sort_unstable();
+        assert_eq!(
+            (told.topics[0].topic.as_str(), &*told.topics[0].partitions),
+            ("t", &[1, 2][..])
+        );
+        producer.commit(cluster);
+        assert_eq!(cluster.describe(&producer.name).topics, []);
+        assert_eq!(cluster.describe("nobody").error_code, ErrorCode::TRANSACTIONAL_ID_NOT_FOUND.0);
+    });
+}
+
+#[test]
+fn the_brokers_together_list_each_id_once_and_apply_all_filters() {
+    for layout in [Layout::OneShard, Layout::Nodes] {
+        let cluster = &mut layout.start();
+        let names = ["done", "idle", "open-long", "open-short"];
+        let [mut done, idle, mut long, mut short] =
+            names.map(|name| Producer::start_as(cluster, name, Protocol::V2));
+        long.send(cluster, FAR, "a");
+        cluster.run_ms(1000);
+        short.send(cluster, FAR, "a");
+        done.send(cluster, FAR, "a");
+        done.commit(cluster);
+        let all = ListTransactionsRequest::default;
+        let in_state = |state| all().with_state_filters(vec![text(state)]);
+        let like = |pattern| all().with_transactional_id_pattern(Some(text(pattern)));
+        assert_eq!(cluster.list(all()), names);
+        assert_eq!(cluster.list(in_state("Ongoing")), names[2..]);
+        assert_eq!(cluster.list(in_state("Ongoing").with_duration_filter(500)), ["open-long"]);
+        assert_eq!(cluster.list(all().with_producer_id_filters(vec![idle.id.into()])), ["idle"]);
+        assert_eq!(cluster.list(like("open-.*")), names[2..]);
+        assert_eq!(cluster.list(like("")), names);
+        assert!(cluster.list(like("open")).is_empty(), "a pattern is for the whole id");
+        assert!(cluster.list(in_state("Asleep")).is_empty());
+        assert_eq!(cluster.call(0, 0, &in_state("Asleep")).unknown_state_filters.len(), 1);
+        assert!(cluster.call(0, 0, &in_state("PrepareAbort")).unknown_state_filters.is_empty());
+        assert_eq!(
+            cluster.call(0, 2, &like("(")).error_code,
+            ErrorCode::INVALID_REGULAR_EXPRESSION.0
+        );
+    }
+}
+
+#[test]
+fn a_partition_tells_where_the_open_transaction_of_each_producer_begins() {
+    in_each(&[Layout::Shards], |cluster, mut producer| {
+        let mut other = Producer::start_as(cluster, "other", producer.protocol);
+        other.send(cluster, FAR, "a");
+        assert_eq!(["b", "c"].map(|value| producer.send(cluster, FAR, value)), [1, 2]);
+        other.commit(cluster);
+        let states = cluster.producers(MEMBER, FAR).expect("it leads");
+        let told = [&producer, &other].map(|producer| {
+            let state = states.iter().find(|it| it.producer_id.0 == producer.id).expect("listed");
+            (state.last_sequence, state.current_txn_start_offset)
+        });
+        assert_eq!(told, [(1, 1), (0, -1)]);
+        assert_eq!(cluster.producers(HOME, NEAR), Ok(vec![]));
+        assert_eq!(cluster.producers(HOME, FAR), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+        for unknown in [("t", 3), ("t", -1), ("unknown", 0)] {
+            assert_eq!(
+                cluster.producers(HOME, unknown),
+                Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            );
+        }
+    });
+}
+
+#[test]
+fn an_operators_marker_aborts_the_whole_transaction() {
+    in_each(&LAYOUTS, |cluster, mut producer| {
+        let earlier = producer.clone();
+        producer.try_init(cluster).expect("a new epoch");
+        assert_eq!(ALL.map(|to| producer.send(cluster, to, "a")), [0; 3]);
+        assert!(cluster.write_marker(&producer, FAR, true).is_err(), "only the producer commits");
+        assert_eq!(
+            cluster.write_marker(&earlier, FAR, false),
+            Err(ErrorCode::INVALID_PRODUCER_EPOCH)
+        );
+        assert_eq!(cluster.state_of(&producer), "Ongoing");
+        assert_eq!(cluster.write_marker(&producer, FAR, false), Ok(()));
+        assert_eq!(producer.try_end(cluster, true), Err(ErrorCode::PRODUCER_FENCED));
+        cluster.run_ms(20);
+        assert_eq!(ALL.map(|of| cluster.written(of)), [["a", ABORT]; 3]);
+    });
+}
+
+#[test]
+fn an_operators_marker_cannot_undo_a_commit_that_the_member_has_not_heard_of() {
+    in_each(&[Layout::Shards], |cluster, mut producer| {
+        producer.send(cluster, FAR, "a");
+        let abort = marker_request(&producer, FAR, false);
+        cluster.mute(HOME);
+        producer.commit(cluster);
+        cluster.unmute(HOME);
+        producer.send(cluster, NEAR, "next");
+        cluster.call(MEMBER, 1, &abort);
+        cluster.until(1000, |cluster| cluster.written(FAR) == ["a", COMMIT]);
+        producer.commit(cluster);
+    });
+}
