@@ -28,6 +28,7 @@ class Brokers:
         self.stage = stage
         self.topics = stage.cluster("broker")
         self.bootstrap = self.topics.bootstrap
+        self.restarts_at_once = stage.nodes == 1
         changes = [
             ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
             for name, value in SHORT_SESSIONS.items()
@@ -64,15 +65,14 @@ class Brokers:
 
     @contextmanager
     def killed(self, broker: int) -> Iterator[None]:
-        """Kills the broker's node. One of three stays dead meanwhile. A lone one starts at once."""
-        lone = self.stage.nodes == 1
-        name = f"broker-{1 if lone else broker // 1000}"
+        """Kills the broker's node. It stays dead meanwhile, unless it must start at once."""
+        name = f"broker-{1 if self.stage.nodes == 1 else broker // 1000}"
         command = self.stage.kill(name)
-        if not lone:
+        if not self.restarts_at_once:
             yield
         self.stage.start(name, *command)
         self.stage.wait_for_cluster(self.bootstrap)
-        if lone:
+        if self.restarts_at_once:
             yield
 
     def outage(self) -> None:

@@ -2,6 +2,7 @@
 
 import signal
 from collections.abc import Callable
+from itertools import count
 
 from brokers import GROUP, TRANSACTION, Brokers
 from plan import check
@@ -19,7 +20,13 @@ class Copier:
         self.brokers, self.stage, self.topics = brokers, brokers.stage, brokers.topics
         self.protocol = protocol
         self.source, self.sink = f"{protocol}-in", f"{protocol}-out"
-        self.group, self.id = f"{protocol}-group", f"{protocol}-copier"
+        self.group = f"{protocol}-group"
+        # With two coordinators, the outcome must travel from one to the other.
+        self.id = next(
+            name
+            for name in (f"{protocol}-copier-{n}" for n in count())
+            if brokers.coordinator(TRANSACTION, name) != brokers.coordinator(GROUP, self.group)
+        )
         self.restarts = 0
         self.puppet: Puppet | None = None
         # Where this process goes on in each partition.

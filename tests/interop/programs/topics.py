@@ -59,7 +59,17 @@ class Topics:
 
     def create(self, topic: str, partitions: int, config: dict[str, str] | None = None) -> None:
         new = NewTopic(topic, partitions, self.replicas, config=config or {})
-        self.admin.create_topics([new])[topic].result()
+
+        def is_created() -> bool:
+            error = self.admin.create_topics([new])[topic].exception()
+            code = error and error.args[0].code()
+            # After a kill the controller moves, and an attempt that failed may have worked.
+            if code in (KafkaError.NOT_CONTROLLER, KafkaError._TRANSPORT):
+                return False
+            check(code in (None, KafkaError.TOPIC_ALREADY_EXISTS), f"creating {topic}: {error}")
+            return True
+
+        wait_until(f"{topic} is created", is_created, SECONDS)
         wait_until(f"{topic} is listed", lambda: self.partitions(topic), SECONDS)
 
     def partitions(self, topic: str) -> list[TopicPartition]:

@@ -1,5 +1,6 @@
 """One client commits, aborts, is fenced, reads and copies, while it and its brokers are killed."""
 
+import re
 from itertools import count
 from typing import NamedTuple
 
@@ -7,7 +8,7 @@ from brokers import TRANSACTION, Brokers
 from copier import copy
 from ledger import Ledger, same
 from plan import check
-from puppet import Puppet, refused
+from puppet import Puppet, Refused, refused
 from stage import Stage, main
 
 
@@ -19,6 +20,8 @@ class Client(NamedTuple):
     # What a member reports that has lost its partitions, if it names itself in its offsets.
     zombie: str | None = None
     groups: tuple[str, ...] = ("classic",)
+    # What it reports instead of asking a new coordinator again. The default matches nothing.
+    gives_up: str = "(?!)"
 
 
 BOTH = ("classic", "consumer")
@@ -31,7 +34,7 @@ CLIENTS = {
     "confluent-kafka": Client(1, *LIBRDKAFKA, BOTH),
     "confluent-kafka-1.8": Client(1, *LIBRDKAFKA),
     "franz-go": Client(2, CODES, "the session has aborted", BOTH),
-    "kafkajs": Client(1, CODES),
+    "kafkajs": Client(1, CODES, gives_up="LOAD_IN_PROGRESS|Failed to find group coordinator"),
     "aiokafka": Client(1, "ProducerFenced|InvalidProducerEpoch"),
     # In a group of the new protocol it names generation 0, which Kafka refuses too.
     "platformatic": Client(1, CODES, "UNKNOWN_MEMBER_ID"),
@@ -126,13 +129,23 @@ def kill_leader(brokers: Brokers, ledger: Ledger, woven: Ledger, client: Client)
     for name, transactional_id in producers.items():
         ledger.puppet.open(name, transactional_id)
         ledger.write(name)
+
+    def end(name: str, how: str) -> None:
+        try:
+            ledger.end(name, how)
+        except Refused as error:
+            check(re.search(client.gives_up, str(error)), str(error))
+            print(f"     a new producer aborts after {error}", flush=True)
+            ledger.puppet.open(name, producers[name])
+            del ledger.open[name]
+
     with brokers.killed(brokers.leader("woven")):
         ledger.write("kept")
         ledger.verify()
-        ledger.end("kept", "commit")
-        ledger.end("dropped", "abort")
+        end("kept", "commit")
+        end("dropped", "abort")
         ledger.puppet.open("heir", producers["ousted"])
-        with refused(client.fenced):
+        with refused(f"{client.fenced}|{client.gives_up}"):
             ledger.end("ousted", "commit")
         ledger.commit_one("heir")
         ledger.commit_one("dropped")
@@ -173,6 +186,8 @@ def scenario(stage: Stage) -> None:
     if stage.folder.name == "confluent-kafka-1.8":
         keep_sequences(brokers, ledger)
         stage.done("outage")
+        # To send offsets, this client waits for the dead coordinator to return.
+        brokers.restarts_at_once = True
     ledger.puppet.kill()
 
     for protocol in client.groups:

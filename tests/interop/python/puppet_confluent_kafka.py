@@ -2,9 +2,13 @@
 
 import sys
 
-from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition, libversion
 
 SETTINGS = {"bootstrap.servers": sys.argv[1], "reconnect.backoff.max.ms": 500}
+# When all brokers were down, librdkafka makes new handles for them, but would wait for the old one
+# of the group's coordinator before it sends offsets.
+if not libversion()[0].startswith("1."):
+    SETTINGS["metadata.recovery.strategy"] = "none"
 # With these, a producer notices if a topic is missing from the metadata only for a moment.
 WATCHFUL = {"topic.metadata.refresh.interval.ms": 100, "topic.metadata.propagation.max.ms": 0}
 WATCHFUL["metadata.max.age.ms"] = 900_000
