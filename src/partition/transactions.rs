@@ -93,6 +93,12 @@ impl Partition {
         self.transactions.iter().flat_map(|all| &all.by_age).map(|(first, id)| (*id, *first))
     }
 
+    /// Whether a producer has an open transaction here.
+    #[inline]
+    pub fn is_in_transaction(&self, producer_id: i64) -> bool {
+        self.transactions.as_ref().is_some_and(|all| all.open.contains_key(&producer_id))
+    }
+
     /// The aborted transactions that begin before `to` and whose marker is at `from` or behind it,
     /// in the order of their markers.
     pub fn aborted_by_marker(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {

@@ -90,6 +90,18 @@ impl LiveId {
         }
     }
 
+    /// Drops the outcomes that need not be sent any more, and answers who has waited for them.
+    pub(super) fn drop_outcomes(
+        &mut self,
+        outbox: &mut Outbox,
+        is_done: impl Fn(GroupId, &Outcome) -> bool,
+    ) {
+        let owed = self.state.unconfirmed.len();
+        self.state.unconfirmed.retain(|(to, outcome)| !is_done(*to, outcome));
+        self.has_news |= self.state.unconfirmed.len() < owed;
+        self.release_waiters(outbox);
+    }
+
     fn enter(&mut self, phase: Phase, now: Now) {
         (self.state.phase, self.state.since) = (phase, now.wallclock);
         self.state.is_extended = false;
@@ -113,6 +125,12 @@ impl Leader {
     /// Whether InitProducerId or EndTxn for this id can't do without a new producer id.
     pub fn needs_producer_id(&self, id: &str, is_init: bool) -> bool {
         self.ids.get(id).map_or(is_init, |live| live.state.producer.epoch >= EPOCH_LAST)
+    }
+
+    /// Whether this producer has a transaction that an EndTxn would end.
+    pub fn is_open(&self, id: &str, producer: Producer) -> bool {
+        let state = self.ids.get(id).map(|live| &live.state);
+        state.is_some_and(|state| state.phase == Phase::Ongoing && state.producer == producer)
     }
 
     /// Handles InitProducerId. The answer waits until all participants know all outcomes, since
@@ -356,10 +374,8 @@ impl Leader {
 
     pub(super) fn on_confirm(&mut self, from: GroupId, id: &str, producer_id: i64, number: u64) {
         let Some(live) = self.ids.get_mut(id) else { return };
-        let (owed, confirmed) = (live.state.unconfirmed.len(), (from, producer_id, number));
-        live.state.unconfirmed.retain(|(to, it)| (*to, it.producer.id, it.number) != confirmed);
-        live.has_news |= live.state.unconfirmed.len() < owed;
-        live.release_waiters(&mut self.outbox);
+        let confirmed = (from, producer_id, number);
+        live.drop_outcomes(&mut self.outbox, |to, it| (to, it.producer.id, it.number) == confirmed);
     }
 
     pub(super) fn on_remind(

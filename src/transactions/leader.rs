@@ -43,6 +43,8 @@ pub struct Context<'a> {
     pub producer_id: &'a mut dyn FnMut() -> Option<i64>,
     /// Whether the disk is too full to begin transactions.
     pub is_disk_full: bool,
+    /// Whether a group is gone for good, so that it will confirm no outcome.
+    pub is_given_up: &'a dyn Fn(GroupId) -> bool,
 }
 
 /// A group's transactions, for the metrics.

@@ -23,6 +23,8 @@ use crate::model::time::{Now, Time};
 
 /// How long after its time-out the home is reminded of an open transaction, and then how often.
 const REMIND_MS: u32 = 5000;
+/// How many refused first batches a leader remembers. The lowest producer id is forgotten first.
+const AWAITED_BATCHES_MAX: usize = 100_000;
 
 /// Says for which transaction a queued batch was accepted. That may end while the batch waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub(super) struct Participant {
     open: BTreeMap<i64, Open>,
     /// The sum of all `Open::written`.
     written: usize,
+    /// The producers and partitions whose batch with sequence 0 was refused for now.
+    awaited: BTreeSet<(i64, PartitionKey)>,
     /// By producer id.
     questions: BTreeMap<(i64, Caller), Question>,
     homes: BTreeMap<GroupId, HomeTerm>,
@@ -310,7 +314,21 @@ impl Leader {
         let is_first = !open.written.contains(&key);
         let is_full = open.written.len() >= TRANSACTION_PARTS_MAX
             || self.participant.written >= OPEN_TRANSACTION_PARTS_MAX;
-        if is_first && is_full { Err(Fault::TooMany) } else { Ok(is_first && open.has_own_epoch) }
+        if is_first && is_full {
+            return Err(Fault::TooMany);
+        }
+        Ok(is_first
+            && (open.has_own_epoch || self.participant.awaited.contains(&(producer_id, key))))
+    }
+
+    /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its
+    /// producer yet, so it would let the next batch overtake it.
+    pub fn await_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
+        let awaited = &mut self.participant.awaited;
+        if awaited.len() >= AWAITED_BATCHES_MAX {
+            awaited.pop_first();
+        }
+        awaited.insert((producer_id, key));
     }
 
     /// Notes that a batch was appended. Returns whether it is its transaction's first one in the
@@ -318,7 +336,10 @@ impl Leader {
     pub fn wrote(&mut self, producer_id: i64, key: PartitionKey) -> bool {
         let open = self.participant.open.get_mut(&producer_id);
         let is_first = open.is_some_and(|open| open.written.insert(key));
-        self.participant.written += usize::from(is_first);
+        if is_first {
+            self.participant.written += 1;
+            self.participant.awaited.remove(&(producer_id, key));
+        }
         is_first
     }
 }

@@ -89,8 +89,14 @@ fn new_leader() -> Leader {
 
 fn receive(leader: &mut Leader, envelope: Envelope) {
     let (now, producer_id) = (Now::default(), &mut || None);
-    let mut context =
-        Context { now, id_expiration_ms: 1, epoch_max: 9, producer_id, is_disk_full: false };
+    let mut context = Context {
+        now,
+        id_expiration_ms: 1,
+        epoch_max: 9,
+        producer_id,
+        is_disk_full: false,
+        is_given_up: &|_| false,
+    };
     leader.receive(envelope, &mut context);
 }
 

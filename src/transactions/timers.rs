@@ -125,6 +125,7 @@ impl Leader {
         let (now, deadline) = (context.now.time, self.timers.deadline(live));
         live.clock.timer = Time::NEVER;
         live.waiters.retain(|waiter| waiter.until > now);
+        live.drop_outcomes(&mut self.outbox, |to, _| (context.is_given_up)(to));
         let (is_open, owes) = (live.state.phase == Phase::Ongoing, live.state.unconfirmed.len());
         let is_durable = self.outbox.is_applied(live.recorded);
         // The timer may run just after a decision. An outcome that is on its way isn't repeated.

@@ -39,7 +39,7 @@ fn a_member_that_was_away_gets_its_outcome_from_a_home_that_has_no_replica_of_it
 
 /// Otherwise no instance could ever start with this transactional id again.
 #[test]
-fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_topic_is_deleted() {
+fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_node_is_removed() {
     in_each(&[Layout::Nodes], |cluster, mut producer| {
         let lone = lone_partition(cluster);
         producer.send(cluster, lone, "a");
@@ -48,6 +48,7 @@ fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_topic_is_dele
         cluster.elect();
         let delete = DeleteTopicsRequest::default().with_topic_names(vec![text("lone")]);
         assert_eq!(cluster.call(HOME, 5, &delete.with_timeout_ms(5000)).responses[0].error_code, 0);
+        assert_eq!(cluster.change(HOME, Change::Remove { node: NodeId(node as u32) }), Ok(()));
         assert_eq!(producer.try_init(cluster), Ok(()));
     });
 }

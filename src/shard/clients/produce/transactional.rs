@@ -15,7 +15,7 @@ use crate::model::time::Now;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::transactions::codes::{code_of, protocol_of, sentence_of};
 use crate::shard::log::outcome::ProduceOutcome::{self, NoSpace, Refused};
-use crate::transactions::{Enrolment, Part, Pass, Producer};
+use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
 
 /// The refusal of a transactional batch without a transactional id, and of the reverse.
 pub(super) const MISMATCH: ProduceOutcome = Refused(
@@ -60,7 +60,14 @@ impl<P: Page> Produce<'_, P> {
         let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
         let (protocol, parts) = (protocol_of(header), &[Part::Partition(key)]);
         let enrolment = Enrolment { id, producer, protocol, parts };
-        match self.transactions.admitted(log, &enrolment, self.connections.now()) {
+        let admitted = self.transactions.admitted(log, &enrolment, self.connections.now());
+        if admitted == Err(Fault::Busy)
+            && batch.base_sequence == 0
+            && let Some(leader) = &mut log.transactions.leader
+        {
+            leader.await_first_batch(producer.id, key);
+        }
+        match admitted {
             Ok((_, pass)) => Ok(pass),
             Err(_) if log.refuses_records(0) => Err(NoSpace),
             Err(fault) => Err(Refused(code_of(fault, header), sentence_of(fault))),

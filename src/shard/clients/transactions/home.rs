@@ -34,7 +34,7 @@ impl<P: Page> Transacting<'_, P> {
     ) {
         let named = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let timeouts = 1..=self.catalog.broker_config().transactions.timeout_ms_max;
-        let routed = self.route_recorded(id, false).and_then(|home| {
+        let routed = self.route_recorded(id, None).and_then(|home| {
             if (named.id == -1) != (named.epoch == -1) {
                 return Err(ErrorCode::INVALID_REQUEST);
             }
@@ -61,7 +61,7 @@ impl<P: Page> Transacting<'_, P> {
     ) {
         let (id, protocol) = (request.transactional_id.as_str(), protocol_of(&header));
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-        let home = match self.route_recorded(id, true) {
+        let home = match self.route_recorded(id, Some(producer)) {
             Ok(home) => home,
             Err(code) => return self.respond(ticket, header, Reply::End, Err(code)),
         };
@@ -83,7 +83,7 @@ impl<P: Page> Transacting<'_, P> {
         request: &AddPartitionsToTxnRequest,
     ) {
         let id = request.v3_and_below_transactional_id.as_str();
-        let routed = self.route_recorded(id, false);
+        let routed = self.route_recorded(id, None);
         let (mut home, mut parts) = (routed, BTreeSet::new());
         let topics = request.v3_and_below_topics.iter().map(|topic| {
             let allowed = routed.and_then(|_| self.rights.topic(&topic.name));
@@ -115,7 +115,7 @@ impl<P: Page> Transacting<'_, P> {
     ) {
         let id = request.transactional_id.as_str();
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-        let home = self.route_recorded(id, false);
+        let home = self.route_recorded(id, None);
         let home = home.and_then(|home| self.rights.group(&request.group_id).map(|()| home));
         let group = self.catalog.home_of_consumer_group(&request.group_id);
         let parts = BTreeSet::from([(group, Part::Offsets(group))]);
@@ -153,9 +153,11 @@ impl<P: Page> Transacting<'_, P> {
     }
 
     /// Like `route`, for requests that must be recorded. On a full disk they are refused like those
-    /// of consumer groups. An end may use a part of the reserve, so that consumers can go on.
-    fn route_recorded(&mut self, id: &str, is_end: bool) -> Result<GroupId, ErrorCode> {
+    /// of consumer groups. A producer that `ends` an open transaction may use a part of the
+    /// reserve, so that consumers can go on. Other ends could be repeated until it is used up.
+    fn route_recorded(&mut self, id: &str, ends: Option<Producer>) -> Result<GroupId, ErrorCode> {
         let home = self.route(id)?;
+        let is_end = self.leader(home).zip(ends).is_some_and(|(it, ends)| it.is_open(id, ends));
         let group = self.groups.get(home).expect("it has a leader here");
         let is_full = if is_end { group.refuses_decisions() } else { group.refuses_records(0) };
         if is_full { Err(ErrorCode::NOT_COORDINATOR) } else { Ok(home) }

@@ -86,6 +86,7 @@ impl<P: Page> Transacting<'_, P> {
             epoch_max: self.config.producer_epoch_max,
             producer_id: &mut || self.producer_ids.take(),
             is_disk_full: group.refuses_records(0),
+            is_given_up: &|group| self.catalog.layout().is_given_up(group),
         };
         if let Some(leader) = &mut group.log.transactions.leader {
             decide(leader, &mut context);

@@ -213,6 +213,9 @@ fn place(
     let sequence = sequence_of(header);
     let verdict = match &sequence {
         Some(sequence) => {
+            if partition.is_in_transaction(sequence.producer_id) && batch.pass.is_none() {
+                return Fate::Refused(transactions::OUTSIDE);
+            }
             let is_new = (begins_at_zero || base_offset == Offset(0)) && !batch.goes_on;
             partition.producers.judge(sequence, is_new)
         }

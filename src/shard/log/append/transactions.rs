@@ -24,6 +24,12 @@ const _: () = assert!(MARKER_RUN_BYTES == RUN_BYTES + MARKER_BYTES);
 
 const TOO_WIDE: &str = "open transactions have too many partitions here: commit or abort some";
 
+/// The refusal of an ordinary batch that would take a sequence number of an open transaction.
+pub(super) const OUTSIDE: ProduceOutcome = ProduceOutcome::Refused(
+    ErrorCode::INVALID_TXN_STATE,
+    "this producer has an open transaction here: end it before writing outside of it",
+);
+
 /// Gives the markers of these items their offsets and runs.
 pub(super) fn place_markers(
     control: &[ControlItem],
