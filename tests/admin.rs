@@ -304,8 +304,8 @@ fn a_missing_topic_is_unknown_whatever_others_are_called() {
 }
 
 #[test]
-fn transactions_and_acls_are_refused_for_good() {
-    let mut broker = Broker::start();
+fn transactions_and_acls_are_refused_for_good_at_the_first_level() {
+    let mut broker = Broker::start_at(Level::FIRST);
     for version in [2, 6] {
         let mut request = FindCoordinatorRequest::default().with_key_type(1);
         match version {
@@ -331,7 +331,7 @@ fn features_are_told_only_to_who_can_skip_them() {
     let features = told.finalized_features.iter();
     let features: Vec<_> =
         features.map(|feature| (feature.name.as_str(), feature.max_version_level)).collect();
-    assert_eq!(features, [("group.version", 1), ("hutong.level", 2)]);
+    assert_eq!(features, [("group.version", 1), ("hutong.level", 2), ("transaction.version", 2)]);
     assert_eq!(told.finalized_features_epoch, 2);
     let connection = broker.connect();
     let answer = broker.ask(connection, request_frame(18, 3, &request)).unwrap();

@@ -24,6 +24,8 @@ use crate::model::codec::{DecodeError, Reader, put_bytes, put_count};
 use crate::model::ids::PartitionKey;
 
 mod staged;
+#[cfg(test)]
+mod tests;
 
 pub use staged::Staged;
 

@@ -12,6 +12,7 @@ mod faults;
 mod late;
 mod layouts;
 mod model;
+mod offsets;
 mod operators;
 mod outcomes;
 mod placement;
@@ -22,6 +23,7 @@ mod reading;
 #[allow(dead_code, reason = "the tests of clusters use more of it")]
 mod rig;
 mod sequences;
+mod settings;
 mod settled;
 mod storage;
 mod tables;

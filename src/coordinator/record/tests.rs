@@ -114,6 +114,11 @@ fn record() -> impl Strategy<Value = Record> {
             .prop_map(|(group, partitions)| Record::OffsetsDeleted { group, partitions }),
         (group, prop::collection::vec((key(), 0..3i64), 0..4))
             .prop_map(|(group, offsets)| Record::OffsetsExpired { group, offsets }),
+        (group, 0..3i64, any::<u64>(), prop::collection::vec((key(), offset()), 0..4)).prop_map(
+            |(group, producer_id, number, offsets)| {
+                Record::OffsetsStaged { group, producer_id, number, offsets }
+            }
+        ),
         (group, state()).prop_map(|(group, state)| Record::Classic { group, state }),
         (group, modern()).prop_map(|(group, records)| Record::Modern { group, records }),
         group.prop_map(|group| Record::GroupDeleted { group }),

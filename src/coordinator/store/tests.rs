@@ -1,0 +1,105 @@
+//! Tests staged offsets against a list of everything that was ever sent.
+
+use proptest::prelude::*;
+
+use super::*;
+
+const GROUPS: [&str; 2] = ["g", "other"];
+
+fn offsets(key: u32, offset: i64) -> Vec<(PartitionKey, CommittedOffset)> {
+    let metadata = "m".repeat(offset as usize % 3);
+    let offset =
+        CommittedOffset { offset, leader_epoch: 0, metadata, committed_at: 0, expires_at: None };
+    vec![(PartitionKey(key), offset)]
+}
+
+fn staged(group: &str, producer_id: i64, key: u32, offset: i64) -> Record {
+    let (group, offsets) = (group.to_owned(), offsets(key, offset));
+    Record::OffsetsStaged { group, producer_id, number: 9, offsets }
+}
+
+fn encoded(store: &Store) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    store.encode(&mut bytes);
+    bytes
+}
+
+/// What was sent for each partition: the producer while its transaction is open, and the offset
+/// unless it is a deletion.
+type History = BTreeMap<(&'static str, u32), Vec<(Option<i64>, Option<i64>)>>;
+
+fn compare(store: &Store, history: &History) {
+    let mut format = PLAIN;
+    for ((id, key), sent) in history {
+        let (group, key) = (store.group(id).cloned().unwrap_or_default(), PartitionKey(*key));
+        let last_valid = sent.iter().rfind(|it| it.0.is_none()).and_then(|it| it.1);
+        assert_eq!(group.offsets.get(&key).map(|it| it.offset), last_valid);
+        let may_change = sent.last().is_some_and(|it| it.0.is_some());
+        assert_eq!(group.staged.contains_key(&key), may_change);
+        format = if may_change { WITH_STAGED } else { format };
+    }
+    assert!(store.groups().all(|(_, group)| !group.is_empty()));
+    let bytes = encoded(store);
+    assert_eq!((bytes[0], Store::decode(&bytes).as_ref()), (format, Ok(store)));
+}
+
+proptest! {
+    #[test]
+    fn the_last_offset_that_was_sent_and_committed_counts(
+        steps in prop::collection::vec((0..8, 0..2usize, 0..2u32, 0..3i64), 0..40),
+    ) {
+        let (mut store, mut history) = (Store::default(), History::new());
+        for (offset, (what, id, key, producer)) in (0..).zip(steps) {
+            let group = GROUPS[id].to_owned();
+            let sent = history.entry((GROUPS[id], key)).or_default();
+            match what {
+                0 => {
+                    store.apply(Record::OffsetsCommitted { group, offsets: offsets(key, offset) });
+                    sent.push((None, Some(offset)));
+                }
+                1 => {
+                    let partitions = vec![PartitionKey(key)];
+                    store.apply(Record::OffsetsDeleted { group, partitions });
+                    sent.push((None, None));
+                }
+                2 => {
+                    store.end_transaction(producer, true);
+                    let own = history.values_mut().flatten().filter(|it| it.0 == Some(producer));
+                    own.for_each(|it| it.0 = None);
+                }
+                3 => {
+                    store.end_transaction(producer, false);
+                    history.values_mut().for_each(|sent| sent.retain(|it| it.0 != Some(producer)));
+                }
+                _ => {
+                    store.apply(staged(&group, producer, key, offset));
+                    sent.push((Some(producer), Some(offset)));
+                }
+            }
+            compare(&store, &history);
+        }
+    }
+}
+
+#[test]
+fn a_deletion_of_the_group_that_was_under_way_leaves_a_transaction_whole() {
+    let mut store = Store::default();
+    store.apply(Record::OffsetsCommitted { group: "g".to_owned(), offsets: offsets(1, 5) });
+    store.apply(staged("g", 7, 2, 6));
+    store.apply(Record::GroupDeleted { group: "g".to_owned() });
+    store.end_transaction(7, true);
+    assert_eq!(store.group("g").unwrap().offsets, offsets(2, 6).into_iter().collect());
+}
+
+#[test]
+fn bytes_stay_what_they_are() {
+    let (mut store, mut record) = (Store::default(), Vec::new());
+    staged("g", 7, 2, 0).encode(&mut record);
+    store.apply(staged("g", 7, 2, 0));
+    let (one, key, offset) = (&[1, 0, 0, 0][..], &[2, 0, 0, 0][..], &[0; 25][..]);
+    let (producer, number) = (&7i64.to_le_bytes()[..], &9u64.to_le_bytes()[..]);
+    let head = &[56, 0, 0, 0, 1, 7][..];
+    assert_eq!(record, [head, one, b"g", producer, number, one, key, offset].concat());
+    let expected = [&[2][..], one, one, b"g", &[0; 5], one, key, one, producer, offset];
+    assert_eq!(encoded(&store), expected.concat());
+}
