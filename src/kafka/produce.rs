@@ -57,7 +57,7 @@ impl<'a> ProduceRequest<'a> {
     /// Reads the fields before the topics. The topics are only checked as they are read. If nothing
     /// may be done for a request that turns out to be invalid, call [`ProduceRequest::check`]
     /// first.
-    #[inline]
+    #[inline(always)]
     pub fn decode(
         header: &RequestHeader,
         frame: &'a [u8],

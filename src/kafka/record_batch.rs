@@ -328,7 +328,7 @@ fn unreadable(records: &[u8]) -> BatchError {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn check_fields(header: &BatchHeader, zstd_allowed: bool) -> Result<(), BatchError> {
     let codec = header.codec();
     if codec > CODEC_ZSTD || (codec == CODEC_ZSTD && !zstd_allowed) {

@@ -103,7 +103,7 @@ impl<'a> KafkaFields<'a> {
     }
 
     /// Reads the bytes of a byte array, or `None` for null.
-    #[inline]
+    #[inline(always)]
     pub(super) fn nullable_bytes(
         &mut self,
         flexible: bool,

@@ -106,7 +106,7 @@ impl Catalog {
 
     /// Finds a topic by its name. It is faster if the same topic is looked up repeatedly. `last`
     /// keeps the slot of the previous result, and may be any number at first.
-    #[inline]
+    #[inline(always)]
     pub fn topic_again(&self, name: &[u8], last: &mut u32) -> Option<&Topic> {
         if let Some(topic) = self.slot(*last)
             && topic.name.as_bytes() == name

@@ -61,6 +61,7 @@ impl Partitions {
     }
 
     /// The slot of a partition.
+    #[inline(always)]
     pub fn slot(&self, key: PartitionKey) -> Option<PartitionSlot> {
         self.by_key.get(&key).copied()
     }

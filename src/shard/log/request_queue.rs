@@ -113,7 +113,7 @@ impl Default for RequestQueue {
 impl RequestQueue {
     /// Keeps the bytes of the next batch to be pushed, which are `records` of `read`. Batches of
     /// the same read that follow each other share one reference to it.
-    #[inline]
+    #[inline(always)]
     pub fn place(&mut self, read: &Bytes, records: Range<usize>) -> BatchPlace {
         let same =
             |last: &Read| last.bytes.as_ptr() == read.as_ptr() && last.bytes.len() == read.len();

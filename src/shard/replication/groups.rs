@@ -50,6 +50,7 @@ impl<P> Groups<P> {
     }
 
     /// The index of a group among those of this shard. `None` if it doesn't run here.
+    #[inline]
     pub fn index(&self, group: GroupId) -> Option<usize> {
         let shards = u32::from(self.shards);
         let place = *self.places.get((group.0 / shards) as usize)?;
