@@ -535,6 +535,12 @@ pub const MARKER_RUN_BYTES: usize = 118;
 pub const TRANSACTION_OUTCOMES_OWED_MAX: usize = 16;
 /// How many aborted transactions the partitions of a group keep. Then none can begin there.
 pub const ABORTED_TRANSACTIONS_MAX: usize = 16_000_000;
+/// How many abort markers a partition's answer has, and so how long its list is. Further ones are
+/// left out like the records of their transactions.
+pub const FETCH_ABORTED_MAX: usize = 10_000;
+/// How much memory the staged offsets of one Raft group may take. Beyond that, producers are told
+/// to try again, since the end of any transaction makes room.
+pub const STAGED_OFFSETS_BYTES_MAX: usize = 64 << 20;
 /// A producer with this epoch gets a new producer id, long before an epoch could overflow.
 pub const PRODUCER_EPOCH_MAX: i16 = 30_000;
 /// How long a request waits for a home or a participant. Then its client is told to ask again.

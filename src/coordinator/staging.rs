@@ -6,10 +6,7 @@ use super::modern::TopicPartition;
 use super::outbox::Then;
 use super::record::Record;
 use super::registry::LiveGroup;
-
-/// How much memory the staged offsets of one Raft group may take. Beyond that, producers are told
-/// to try again, since the end of any transaction makes room.
-const STAGED_OFFSETS_BYTES_MAX: usize = 64 << 20;
+use crate::limits::STAGED_OFFSETS_BYTES_MAX;
 
 impl Coordinator {
     /// Whether a producer may stage offsets of these partitions for this member.

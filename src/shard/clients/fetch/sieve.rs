@@ -12,13 +12,10 @@ use crate::journal::page::Page;
 use crate::kafka::control_batch::{MARKER_BYTES, Marker};
 use crate::kafka::fetch::AbortedTransaction;
 use crate::kafka::record_batch::{self, BatchHeader};
+use crate::limits::FETCH_ABORTED_MAX;
 use crate::model::position::Offset;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::reader::Piece;
-
-/// How many abort markers a partition's answer has, and so how long its list is. Further ones are
-/// left out like the records of their transactions.
-const FETCH_ABORTED_MAX: usize = 10_000;
 
 /// What is left of the batches that one reader has taken.
 #[derive(Clone, Debug)]

@@ -197,7 +197,8 @@ impl<P: Page> Transacting<'_, P> {
     fn producers_of(&self, topic: &str, number: i32) -> Result<Vec<ProducerState>, ErrorCode> {
         let (group, key) = self.placement(topic, number)?;
         let elsewhere = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-        let group = self.groups.get(group).filter(|group| group.is_serving()).ok_or(elsewhere)?;
+        // Followers answer as well, because Kafka's tool asks a broker about all its replicas.
+        let group = self.groups.get(group).ok_or(elsewhere)?;
         let partition = group.partitions.by_key(key).ok_or(elsewhere)?;
         let unknown = |id| {
             ProducerState::default().with_producer_id(ProducerId(id)).with_coordinator_epoch(-1)
