@@ -246,7 +246,9 @@ fn hold_offsets(settled: &mut BTreeMap<GroupId, Settled>, catalog: &Catalog) {
     };
     for group in settled.values_mut() {
         let store = &mut group.checkpoint.consumer_groups;
-        offsets_past(store, end_of).into_iter().for_each(|record| store.apply(record));
+        // A commit drops the offsets that were staged before it, so all are staged again.
+        let records = [offsets_past(store, end_of), staged_within(store, end_of)];
+        records.into_iter().flatten().for_each(|record| store.apply(record));
     }
 }
 
@@ -265,6 +267,23 @@ fn offsets_past(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>) 
         _ => false,
     };
     past.filter(is_needed).collect()
+}
+
+/// The records that stage the offsets of open transactions, none past the end of its partition.
+fn staged_within(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>) -> Vec<Record> {
+    let mut records = Vec::new();
+    for (id, group) in store.groups() {
+        for (key, staged) in &group.staged {
+            records.extend(staged.iter().cloned().map(|(producer_id, mut offset)| {
+                if let Some(end) = end_of(*key).filter(|end| offset.offset > end.0) {
+                    (offset.offset, offset.leader_epoch) = (end.0, -1);
+                }
+                let offsets = vec![(*key, offset)];
+                Record::OffsetsStaged { group: id.to_owned(), producer_id, number: 0, offsets }
+            }));
+        }
+    }
+    records
 }
 
 /// Removes partitions that aren't in the catalog. Their topics were deleted, or only the other
@@ -323,5 +342,22 @@ mod tests {
         assert_eq!((read("ahead"), read("behind")), (vec![10, 7, 10, 10], vec![4]));
         let held = &store.group("ahead").unwrap().offsets[&PartitionKey(1)];
         assert_eq!((held.metadata.as_str(), held.leader_epoch), ("kept", -1));
+    }
+
+    #[test]
+    fn a_staged_offset_past_the_end_commits_as_the_end() {
+        let (key, mut store) = (PartitionKey(1), Store::default());
+        let offset = CommittedOffset {
+            offset: 9,
+            leader_epoch: 2,
+            metadata: String::new(),
+            committed_at: 0,
+            expires_at: None,
+        };
+        let (group, offsets) = ("g".to_owned(), vec![(key, offset)]);
+        store.apply(Record::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
+        staged_within(&store, |_| Some(Offset(4))).into_iter().for_each(|it| store.apply(it));
+        store.end_transaction(7, true);
+        assert_eq!(store.group("g").map(|group| group.offsets[&key].offset), Some(4));
     }
 }
