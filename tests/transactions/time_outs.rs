@@ -3,7 +3,7 @@
 use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::TRANSACTIONAL_IDS_MAX;
 
-use crate::faults::HOME;
+use crate::faults::{HOME, MEMBER};
 use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, in_each};
 use crate::producer::{Producer, Protocol};
 use crate::reader::{ABORT, COMMIT};
@@ -167,4 +167,25 @@ fn trap_23_at_the_limit_the_new_id_is_refused_and_no_old_one_is_evicted() {
     cluster.pass_days(8);
     pass_minutes(cluster, 11);
     assert_eq!(newest.try_init(cluster), Ok(()));
+}
+
+#[test]
+fn the_numbers_show_a_transaction_that_hangs_because_its_home_is_not_heard() {
+    in_each(&[Layout::Shards], |cluster, mut producer| {
+        let numbers = |cluster: &Cluster| {
+            let [home, member] = [HOME, MEMBER].map(|shard| {
+                let group = cluster.shard(shard).expect("it runs").groups().iter().next();
+                group.expect("a group").transaction_numbers(cluster.clocks().wallclock)
+            });
+            [home.open, home.timed_out, home.unconfirmed, member.hanging, member.aborted_kept]
+        };
+        producer.send(cluster, FAR, "a");
+        assert_eq!(numbers(cluster), [1, 0, 0, 0, 0]);
+        cluster.mute(HOME);
+        pass_minutes(cluster, 2);
+        assert_eq!(numbers(cluster), [0, 1, 1, 1, 0]);
+        cluster.unmute(HOME);
+        pass_minutes(cluster, 1);
+        assert_eq!(numbers(cluster), [0, 1, 0, 0, 1]);
+    });
 }
