@@ -10,6 +10,7 @@ use hutong::shard::output::{Output, Part};
 use hutong::shard::replication::Group;
 
 use crate::checkers::{consensus, responses};
+use crate::connection::What;
 use crate::events::Event;
 use crate::host::{Host, Place};
 use crate::node::Running;
@@ -112,6 +113,10 @@ impl World {
         let elected = self.checks.turned(place, &running.shard, self.now)?;
         self.check_level()?;
         self.check_retention()?;
+        if self.plan.transactions.is_some() {
+            self.check_markers()?;
+            self.check_replicas(place)?;
+        }
         for (group, term) in elected {
             self.checks.durability.elected(group, node, &self.away_from(node));
             self.trace.event(self.now, &[10], || {
@@ -160,7 +165,9 @@ impl World {
             Output::ResumeReading { connection } => self.pause(place, connection, false),
             Output::Dial { connection, host, port } => self.dial(place, connection, &host, port),
             Output::SendShard { to, message } => {
-                self.send_message(place, to, message);
+                if !self.goes_astray(place, to, &message) {
+                    self.send_message(place, to, message);
+                }
                 Ok(())
             }
             Output::Log { line, .. } => {
@@ -253,6 +260,9 @@ impl World {
         found.may_be_closed |= !serves;
         responses::closed(found)?;
         found.closing = true;
+        if let Some(What::Transaction(question)) = found.awaiting.back().map(|asked| &asked.what) {
+            self.checks.transactions.handled(question);
+        }
         let at = found.last_response_at.max(self.now) + 1;
         self.events.push(at, Event::Response { connection: connection.0 });
         Ok(())

@@ -9,6 +9,8 @@ use hutong::shard::peers::visit::Change;
 
 use crate::checkers::FetchedPart;
 use crate::host::Place;
+use crate::transactions::replies::Answer;
+use crate::transactions::requests::Question;
 use crate::wire::RecordId;
 
 /// A partition. It is identified by the topic's id, because a deleted topic's name can be used
@@ -47,12 +49,17 @@ pub enum What {
     Fetch {
         wanted: Vec<(PartitionId, i64)>,
         wait: u64,
+        /// Whether it asks for committed records only.
+        committed: bool,
     },
     ListOffsets {
         wanted: Vec<PartitionId>,
         timestamp: i64,
+        committed: bool,
     },
     InitProducerId,
+    /// Any request of a transactional producer.
+    Transaction(Box<Question>),
     Metadata,
     CreateTopic {
         name: String,
@@ -149,6 +156,8 @@ pub enum Reply {
     Beaten { code: i16, member: String, epoch: i32, owns: Option<Vec<PartitionId>> },
     /// The error code of a heartbeat, a commit, an OffsetFetch or a LeaveGroup.
     Told { code: i16 },
+    /// Any answer to a transactional producer.
+    Transaction(Answer),
     /// A response that the client decodes and checks by itself.
     Frame(Bytes),
     /// Any other response. The client only needs to know that it has arrived.

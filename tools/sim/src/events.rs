@@ -16,6 +16,8 @@ pub enum Event {
     Wake { node: usize, life: u64, shard: u16, at: u64 },
     /// A message from one shard to another of the same node arrives.
     Mesh { node: usize, life: u64, from: ShardId, to: ShardId },
+    /// A message about transactions arrives late, or once more.
+    Stray { node: usize, life: u64, shard: u16, number: usize },
     /// An operation of a disk is done.
     Disk { node: usize, operation: u64 },
     /// A job takes a step, or another work on dense files is done.

@@ -10,6 +10,7 @@ use crate::events::Event;
 use crate::host::Place;
 use crate::node::{Life, Node};
 use crate::plan::{MS, SECOND};
+use crate::transactions::bugs;
 use crate::world::{Phase, World};
 
 /// How long a node may take to stop. In a cluster, a clean stop may be impossible because a group
@@ -92,9 +93,11 @@ impl World {
         host.mending.clear();
         self.end_work(node)?;
         self.hang_up(node);
+        self.checks.transactions.restarted(node, self.now);
         let of_node = self.connections.iter().filter(|(_, c)| c.place.node == node);
         let connections: Vec<u64> = of_node.map(|(id, _)| *id).collect();
         for id in connections {
+            bugs::answer_early(self, id)?;
             // Responses that were already sent may still arrive.
             while self.random.chance(50)
                 && self.connections.get(&id).is_some_and(|c| !c.to_client.is_empty())

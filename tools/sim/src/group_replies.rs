@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::BROKERS_PER_NODE;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, FindCoordinatorResponse, HeartbeatResponse, JoinGroupResponse,
     LeaveGroupResponse, OffsetCommitResponse, OffsetFetchResponse, SyncGroupResponse,
@@ -172,7 +171,7 @@ impl World {
     }
 
     /// Whether a node has been the only leader for a consumer group since this time.
-    fn leads_since(&self, place: Place, group: &str, since: u64) -> bool {
+    pub(crate) fn leads_since(&self, place: Place, group: &str, since: u64) -> bool {
         let home = self.checks.consensus.home_of(group);
         home.is_some_and(|home| self.checks.consensus.led_since(place.node, home, since))
     }
@@ -240,10 +239,7 @@ fn coordinator(asked: &Asked, found: &FindCoordinatorResponse) -> Result<Reply, 
     let code = first.map_or(found.error_code, |first| first.error_code);
     allow(asked, code, &[&[ErrorCode::COORDINATOR_NOT_AVAILABLE]])?;
     let broker = first.map_or(found.node_id, |first| first.node_id).0;
-    let place = Place {
-        node: (broker / BROKERS_PER_NODE) as usize,
-        shard: (broker % BROKERS_PER_NODE) as u16,
-    };
+    let place = Place::of_broker(broker);
     Ok(Reply::Coordinator((code == 0).then_some(place)))
 }
 

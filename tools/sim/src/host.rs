@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::model::ids::{GroupId, WriteId};
+use hutong::model::ids::{BROKERS_PER_NODE, GroupId, WriteId};
 use hutong::model::position::Position;
 use hutong::model::time::{Now, Time, Wallclock};
 
@@ -16,6 +16,16 @@ use crate::plan::MS;
 pub struct Place {
     pub node: usize,
     pub shard: u16,
+}
+
+impl Place {
+    /// The shard that clients know by this broker id.
+    pub fn of_broker(broker: i32) -> Place {
+        Place {
+            node: (broker / BROKERS_PER_NODE) as usize,
+            shard: (broker % BROKERS_PER_NODE) as u16,
+        }
+    }
 }
 
 /// The wall clock at the start, which is a day in 2024.

@@ -13,6 +13,7 @@
 //! - `dense` has the files of settled records, the jobs on them, and their faults.
 //! - `access` has the settings of runs with security.
 //! - `clients`, `replies` and `group_replies` are the load.
+//! - `transactions` is the load of runs with transactions.
 //! - `checkers` has the rules that must always hold.
 //! - `lie` plants bugs, to test the checkers. `provoke` makes them show soon.
 
@@ -41,6 +42,7 @@ pub mod segment;
 pub mod storage;
 pub mod topics;
 pub mod trace;
+pub mod transactions;
 pub mod wire;
 pub mod world;
 
@@ -59,6 +61,8 @@ pub struct Options {
     /// Whether the seed may choose small journals and compacted topics. Without them, a seed that
     /// once found a bug elsewhere keeps its run.
     pub settles: bool,
+    /// Whether the load consists of transactions, and little else.
+    pub transactions: bool,
     /// Whether to print all events to standard error.
     pub print: bool,
 }
@@ -66,7 +70,18 @@ pub struct Options {
 impl Options {
     /// The options for a cluster of `nodes` nodes without a planted bug.
     pub fn new(seed: u64, nodes: usize) -> Options {
-        Options { seed, nodes, lie: Lie::Honest, settles: true, print: false }
+        Options { seed, nodes, lie: Lie::Honest, settles: true, transactions: false, print: false }
+    }
+
+    /// Says that the run has failed, and how to replay it.
+    pub fn failure(&self, why: &str) -> String {
+        let Options { seed, nodes, .. } = self;
+        let journals = if self.settles { "" } else { " --large-journals" };
+        let load = if self.transactions { " --transactions" } else { "" };
+        format!(
+            "seed {seed} failed: {why}\n\
+             replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace{journals}{load}"
+        )
     }
 }
 
@@ -117,6 +132,7 @@ pub struct Report {
     /// Acknowledged changes of users, ACLs and quotas.
     pub access_changes: u64,
     pub dense: dense::Counts,
+    pub transactions: transactions::counts::Counts,
 }
 
 impl Report {
@@ -150,6 +166,7 @@ impl Report {
         self.logins += other.logins;
         self.access_changes += other.access_changes;
         self.dense.add(other.dense);
+        self.transactions.add(other.transactions);
     }
 }
 

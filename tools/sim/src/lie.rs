@@ -81,6 +81,16 @@ pub enum Lie {
     KeepsEmptyBatch,
     /// A fetch of an offset that was compacted away brings nothing, instead of the next record.
     StopsAtGap,
+    /// A group confirms the outcome of a transaction, and doesn't write it.
+    ConfirmsUnwritten,
+    /// A commit is acknowledged before it is durable.
+    DecidesEarly,
+    /// The last stable offset includes the first record of an open transaction.
+    StableTooHigh,
+    /// A marker overtakes the last batch of its transaction.
+    MarksTooEarly,
+    /// A repeated EndTxn reaches the home with an epoch that it doesn't know.
+    ForgetsPreviousEpoch,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.

@@ -2,25 +2,27 @@
 
 use std::cell::Cell;
 use std::process::ExitCode;
-use std::sync::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-use hutong_sim::lie::Lie;
 use hutong_sim::{Options, Report, run};
 
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
-                  [--large-journals]
+                  [--large-journals] [--transactions]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
   --nodes N     of clusters of so many nodes, 1 to 9 (default 3)
   --jobs N      so many seeds at a time, each in a thread of its own (default 1)
-  --keep-going  run the other seeds too when one fails; a panic ends all in a release build
+  --keep-going  run the other seeds too when one fails, and list the failed ones at the end
   --trace       write all that happens to standard error
   --large-journals
                 leave out small journals, compacted topics and damage to dense files
+  --transactions
+                run transactions, and little other load
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 
@@ -30,29 +32,29 @@ const NODES_MAX: usize = 9;
 const JOBS_MAX: usize = 1024;
 /// How often to print the progress of a long run.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+/// A run that has panicked keeps its memory, so `--keep-going` ends after this many.
+const PANICS_MAX: usize = 50;
+/// How the reason for such a failure begins.
+const PANIC: &str = "panic: ";
 
 struct Arguments {
-    from: u64,
+    /// The options of the first seed.
+    first: Options,
     to: u64,
-    nodes: usize,
     jobs: usize,
     keep_going: bool,
-    trace: bool,
-    settles: bool,
 }
 
-/// The combined results of all threads.
-#[derive(Default)]
-struct Totals {
-    seeds: u64,
-    failed: u64,
-    report: Report,
-    told: Option<Instant>,
+/// What all threads share.
+struct Work {
+    arguments: Arguments,
+    next: AtomicU64,
+    results: Sender<(u64, Result<Report, String>)>,
 }
 
 thread_local! {
     /// The seed that this thread runs.
-    static SEED: Cell<u64> = const { Cell::new(0) };
+    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 fn main() -> ExitCode {
@@ -68,63 +70,83 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let Arguments { from, to, nodes, jobs, keep_going, settles, .. } = arguments;
-    if !keep_going || cfg!(panic = "abort") {
-        // A release build ends at a panic, so the hook must print the seed.
-        std::panic::set_hook(Box::new(move |info| {
-            fail(SEED.get(), nodes, settles, &format!("panic: {info}"));
-            std::process::exit(1);
-        }));
-    }
-    let began = Instant::now();
-    let totals = Mutex::new(Totals::default());
-    let next = AtomicU64::new(from);
-    std::thread::scope(|scope| {
-        for _ in 0..jobs {
-            scope.spawn(|| work(&arguments, &next, &totals, began));
-        }
-    });
-    let Totals { seeds, failed, report, .. } = totals.into_inner().expect("no thread has died");
-    tell(&report, seeds - failed, nodes, began);
-    if failed > 0 {
-        println!("{failed} of {} seeds failed", to - from);
-        return ExitCode::FAILURE;
-    }
-    ExitCode::SUCCESS
+    run_all(arguments)
 }
 
-/// Runs seeds until none are left.
-fn work(arguments: &Arguments, next: &AtomicU64, totals: &Mutex<Totals>, began: Instant) {
-    let Arguments { from, to, nodes, keep_going, trace, settles, .. } = *arguments;
-    loop {
-        let seed = next.fetch_add(1, Ordering::Relaxed);
-        if seed >= to {
-            return;
-        }
-        SEED.set(seed);
-        let result = run(&Options { seed, nodes, lie: Lie::Honest, settles, print: trace });
-        let mut totals = totals.lock().expect("no thread has died");
-        totals.seeds += 1;
+fn run_all(arguments: Arguments) -> ExitCode {
+    let Arguments { first, to, jobs, keep_going } = arguments;
+    let (results, finished) = channel();
+    let work = Arc::new(Work { arguments, next: AtomicU64::new(first.seed), results });
+    survive_panics(work.clone());
+    (0..jobs).for_each(|_| spawn_worker(work.clone()));
+    let (began, all) = (Instant::now(), to - first.seed);
+    let (mut total, mut passed, mut told) = (Report::default(), 0, began);
+    let (mut failed, mut panics) = (Vec::new(), 0);
+    for (seeds, (seed, result)) in (1..=all).zip(&finished) {
         match result {
             // The sum doesn't depend on the order in which threads finish.
-            Ok(report) => totals.report.add(&report),
+            Ok(report) => {
+                total.add(&report);
+                passed += 1;
+            }
             Err(why) => {
-                fail(seed, nodes, settles, &why);
+                println!("{}", Options { seed, ..first }.failure(&why));
                 if !keep_going {
-                    std::process::exit(1);
+                    return ExitCode::FAILURE;
                 }
-                totals.failed += 1;
+                failed.push(seed);
+                panics += usize::from(why.starts_with(PANIC));
             }
         }
-        let last = totals.told.unwrap_or(began);
-        if last.elapsed() >= PROGRESS_EVERY {
-            totals.told = Some(Instant::now());
-            let (seeds, all) = (totals.seeds, to - from);
+        if panics == PANICS_MAX {
+            println!("{PANICS_MAX} seeds have panicked, so the rest is left out");
+            break;
+        }
+        if told.elapsed() >= PROGRESS_EVERY {
+            told = Instant::now();
             let rate = seeds as f64 / began.elapsed().as_secs_f64();
-            let failed = totals.failed;
-            eprintln!("{seeds} of {all} seeds, {failed} failed, {rate:.1} seeds/s");
+            eprintln!("{seeds} of {all} seeds, {} failed, {rate:.1} seeds/s", failed.len());
         }
     }
+    tell(&total, passed, first.nodes, began);
+    if first.transactions {
+        println!("{}", total.transactions);
+    }
+    if failed.is_empty() {
+        return ExitCode::SUCCESS;
+    }
+    failed.sort_unstable();
+    println!("{} of {all} seeds failed: {failed:?}", failed.len());
+    ExitCode::FAILURE
+}
+
+/// Starts a thread that runs seeds until none are left.
+fn spawn_worker(work: Arc<Work>) {
+    std::thread::spawn(move || {
+        loop {
+            let seed = work.next.fetch_add(1, Ordering::Relaxed);
+            SEED.set(Some(seed));
+            let options = Options { seed, ..work.arguments.first };
+            if seed >= work.arguments.to || work.results.send((seed, run(&options))).is_err() {
+                return;
+            }
+        }
+    });
+}
+
+/// A release build ends when a panic hook returns. So the thread of a run stays in the hook, and a
+/// new thread takes its place.
+fn survive_panics(work: Arc<Work>) {
+    let usual = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        let Some(seed) = SEED.get() else { return usual(info) };
+        if work.results.send((seed, Err(format!("{PANIC}{info}")))).is_ok() {
+            spawn_worker(work.clone());
+        }
+        loop {
+            std::thread::park();
+        }
+    }));
 }
 
 fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
@@ -168,23 +190,17 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
     );
 }
 
-fn fail(seed: u64, nodes: usize, settles: bool, why: &str) {
-    let more = if settles { "" } else { " --large-journals" };
-    println!(
-        "seed {seed} failed: {why}\n\
-         replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace{more}"
-    );
-}
-
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
     let (mut keep_going, mut trace, mut settles) = (false, false, true);
+    let mut transactions = false;
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
         match argument.as_str() {
             "--trace" => trace = true,
             "--large-journals" => settles = false,
+            "--transactions" => transactions = true,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
             "--seed" => {
@@ -212,7 +228,8 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     if !(1..=JOBS_MAX).contains(&jobs) {
         return Err(format!("--jobs is {jobs}; it must be 1 to {JOBS_MAX}"));
     }
-    Ok(Arguments { from, to, nodes, jobs, keep_going, trace, settles })
+    let first = Options { settles, transactions, print: trace, ..Options::new(from, nodes) };
+    Ok(Arguments { first, to, jobs, keep_going })
 }
 
 fn number(text: &str) -> Result<u64, String> {

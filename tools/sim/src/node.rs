@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hutong::journal::page::MemoryPage;
 use hutong::journal::source::GroupFiles;
+use hutong::limits::PRODUCER_EPOCH_MAX;
 use hutong::metadata::placement::replicas;
 use hutong::model::ids::{CATALOG_GROUP, GroupId, NodeId, ShardId, shard_of_group};
 use hutong::model::release::{Level, Release};
@@ -110,7 +111,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         auto_create_topics: false,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,
-        producer_epoch_max: hutong::limits::PRODUCER_EPOCH_MAX,
+        producer_epoch_max: plan.transactions.map_or(PRODUCER_EPOCH_MAX, |load| load.epoch_max),
         connections_max_idle: Some(Duration::from_secs(600)),
         seed: seed.wrapping_add(u64::from(shard.0)),
         release: releases::newest(),

@@ -4,6 +4,7 @@
 use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, COMPACTION_KEYS_DEFAULT, SEGMENT_BYTES_MIN};
 
 use crate::random::Random;
+use crate::transactions::Load;
 
 /// A millisecond in the simulator's unit of time.
 pub const MS: u64 = 1_000_000;
@@ -107,6 +108,8 @@ pub struct Plan {
     /// Whether nodes and clients must prove who they are: see `access`.
     pub secured: bool,
     pub settling: Settling,
+    /// Set in a run with transactions.
+    pub transactions: Option<Load>,
 }
 
 /// The circumstances of settling and compaction.
@@ -127,7 +130,7 @@ pub struct Settling {
     pub damage_every: u64,
     /// Whether the run goes on until compaction has nothing more to do, which takes long.
     pub awaits_compaction: bool,
-    /// Whether the run has little other load, and begins at the newest level.
+    /// Whether the run has little other load. Without transactions, it begins at the newest level.
     pub dwells: bool,
 }
 
@@ -214,6 +217,7 @@ impl Plan {
             drift: 0,
             secured: false,
             settling: Settling::OFF,
+            transactions: None,
         };
         if nodes > 1 {
             plan.becomes_cluster(random);
@@ -261,6 +265,20 @@ impl Plan {
         if self.nodes > 1 {
             self.settling.damage_every = or_rare(random, 65, 1, 2);
             self.vote_crash_percent = self.vote_crash_percent.min(10);
+        }
+    }
+
+    /// Adds transactions over several groups, and takes most other load away.
+    pub fn transacts(&mut self, random: &mut Random) {
+        self.transactions = Some(Load::new(random));
+        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
+        (self.producers, self.consumers, self.think, self.fat) = (1, 1, 300 * MS, false);
+        (self.groups, self.topics) = (random.pick(&[1, 2, 2, 3, 3, 4]), self.topics.min(2));
+        self.settling.topics = self.settling.topics.min(1);
+        self.checkpoint_bytes = random.pick(&[128 << 10, 1 << 20]);
+        self.faults_for = random.between(15, 30) * SECOND;
+        if self.wipe_at < RARE {
+            self.wipe_at %= self.faults_for;
         }
     }
 

@@ -52,6 +52,8 @@ impl Plan {
                 (self.retained_percent, self.settling.topics, self.think) = (100, 0, 5 * MS);
             }
             Lie::KeepsNoReserve => (self.full_every, self.retained_percent) = (4 * SECOND, 0),
+            Lie::ConfirmsUnwritten => (self.groups, self.shards) = (3, 3),
+            Lie::DecidesEarly => (self.crash_every, self.write) = (SECOND, 30 * MS),
             _ => {}
         }
     }

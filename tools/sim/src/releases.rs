@@ -8,7 +8,7 @@ use hutong::shard::peers::visit::{self, Visit};
 
 use crate::connection::Reply;
 use crate::host::{Host, Place};
-use crate::plan::SECOND;
+use crate::plan::{Plan, SECOND};
 use crate::random::Random;
 use crate::world::World;
 
@@ -32,11 +32,16 @@ pub struct Releases {
 
 impl Releases {
     /// The releases and levels for a seed. The older release has no security, and doesn't settle.
-    pub fn new(seed: u64, needs_newest: bool) -> Releases {
+    pub fn new(seed: u64, plan: &Plan) -> Releases {
+        // Transactions can only begin after the rise.
+        let (needs_newest, within) = match plan.transactions {
+            Some(_) => (plan.secured, 3 * SECOND),
+            None => (plan.secured || plan.settling.dwells, 60 * SECOND),
+        };
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
         let has_older = random.chance(40) && !needs_newest;
         let formed = if has_older { Level::FIRST } else { Level::NEWEST };
-        let raise_at = has_older.then(|| random.below(60 * SECOND));
+        let raise_at = has_older.then(|| random.below(within));
         Releases { random, formed, raise_at, stays_until: 0, has_risen: false }
     }
 
@@ -97,10 +102,11 @@ impl World {
     }
 
     /// Once data directories are marked, their nodes refuse one that runs the older release. The
-    /// operator then does what the log says, and starts that node with the newest one.
+    /// operator then does what the log says, and starts that node with the newest one. An operator
+    /// who wants transactions doesn't wait for that.
     fn upgrade_refused(&mut self) -> Result<(), String> {
         let is_marked = |host: &Host| host.disk.marked() > Level::FIRST;
-        if !self.hosts.iter().any(is_marked) {
+        if !self.hosts.iter().any(is_marked) && self.plan.transactions.is_none() {
             return Ok(());
         }
         for node in 0..self.hosts.len() {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::{BROKERS_PER_NODE, ConnectionId};
+use hutong::model::ids::ConnectionId;
 use hutong::model::qos::Qos;
 use hutong::shard::input::Input;
 use kafka_protocol::messages::{
@@ -69,7 +69,11 @@ impl World {
     pub(crate) fn check_waiting(&self, id: u64) -> Result<(), String> {
         match self.connections.get(&id).and_then(|connection| connection.awaiting.front()) {
             Some(asked) => {
-                deadlines::given_out(asked, self.now, self.plan.drift, self.is_excused(id, asked))
+                let excused = self.is_excused(id, asked);
+                if !excused {
+                    self.check_long_poll(self.connections[&id].place, asked)?;
+                }
+                deadlines::given_out(asked, self.now, self.plan.drift, excused)
             }
             None => Ok(()),
         }
@@ -81,13 +85,13 @@ impl World {
             What::Produce { acks, batches } => {
                 self.produced(place, asked, *acks, batches, &wire::response(version, frame)?)
             }
-            What::Fetch { wanted, wait } => {
+            What::Fetch { wanted, wait, committed } => {
                 let response: FetchResponse = wire::response(version, frame)?;
-                self.fetched(place, asked, wanted, *wait, &response)
+                self.fetched(place, asked, wanted, (*wait, *committed), &response)
             }
-            What::ListOffsets { wanted, timestamp } => {
+            What::ListOffsets { wanted, timestamp, committed } => {
                 let response: ListOffsetsResponse = wire::response(version, frame)?;
-                self.listed(place, asked, wanted, *timestamp, &response)
+                self.listed(place, asked, wanted, (*timestamp, *committed), &response)
             }
             What::InitProducerId => {
                 let response: InitProducerIdResponse = wire::response(version, frame)?;
@@ -114,6 +118,9 @@ impl World {
             }
             What::Change(change) => self.changed(change, frame),
             What::Access => Ok(Reply::Frame(frame.clone())),
+            What::Transaction(question) => {
+                self.read_transaction_reply(place, asked, question, frame)
+            }
             What::Raise => self.raised(frame),
             What::DeleteTopic { name } => {
                 let response: DeleteTopicsResponse = wire::response(version, frame)?;
@@ -260,7 +267,7 @@ impl World {
         place: Place,
         asked: &Asked,
         wanted: &[(PartitionId, i64)],
-        wait: u64,
+        (wait, committed): (u64, bool),
         response: &FetchResponse,
     ) -> Result<Reply, String> {
         let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -277,13 +284,16 @@ impl World {
             }
             let batches = lie::served(self.lie, *from, part.records.as_deref().unwrap_or_default());
             let is_keyed = self.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some());
+            let has_gaps = is_keyed || committed;
             let checked = FetchedPart {
                 partition: *partition,
                 from: *from,
                 high_watermark: part.high_watermark,
+                committed,
+                end: if committed { part.last_stable_offset } else { part.high_watermark },
                 log_start: part.log_start_offset,
                 // The checks of these records allow no gaps.
-                records: if is_keyed { Vec::new() } else { wire::records(batches)? },
+                records: if has_gaps { Vec::new() } else { wire::records(batches)? },
             };
             quiet &= part.error_code == 0 && batches.is_empty();
             match ErrorCode(part.error_code) {
@@ -291,7 +301,8 @@ impl World {
                     self.checks.fetched(place.node, &checked)?;
                     self.report.fetched += checked.records.len() as u64;
                     let end = self.check_served((place.node, asked.sent_at), &checked, batches)?;
-                    if is_keyed && end == *from && end < part.high_watermark {
+                    self.check_isolation(&checked, part)?;
+                    if has_gaps && wanted.len() == 1 && end == *from && end < checked.end {
                         return Err(format!("dense: no record below the end in {checked:?}"));
                     }
                     next.push((*partition, 0, end));
@@ -313,14 +324,21 @@ impl World {
                 }
             }
         }
+        if quiet {
+            self.check_empty_answer(place, asked, wait)?;
+        }
+        Ok(Reply::Fetch(next, fetched))
+    }
+
+    fn check_empty_answer(&self, place: Place, asked: &Asked, wait: u64) -> Result<(), String> {
         // The timeout follows the node's own clock.
         let slack = MS + wait * self.plan.drift / 400_000;
         let early = asked.arrived_at.is_some_and(|arrived| self.now + slack < arrived + wait);
         let stopping = !self.hosts[place.node].is_up();
-        if quiet && early && !stopping {
+        if early && !stopping {
             return Err(format!("deadlines: an empty answer before its time to {asked:?}"));
         }
-        Ok(Reply::Fetch(next, fetched))
+        Ok(())
     }
 
     fn listed(
@@ -328,7 +346,7 @@ impl World {
         place: Place,
         asked: &Asked,
         wanted: &[PartitionId],
-        timestamp: i64,
+        (timestamp, committed): (i64, bool),
         response: &ListOffsetsResponse,
     ) -> Result<Reply, String> {
         let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
@@ -339,6 +357,7 @@ impl World {
                 continue;
             }
             match (part.error_code, timestamp) {
+                (0, -1) if committed => self.check_stable_end(partition, part.offset)?,
                 (0, -1) => {
                     self.checks.visibility.told(place.node, *partition, None, Some(part.offset))?
                 }
@@ -411,10 +430,7 @@ impl World {
                 // Nodes may give different answers. The one with the latest term counts.
                 if part.leader_id.0 >= 0 && part.leader_epoch >= topic.terms[number] {
                     topic.terms[number] = part.leader_epoch;
-                    topic.leaders[number] = Some(Place {
-                        node: (part.leader_id.0 / BROKERS_PER_NODE) as usize,
-                        shard: (part.leader_id.0 % BROKERS_PER_NODE) as u16,
-                    });
+                    topic.leaders[number] = Some(Place::of_broker(part.leader_id.0));
                 }
             }
         }

@@ -102,6 +102,11 @@ impl Topics {
         self.by_name.values().find(|topic| topic.id.as_ref() == Some(id))
     }
 
+    /// The shard that leads a partition, if it is known.
+    pub fn leader(&self, partition: &PartitionId) -> Option<Place> {
+        *self.by_id(&partition.0)?.leaders.get(partition.1 as usize)?
+    }
+
     /// Whether a topic's records must still exist.
     pub fn is_live(&self, id: &[u8; 16]) -> bool {
         self.by_id(id).is_some_and(|topic| !topic.doomed)

@@ -7,6 +7,13 @@ use hutong::kafka::record_batch::{self, BatchHeader, Producer, build_batch};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, StrBytes};
 
+/// Where a batch has its attributes. Its checksum is in front of them.
+const ATTRIBUTES_AT: usize = 21;
+/// The attribute of batches in transactions.
+const TRANSACTIONAL: u8 = 0x10;
+/// The producer in the identities of markers.
+const MARKERS: u32 = u32::MAX;
+
 /// The identity of a record, which its value contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId {
@@ -30,8 +37,20 @@ pub struct Record {
     /// The checksum of its value. A tombstone has none.
     pub value: Option<u32>,
     pub timestamp: i64,
-    /// The leader epoch, producer id and base sequence of its batch.
-    batch: (i32, i64, i32),
+    pub role: Role,
+    /// Whether it had the first offset of its batch.
+    pub is_first: bool,
+    /// The producer and the leader epoch of its batch.
+    pub producer: Producer,
+    leader_epoch: i32,
+}
+
+/// What a record has to do with transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Plain,
+    Transactional,
+    Marker { commit: bool },
 }
 
 /// The frame of a request, with its length.
@@ -98,6 +117,14 @@ pub fn batch(
     build_batch(&records, timestamp, producer).into()
 }
 
+/// Marks a batch as part of a transaction.
+pub fn transactional(mut batch: Vec<u8>) -> Bytes {
+    batch[ATTRIBUTES_AT + 1] |= TRANSACTIONAL;
+    let crc = checksum(&batch[ATTRIBUTES_AT..]);
+    batch[ATTRIBUTES_AT - 4..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
+    batch.into()
+}
+
 /// Decodes the records of a partition in a Fetch response.
 ///
 /// # Errors
@@ -108,6 +135,11 @@ pub fn records(bytes: &[u8]) -> Result<Vec<Fetched>, String> {
     for (range, header) in record_batch::batches(bytes) {
         end = range.end;
         let batch = &bytes[range];
+        if header.is_control() {
+            let record = RecordId { producer: MARKERS, sequence: header.base_offset as u64 };
+            fetched.push(Fetched { offset: header.base_offset, record });
+            continue;
+        }
         record_batch::check(batch, usize::MAX, true)
             .map_err(|error| format!("batch at offset {}: {error}", header.base_offset))?;
         let mut rest = &batch[record_batch::BATCH_HEADER_BYTES..];
@@ -176,12 +208,24 @@ fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
     // The first byte has the attributes.
     let mut record = field(rest)??.get(1..)?;
     let created = header.base_timestamp + varint(&mut record)?;
+    let offset = header.base_offset + varint(&mut record)?;
+    let key =
+        field(&mut record)?.map(<[u8; 4]>::try_from).transpose().ok()?.map(u32::from_be_bytes);
+    let role = match (header.is_control(), header.is_transactional()) {
+        (true, _) => Role::Marker { commit: key? == 1 },
+        (false, true) => Role::Transactional,
+        (false, false) => Role::Plain,
+    };
+    let BatchHeader { producer_id: id, producer_epoch: epoch, base_sequence, .. } = *header;
     Some(Record {
-        offset: header.base_offset + varint(&mut record)?,
-        key: field(&mut record)?.map(<[u8; 4]>::try_from).transpose().ok()?.map(u32::from_be_bytes),
+        offset,
+        key: key.filter(|_| !header.is_control()),
         value: field(&mut record)?.map(checksum),
         timestamp: if header.append_time() { header.max_timestamp } else { created },
-        batch: (header.leader_epoch, header.producer_id, header.base_sequence),
+        role,
+        is_first: offset == header.base_offset,
+        producer: Producer { id, epoch, base_sequence },
+        leader_epoch: header.leader_epoch,
     })
 }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hutong::model::ids::{ConnectionId, GroupId};
+use hutong::model::ids::{ConnectionId, GroupId, ShardId};
 use hutong::model::time::Now;
 use hutong::shard::input::Input;
+use hutong::shard::message::ShardMessage;
 
 use crate::access::{self, FIRST_PASSWORD, FIRST_USER};
 use crate::checkers::access::Fact;
@@ -59,6 +60,8 @@ pub struct World {
     pub events: Events,
     pub hosts: Vec<Host>,
     pub network: Network,
+    /// The messages that have gone astray, with their senders.
+    pub strays: Vec<(ShardId, ShardMessage)>,
     pub clients: Vec<Option<Client>>,
     pub connections: BTreeMap<u64, Connection>,
     pub next_connection: u64,
@@ -89,9 +92,12 @@ impl World {
         let mut plan = Plan::new(&mut random, options.nodes);
         plan.secured = access::is_secured(options);
         // Other runs would only cost time in the search for a planted bug of dense files.
-        let must_dwell = options.lie != Lie::Honest;
+        let must_dwell = options.lie != Lie::Honest || options.transactions;
         if options.settles && (must_dwell || random.chance(80)) {
             plan.settles(&mut random, must_dwell);
+        }
+        if options.transactions {
+            plan.transacts(&mut random);
         }
         plan.provoke(options.lie);
         let mut trace = Trace::new(options.print);
@@ -107,6 +113,7 @@ impl World {
             events: Events::default(),
             hosts,
             network: Network::default(),
+            strays: Vec::new(),
             clients: Vec::new(),
             connections: BTreeMap::new(),
             next_connection: 1,
@@ -122,7 +129,7 @@ impl World {
             last_owned: Vec::new(),
             configured: false,
             operations: Operations::default(),
-            releases: Releases::new(options.seed, plan.secured || plan.settling.dwells),
+            releases: Releases::new(options.seed, &plan),
             plan,
         };
         let nodes = node_ids(&world.plan);
@@ -132,6 +139,7 @@ impl World {
         }
         world.begin();
         world.begin_settling();
+        world.begin_transactions();
         world
     }
 
@@ -261,6 +269,7 @@ impl World {
         self.report.assignments = self.checks.groups.assignments;
         self.report.commits = self.checks.groups.acknowledged;
         self.report.switches = self.checks.groups.switches;
+        self.report.transactions = self.checks.transactions.counts;
         Ok(self.report)
     }
 
@@ -293,7 +302,11 @@ impl World {
             Event::Work { node, life, shard, number } if self.lives(node, life) => {
                 return self.work(Place { node, shard }, number);
             }
+            Event::Stray { node, life, shard, number } if self.lives(node, life) => {
+                self.deliver_stray(Place { node, shard }, number);
+            }
             Event::Turn { .. }
+            | Event::Stray { .. }
             | Event::Work { .. }
             | Event::HangUp { .. }
             | Event::Wake { .. }
@@ -372,6 +385,8 @@ impl World {
                 if let Err(why) = self.groups_at_rest() {
                     return self.check_again("a group's coming to rest", self.healed_at, &why);
                 }
+                self.transactions_at_rest()?;
+                self.probe_transactions();
                 self.phase = Phase::Tidying;
                 return self.tidy();
             }
@@ -383,6 +398,7 @@ impl World {
                     Kind::OffsetAuditor(auditor) => auditor.is_done(),
                     Kind::Warden(warden) => warden.is_done(),
                     Kind::Reader(reader) => reader.is_done(),
+                    Kind::Transactor(transactor) => transactor.is_done(),
                     _ => true,
                 });
                 if !done {
@@ -396,6 +412,7 @@ impl World {
                 }
                 self.checks.consensus.at_rest(&mut self.hosts)?;
                 self.audit_shelves()?;
+                self.transactions_at_rest()?;
                 self.after_audit(round)?;
             }
             Phase::Faults | Phase::Done => {}
@@ -403,10 +420,10 @@ impl World {
         Ok(())
     }
 
-    /// Begins the audits once the work on dense files is done.
+    /// Begins the audits once the last transactions and the work on dense files are done.
     fn tidy(&mut self) -> Result<(), String> {
         self.check_all_shelves();
-        match self.shelves_unfinished() {
+        match self.probes_unfinished().or_else(|| self.shelves_unfinished()) {
             None => self.audit(1),
             Some(why) if self.now > self.healed_at + liveness::DENSE_PATIENCE => {
                 return Err(format!("liveness: {why}; {}", liveness::state(&self.hosts)));
@@ -464,8 +481,9 @@ impl World {
         let committed = self.checks.groups.places();
         self.add_client(Kind::OffsetAuditor(OffsetAuditor::new(committed)));
         if self.plan.settling.topics > 0 {
-            self.add_client(Kind::Reader(Reader::auditing(self)));
+            self.add_client(Kind::Reader(Reader::default().auditing(self)));
         }
+        self.audit_transactions();
         if self.plan.secured {
             self.add_client(Kind::Warden(Warden::auditing(self)));
         }

@@ -10,12 +10,13 @@ use hutong_sim::{Options, run};
 
 /// Returns the rule that was broken.
 fn is_caught(lie: Lie, nodes: usize) -> String {
-    is_caught_with(lie, nodes, false, |_| true)
+    is_caught_with(Options { lie, settles: false, ..Options::new(0, nodes) }, |_| true)
 }
 
-fn is_caught_with(lie: Lie, nodes: usize, settles: bool, counts: impl Fn(&str) -> bool) -> String {
+fn is_caught_with(options: Options, counts: impl Fn(&str) -> bool) -> String {
+    let Options { lie, nodes, .. } = options;
     for seed in 1..=200 {
-        let options = Options { seed, nodes, lie, settles, print: false };
+        let options = Options { seed, ..options };
         if let Some(why) = run(&options).err().filter(|why| counts(why)) {
             println!("{lie:?} of {nodes} nodes: seed {seed} caught it: {why:.300}");
             return why;
@@ -105,7 +106,7 @@ mod dense {
 
     /// Another check may find the bug first. Then the search goes on, to test this one.
     fn breaks(lie: Lie, nodes: usize, rule: &str) {
-        is_caught_with(lie, nodes, true, |why| why.contains(rule));
+        is_caught_with(Options { lie, ..Options::new(0, nodes) }, |why| why.contains(rule));
     }
 
     #[test]
@@ -171,6 +172,41 @@ mod dense {
     #[test]
     fn a_journal_that_never_shrinks() {
         breaks(Lie::NeverSettles, 1, "the journal keeps");
+    }
+}
+
+/// Bugs of transactions.
+mod transactions {
+    use super::*;
+
+    fn breaks(lie: Lie, rule: &str) {
+        let options = Options { lie, transactions: true, ..Options::new(0, 1) };
+        is_caught_with(options, |why| why.contains(rule));
+    }
+
+    #[test]
+    fn an_outcome_that_is_confirmed_and_not_written() {
+        breaks(Lie::ConfirmsUnwritten, "aborts by a marker");
+    }
+
+    #[test]
+    fn a_decision_that_is_answered_before_it_is_durable() {
+        breaks(Lie::DecidesEarly, "commits by an answer, aborts by a marker");
+    }
+
+    #[test]
+    fn a_stable_offset_that_is_one_too_high() {
+        breaks(Lie::StableTooHigh, "the stable offset is");
+    }
+
+    #[test]
+    fn a_marker_in_front_of_the_last_batch() {
+        breaks(Lie::MarksTooEarly, "marker in front of a batch");
+    }
+
+    #[test]
+    fn a_forgotten_previous_epoch() {
+        breaks(Lie::ForgetsPreviousEpoch, "refused without a cause");
     }
 }
 

@@ -8,24 +8,22 @@ use hutong_sim::access::SECURED_FROM;
 use hutong_sim::{Options, Report, run};
 
 fn all_pass(seeds: impl Iterator<Item = u64>, nodes: usize) -> Report {
-    all_pass_with(seeds, nodes, true)
+    all_pass_with(seeds, Options::new(0, nodes))
 }
 
 fn all_pass_with_large_journals(seeds: &[u64], nodes: usize) {
-    all_pass_with(seeds.iter().copied(), nodes, false);
+    all_pass_with(seeds.iter().copied(), Options { settles: false, ..Options::new(0, nodes) });
 }
 
-fn all_pass_with(seeds: impl Iterator<Item = u64>, nodes: usize, settles: bool) -> Report {
+fn all_pass_with_transactions(seeds: impl Iterator<Item = u64>, nodes: usize) -> Report {
+    all_pass_with(seeds, Options { transactions: true, ..Options::new(0, nodes) })
+}
+
+fn all_pass_with(seeds: impl Iterator<Item = u64>, options: Options) -> Report {
     let mut total = Report::default();
-    let more = if settles { "" } else { " --large-journals" };
     for seed in seeds {
-        match run(&Options { settles, ..Options::new(seed, nodes) }) {
-            Ok(report) => total.add(&report),
-            Err(why) => panic!(
-                "seed {seed} failed: {why}\n\
-                 replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace{more}"
-            ),
-        }
+        let options = Options { seed, ..options };
+        total.add(&run(&options).unwrap_or_else(|why| panic!("{}", options.failure(&why))));
     }
     total
 }
@@ -68,6 +66,23 @@ fn fixed_seeds_of_three_nodes_pass_and_do_everything_to_dense_files() {
         let seed = more.next().unwrap_or_else(|| panic!("no seed has counted '{never}': {counts}"));
         counts.add(all_pass(seed..=seed, 3).dense);
     }
+}
+
+#[test]
+fn seeds_with_transactions_pass_and_do_everything_to_them() {
+    for nodes in [1, 3] {
+        let mut counts = all_pass_with_transactions(1..4, nodes).transactions;
+        let mut more = 4..40;
+        while let Some((_, never)) = counts.named().find(|(count, _)| *count == 0) {
+            let seed = more.next().unwrap_or_else(|| panic!("no seed has counted '{never}'"));
+            counts.add(all_pass_with_transactions(seed..=seed, nodes).transactions);
+        }
+    }
+}
+
+#[test]
+fn a_fresh_seed_with_transactions_passes_and_runs_the_same_each_time() {
+    assert_eq!(all_pass_with_transactions(fresh(1), 3), all_pass_with_transactions(fresh(1), 3));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! - Every record is the one that was committed at its offset, and offsets rise.
 //! - Only a compacted topic has gaps, and only among records older than `min.compaction.lag.ms`.
 //! - The last value of each key stays, and so does the last record of a partition.
+//! - Nothing goes from the last stable offset on. An aborted record replaces no other.
 //! - A key's last tombstone stays until no member has had a value of the key for
 //!   `delete.retention.ms`, and no such value comes back. So a consumer that is quicker than that
 //!   ends with the right values, whichever nodes it reads from.
@@ -18,7 +19,7 @@ use crate::connection::PartitionId;
 use crate::dense::files::Name;
 use crate::plan::MS;
 use crate::topics::{Keyed, Topic};
-use crate::wire::{self, Record, RecordId};
+use crate::wire::{self, Record, RecordId, Role};
 use crate::world::World;
 
 /// What compaction has removed so far.
@@ -89,7 +90,9 @@ impl World {
         };
         let age = self.clocks(0).wallclock.0 - record.timestamp + self.clock_slack_ms();
         let is_last = history.is_last_of_key(record);
+        let stable = history.stable_offset(history.records.len() as i64);
         let reasons = [
+            (record.offset >= stable, "it isn't stable"),
             (record.offset + 1 == history.records.len() as i64, "it is the last record"),
             (is_last && record.value.is_some(), "it is the last value of its key"),
             (is_last && age < rules.delete_retention_ms, "delete.retention.ms isn't over"),
@@ -117,6 +120,8 @@ impl World {
             let mut tombstones = Vec::new();
             for record in lacking {
                 if *gone.entry(record.offset).or_insert(self.now) == self.now {
+                    self.checks.transactions.counts.compacted +=
+                        u64::from(record.role != Role::Plain);
                     tombstones.extend(record.value.is_none().then_some(record));
                 }
             }
@@ -185,7 +190,7 @@ impl World {
     ) -> Result<i64, String> {
         let FetchedPart { partition, from, high_watermark, .. } = *part;
         let wrong = |why| format!("dense: node {node} answers a fetch from offset {from}: {why}");
-        let records = wire::stored(batches).map_err(wrong)?;
+        let mut records = wire::stored(batches).map_err(wrong)?;
         let Some(next) = records.last().map(|last| last.offset + 1) else { return Ok(from) };
         if next <= from || next > high_watermark {
             return Err(wrong(format!("it ends at {next}, and the log at {high_watermark}")));
@@ -193,6 +198,13 @@ impl World {
         let consensus = &self.checks.consensus;
         let place = consensus.placement.keys.get(&partition).zip(consensus.group_of(&partition));
         let Some((&key, group)) = place else { return Ok(next) };
+        if let Some((_, history)) = self.history(key).filter(|_| part.committed) {
+            // The node leaves aborted records out, and may put a marker in place of the last one.
+            let passed = history.records.get(from as usize..next as usize).unwrap_or_default();
+            records.retain(|record| !history.is_aborted(record));
+            records.extend(passed.iter().filter(|record| history.is_aborted(record)));
+            records.sort_by_key(|record| record.offset);
+        }
         self.report.dense.skipped +=
             self.lacking(key, from..next, &records).map_err(wrong)?.len() as u64;
         let orphans = self.checks.compaction.orphans.get(&key);

@@ -383,6 +383,11 @@ impl Consensus {
         self.leaders.range((group, term + 1)..=(group, u64::MAX)).next().is_none()
     }
 
+    /// When a group's last leader was elected.
+    pub fn elected_at(&self, group: u32) -> u64 {
+        self.leaders.range((group, 0)..=(group, u64::MAX)).next_back().map_or(0, |(_, it)| it.1)
+    }
+
     /// Whether a node has been the only leader of a group since this time.
     pub fn led_since(&self, node: usize, group: u32, since: u64) -> bool {
         let mut terms = self.leaders.range((group, 0)..=(group, u64::MAX)).rev();

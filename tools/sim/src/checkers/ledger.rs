@@ -8,7 +8,7 @@ use hutong::journal::format::{Entry, EntryHead, RunKind};
 use hutong::model::ids::{GroupId, PartitionKey};
 use hutong::model::position::Position;
 
-use crate::wire::{self, Record};
+use crate::wire::{self, Record, Role};
 
 /// The committed records of all partitions.
 #[derive(Debug, Default)]
@@ -17,6 +17,8 @@ pub struct Ledger {
     partitions: BTreeMap<PartitionKey, History>,
     /// Offsets that log starts have passed, and that `retention` hasn't checked yet.
     pub deleted: Vec<(PartitionKey, Range<i64>)>,
+    /// Markers and the first records of transactional batches that weren't checked yet.
+    pub transactional: Vec<(GroupId, PartitionKey, Record)>,
 }
 
 /// All that was ever committed in a partition.
@@ -26,12 +28,70 @@ pub struct History {
     pub records: Vec<Record>,
     /// The position of each record's entry.
     pub entries: Vec<Position>,
-    /// The offsets of each key's records, ascending.
+    /// The offsets of each key's records, ascending. Those of a transaction come when it commits.
     keys: BTreeMap<u32, Vec<i64>>,
     pub log_start: i64,
+    /// The offsets of each producer id's open transaction.
+    open: BTreeMap<i64, Vec<i64>>,
+    /// The first offset of each ended transaction, and that of its marker. The markers ascend.
+    ended: Vec<(i64, i64)>,
+    /// Whether each record of an ended transaction was committed.
+    outcomes: BTreeMap<i64, bool>,
 }
 
 impl History {
+    fn push(&mut self, record: Record, entry: Position) {
+        self.records.push(record);
+        self.entries.push(entry);
+        match record.role {
+            Role::Plain => self.note_key(record),
+            Role::Transactional => {
+                self.open.entry(record.producer.id).or_default().push(record.offset)
+            }
+            Role::Marker { commit } => {
+                let offsets = self.open.remove(&record.producer.id).unwrap_or_default();
+                self.ended.extend(offsets.first().map(|first| (*first, record.offset)));
+                for offset in offsets {
+                    self.outcomes.insert(offset, commit);
+                    if commit {
+                        self.note_key(self.records[offset as usize]);
+                    }
+                }
+            }
+        }
+    }
+
+    fn note_key(&mut self, Record { key, offset, .. }: Record) {
+        if let Some(key) = key {
+            let offsets = self.keys.entry(key).or_default();
+            offsets.insert(offsets.partition_point(|other| *other < offset), offset);
+        }
+    }
+
+    /// The last stable offset at the time of this high watermark.
+    pub fn stable_offset(&self, high_watermark: i64) -> i64 {
+        let later = self.ended.iter().rev().take_while(|(_, marker)| *marker >= high_watermark);
+        let open = self.open.values().map(|offsets| offsets[0]);
+        later.map(|(first, _)| *first).chain(open).fold(high_watermark, i64::min)
+    }
+
+    /// The first offset and the marker of each aborted transaction whose marker has such an offset.
+    pub fn aborted(&self, markers: Range<i64>) -> impl Iterator<Item = (i64, i64)> {
+        let aborts =
+            |marker: i64| self.records[marker as usize].role == Role::Marker { commit: false };
+        self.ended.iter().copied().filter(move |(_, it)| markers.contains(it) && aborts(*it))
+    }
+
+    /// Whether a reader of committed records shows a record.
+    pub fn is_visible(&self, record: &Record) -> bool {
+        record.role == Role::Plain || self.outcomes.get(&record.offset) == Some(&true)
+    }
+
+    /// Whether a record belongs to an aborted transaction.
+    pub fn is_aborted(&self, record: &Record) -> bool {
+        self.outcomes.get(&record.offset) == Some(&false)
+    }
+
     fn offsets_of_key(&self, record: &Record) -> &[i64] {
         record.key.and_then(|key| self.keys.get(&key)).map_or(&[], Vec::as_slice)
     }
@@ -116,11 +176,10 @@ impl Ledger {
             for (partition, records) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
                 for record in records {
-                    if let Some(key) = record.key {
-                        history.keys.entry(key).or_default().push(record.offset);
+                    if record.role != Role::Plain && record.is_first {
+                        self.transactional.push((group, partition, record));
                     }
-                    history.records.push(record);
-                    history.entries.push(entry.position);
+                    history.push(record, entry.position);
                 }
             }
             for (partition, offset) in entry.log_starts {

@@ -6,7 +6,7 @@
 //! isn't a rule. It tells the others which group holds a partition. `access` checks passwords,
 //! rights and quotas. `compaction` and `shelves` compare dense files with the committed records,
 //! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
-//! node frees space without help.
+//! node frees space without help. `transactions` has all rules of transactions.
 
 pub mod access;
 pub mod compaction;
@@ -27,6 +27,7 @@ pub mod queues;
 pub mod responses;
 pub mod retention;
 pub mod shelves;
+pub mod transactions;
 pub mod visibility;
 
 use hutong::journal::page::MemoryPage;
@@ -51,6 +52,7 @@ pub struct Checks {
     pub progress: progress::ProgressCheck,
     pub consensus: consensus::Consensus,
     pub majority: majority::Majority,
+    pub transactions: transactions::Transactions,
 }
 
 /// The part of a Fetch response that belongs to one partition.
@@ -60,6 +62,10 @@ pub struct FetchedPart {
     /// The requested offset.
     pub from: i64,
     pub high_watermark: i64,
+    /// Whether the reader wants committed records only.
+    pub committed: bool,
+    /// How far the reader may get: the high watermark, or the last stable offset.
+    pub end: i64,
     pub log_start: i64,
     pub records: Vec<Fetched>,
 }

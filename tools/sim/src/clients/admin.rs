@@ -63,7 +63,8 @@ impl Admin {
         }
         let Some(id) = *connection else { return again };
         let live = world.topics.live().count() as u32;
-        let is_modern = world.plan.modern_groups + world.plan.mixed_groups > 0;
+        let is_modern = world.plan.modern_groups + world.plan.mixed_groups > 0
+            || world.plan.transactions.is_some_and(|load| load.has_members);
         if is_modern && !world.configured {
             self.configure(world, id);
         } else if world.topics.stale || !world.is_loaded() {

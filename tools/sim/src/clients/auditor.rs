@@ -101,13 +101,13 @@ impl Auditor {
             return again;
         }
         match (audit.log_start, audit.end) {
-            (None, _) => list_offsets(world, id, &[wanted], -2),
-            (_, None) => list_offsets(world, id, &[wanted], -1),
+            (None, _) => list_offsets(world, id, &[wanted], -2, false),
+            (_, None) => list_offsets(world, id, &[wanted], -1, false),
             (Some(log_start), Some(end)) => {
                 let next = audit.records.last().map_or(log_start, |last| last.offset + 1);
                 if next < end {
                     let wanted = (wanted.0, wanted.1, next);
-                    fetch(world, id, 12, 500, 1 << 20, &[wanted]);
+                    fetch(world, id, 12, 500, 1 << 20, &[wanted], false);
                 } else {
                     self.waiting = false;
                     world.checks.audited(audit.partition, log_start, end, &audit.records)?;

@@ -18,6 +18,8 @@ use crate::world::World;
 /// A consumer.
 #[derive(Debug)]
 pub struct Consumer {
+    /// Whether it reads committed records only.
+    committed: bool,
     version: i16,
     wait_ms: i32,
     bytes_max: i32,
@@ -30,6 +32,7 @@ impl Consumer {
     /// A consumer with random settings.
     pub fn new(random: &mut Random) -> Consumer {
         Consumer {
+            committed: false,
             version: random.pick(&[5, 7, 11, 12, 13, 16]),
             wait_ms: random.pick(&[0, 50, 500, 2000]),
             bytes_max: random.pick(&[1, 5000, 1 << 20]),
@@ -37,6 +40,11 @@ impl Consumer {
             place: None,
             waiting: false,
         }
+    }
+
+    /// A consumer of committed records.
+    pub fn committed(random: &mut Random) -> Consumer {
+        Consumer { committed: true, ..Consumer::new(random) }
     }
 
     /// Its connection was closed.
@@ -89,13 +97,13 @@ impl Consumer {
             let random = &mut world.random;
             let at = 1_718_000_000_000 + random.below(world.now / MS + 1) as i64;
             let timestamp = random.pick(&[-1, -2, -2, at]);
-            list_offsets(world, id, &here, timestamp);
+            list_offsets(world, id, &here, timestamp, self.committed);
         } else {
             let wanted: Vec<_> = here
                 .into_iter()
                 .map(|(topic, id)| (topic, id, self.positions.get(&id).copied().unwrap_or(0)))
                 .collect();
-            fetch(world, id, self.version, self.wait_ms, self.bytes_max, &wanted);
+            fetch(world, id, self.version, self.wait_ms, self.bytes_max, &wanted, self.committed);
         }
         again
     }
@@ -149,6 +157,7 @@ pub fn fetch(
     wait_ms: i32,
     bytes_max: i32,
     wanted: &[(String, PartitionId, i64)],
+    committed: bool,
 ) {
     let topics = by_topic(wanted);
     let flat = topics.iter().flat_map(|(_, partitions)| partitions.clone()).collect();
@@ -170,11 +179,12 @@ pub fn fetch(
     let request = FetchRequest::default()
         .with_max_wait_ms(wait_ms)
         .with_min_bytes(1)
+        .with_isolation_level(i8::from(committed))
         .with_max_bytes(4 << 20)
         .with_session_epoch(-1)
         .with_topics(topics.collect());
     let wait = wait_ms as u64 * MS;
-    let what = What::Fetch { wanted: flat, wait };
+    let what = What::Fetch { wanted: flat, wait, committed };
     world.ask(connection, (1, version), what, Some(wait), &request);
 }
 
@@ -184,6 +194,7 @@ pub fn list_offsets(
     connection: u64,
     wanted: &[(String, PartitionId)],
     timestamp: i64,
+    committed: bool,
 ) {
     let wanted: Vec<_> = wanted.iter().map(|(name, id)| (name.clone(), *id, ())).collect();
     let topics = by_topic(&wanted);
@@ -199,8 +210,10 @@ pub fn list_offsets(
             .with_name(TopicName(StrBytes::from_string(name)))
             .with_partitions(partitions.collect())
     });
-    let request =
-        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
-    let what = What::ListOffsets { wanted: flat, timestamp };
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(i8::from(committed))
+        .with_topics(topics.collect());
+    let what = What::ListOffsets { wanted: flat, timestamp, committed };
     world.ask(connection, (2, 5), what, Some(0), &request);
 }

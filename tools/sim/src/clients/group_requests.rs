@@ -41,6 +41,11 @@ pub struct Identity {
 }
 
 impl Identity {
+    /// The identity of a client that uses a group's offsets, and isn't a member.
+    pub fn outside(group: String) -> Identity {
+        Identity { group, id: String::new(), instance: None, generation: -1 }
+    }
+
     /// The name by which it owns partitions.
     pub fn owner(&self) -> &str {
         self.instance.as_deref().unwrap_or(&self.id)
@@ -52,7 +57,8 @@ impl Identity {
     }
 }
 
-fn text(text: &str) -> StrBytes {
+/// A string for a request.
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 

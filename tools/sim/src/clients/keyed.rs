@@ -1,6 +1,7 @@
 //! The clients of compacted topics. A writer creates a topic, writes values and tombstones, and
 //! changes the topic's policy. A reader reads partitions from their starts, from whichever node
-//! leads them at the moment. The other clients leave these topics alone, as they allow no gaps.
+//! leads them at the moment. Transactional producers write to these topics, too. The other clients
+//! leave them alone, as they allow no gaps.
 
 use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong::model::release::Level;
@@ -79,7 +80,9 @@ impl Writer {
         if !world.is_loaded() {
             return None;
         }
-        let again = Some(world.random.around(self.think));
+        // Transactions write most of the records in their runs.
+        let think = if world.plan.transactions.is_some() { 300 * MS } else { self.think };
+        let again = Some(world.random.around(think));
         if self.waiting {
             return again;
         }
@@ -215,13 +218,26 @@ pub struct Reader {
     offset: i64,
     /// Whether it reads everything once, for an audit. Otherwise it begins again until the audits.
     audits: bool,
+    /// Whether it reads committed records only. Then it reads all topics.
+    committed: bool,
     waiting: bool,
 }
 
 impl Reader {
-    /// A reader for an audit.
-    pub fn auditing(world: &World) -> Reader {
-        Reader { todo: world.topics.keyed_partitions(), audits: true, ..Reader::default() }
+    /// A reader of committed records.
+    pub fn committed() -> Reader {
+        Reader { committed: true, ..Reader::default() }
+    }
+
+    /// The same reader for an audit.
+    pub fn auditing(self, world: &World) -> Reader {
+        Reader { todo: self.partitions(world), audits: true, ..self }
+    }
+
+    fn partitions(&self, world: &World) -> Vec<(String, PartitionId)> {
+        let others = world.topics.partitions().filter(|_| self.committed);
+        let others = others.map(|(topic, partition, _)| (topic.to_string(), partition));
+        others.chain(world.topics.keyed_partitions()).collect()
     }
 
     /// Whether no audit has to wait for it.
@@ -252,9 +268,14 @@ impl Reader {
             return again;
         }
         if self.todo.is_empty() {
-            self.todo = world.topics.keyed_partitions();
+            self.todo = self.partitions(world);
         }
         let Some((topic, partition)) = self.todo.last().cloned() else { return again };
+        if !world.topics.is_live(&partition.0) {
+            self.todo.pop();
+            self.offset = 0;
+            return again;
+        }
         let Some(id) = follow_leader(world, connection, number, partition) else { return again };
         if !self.audits && world.random.chance(10) {
             // Any offset is valid, also one in a gap or within a batch.
@@ -263,7 +284,7 @@ impl Reader {
         }
         let bytes_max = if self.audits { 1 << 20 } else { world.random.pick(&[1, 3000, 100_000]) };
         self.waiting = true;
-        fetch(world, id, 12, 100, bytes_max, &[(topic, partition, self.offset)]);
+        fetch(world, id, 12, 100, bytes_max, &[(topic, partition, self.offset)], self.committed);
         again
     }
 
@@ -276,7 +297,7 @@ impl Reader {
         self.offset = *offset;
         // Nobody can mend what a single node has lost.
         let is_lost = is_stuck && !world.is_cluster() && world.hosts[0].is_damaged();
-        if is_lost || parts.first().is_some_and(|part| *offset >= part.high_watermark) {
+        if is_lost || parts.first().is_some_and(|part| *offset >= part.end) {
             self.todo.pop();
             self.offset = 0;
         }
@@ -290,7 +311,7 @@ fn follow_leader(
     number: usize,
     partition: PartitionId,
 ) -> Option<u64> {
-    let leader = world.topics.by_id(&partition.0)?.leaders[partition.1 as usize]?;
+    let leader = world.topics.leader(&partition)?;
     let is_elsewhere = |id: &mut u64| world.connections.get(id).is_none_or(|it| it.place != leader);
     if let Some(id) = connection.take_if(is_elsewhere) {
         world.disconnect(id);

@@ -26,6 +26,8 @@ use crate::world::{Phase, World};
 pub struct Member {
     who: Identity,
     is_solo: bool,
+    /// A transactional producer reads and commits the offsets of its partitions.
+    transforms: bool,
     number: u32,
     /// How often it has started again.
     lives: u32,
@@ -102,6 +104,7 @@ impl Member {
                 generation: -1,
             },
             is_solo: false,
+            transforms: false,
             number,
             lives: 0,
             may_switch: false,
@@ -148,15 +151,21 @@ impl Member {
     /// A member that commits for a group without members.
     pub fn solo(number: u32, random: &mut Random) -> Member {
         let mut member = Member::new(0, number, random);
-        member.who = Identity {
-            group: format!("solo-{number}"),
-            id: String::new(),
-            instance: None,
-            generation: -1,
-        };
+        member.who = Identity::outside(format!("solo-{number}"));
         member.is_solo = true;
         member.state = State::Finding;
         member
+    }
+
+    /// A member that leaves its offsets to a transactional producer.
+    pub fn transforming(number: u32, is_modern: bool, random: &mut Random) -> Member {
+        let new = if is_modern { Member::modern } else { Member::new };
+        Member { transforms: true, ..new(0, number, random) }
+    }
+
+    /// Its identity and its partitions, as far as it knows.
+    pub fn assignment(&self) -> Option<(Identity, Vec<PartitionId>)> {
+        (self.state == State::Stable).then(|| (self.who.clone(), self.owns.clone()))
     }
 
     /// Its connection was closed.
@@ -335,6 +344,9 @@ impl Member {
                 let says = (&self.life()[..], self.keeps, self.is_led);
                 group_requests::sync(world, id, &self.who, says, &assignments);
             }
+            State::Finding if self.transforms => {
+                (self.state, self.waiting_since) = (State::Stable, None)
+            }
             State::Finding => {
                 let wanted = if self.is_solo { all_partitions(world) } else { self.owns.clone() };
                 group_requests::fetch_offsets(world, id, &self.who.group, &wanted);
@@ -379,7 +391,7 @@ impl Member {
             return group_requests::heartbeat(world, id, &self.who, &self.life());
         }
         let owns = if self.is_solo { all_partitions(world) } else { self.owns.clone() };
-        if owns.is_empty() || !world.is_loaded() || !world.random.chance(50) {
+        if owns.is_empty() || self.transforms || !world.is_loaded() || !world.random.chance(50) {
             if self.is_solo && world.is_loaded() && world.random.chance(20) {
                 self.state = State::Finding;
             }

@@ -34,6 +34,7 @@ use crate::events::Event;
 use crate::host::Place;
 use crate::plan::MS;
 use crate::random::Random;
+use crate::transactions::producer::Transactor;
 use crate::wire;
 use crate::world::World;
 
@@ -58,6 +59,8 @@ pub enum Kind {
     Warden(Warden),
     Writer(Writer),
     Reader(Reader),
+    /// It has several connections, and looks after them by itself.
+    Transactor(Box<Transactor>),
     /// Sends random bytes.
     Vandal,
 }
@@ -123,7 +126,7 @@ impl Client {
             Kind::OffsetAuditor(auditor) => auditor.disconnected(),
             Kind::Writer(writer) => writer.told(),
             Kind::Reader(reader) => reader.disconnected(),
-            Kind::Warden(_) | Kind::Vandal => {}
+            Kind::Warden(_) | Kind::Transactor(_) | Kind::Vandal => {}
         }
     }
 }
@@ -146,6 +149,7 @@ impl World {
             Kind::Warden(warden) => warden.step(self, &mut client.connection, number)?,
             Kind::Writer(writer) => writer.step(self, &mut client.connection, number),
             Kind::Reader(reader) => reader.step(self, &mut client.connection, number),
+            Kind::Transactor(transactor) => transactor.step(self),
             Kind::Vandal => self.step_vandal(&mut client.connection, number),
         };
         self.clients[number] = Some(client);
@@ -168,6 +172,7 @@ impl World {
             Kind::Warden(warden) => warden.told(reply),
             Kind::Writer(writer) => writer.told(),
             Kind::Reader(reader) => reader.told(self, reply),
+            Kind::Transactor(transactor) => transactor.told(self, reply),
             Kind::Vandal => {}
         }
         self.clients[number] = Some(client);

@@ -157,7 +157,7 @@ impl Producer {
     /// Returns whether the target has moved to another shard.
     fn find_target(&mut self, world: &mut World) -> bool {
         if let Some(target) = &mut self.target {
-            let leader = leader_of(world, &target.partitions[0]);
+            let leader = world.topics.leader(&target.partitions[0]);
             if world.topics.is_live(&target.partitions[0].0) {
                 let moved = leader.is_some_and(|leader| leader != target.place);
                 target.place = leader.unwrap_or(target.place);
@@ -314,7 +314,3 @@ pub fn produce_records(world: &mut World, id: u64, topic: &str, batch: SentBatch
 
 /// The timeout for an auditor's record.
 const PROBE_TIMEOUT_MS: i32 = 3000;
-
-fn leader_of(world: &World, partition: &PartitionId) -> Option<Place> {
-    *world.topics.by_id(&partition.0)?.leaders.get(partition.1 as usize)?
-}

@@ -1,0 +1,241 @@
+//! Checks that a transaction is all or nothing.
+//!
+//! Answers, markers and offsets each tell how a transaction has ended, and they must all agree.
+//! Only a transaction whose producer asked for it commits, and then with all its batches. Each
+//! partition with records gets one marker behind them, and no other partition gets one.
+//!
+//! `answers` checks what producers are told, `isolation` what consumers get, and `replicas` what
+//! the nodes keep.
+
+mod answers;
+mod isolation;
+mod replicas;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hutong::kafka::record_batch::Producer;
+
+use crate::checkers::name;
+use crate::clients::group_requests::Identity;
+use crate::connection::PartitionId;
+use crate::transactions::counts::Counts;
+use crate::transactions::requests::{Epoch, Sender, Source};
+use crate::wire::{Record, Role};
+use crate::world::World;
+
+/// All that is known about the transactions of a run.
+#[derive(Debug, Default)]
+pub struct Transactions {
+    all: Vec<Transaction>,
+    /// The transaction of each batch that isn't stored yet, by its first sequence number.
+    unstored: BTreeMap<(PartitionId, Epoch, i32), usize>,
+    /// The transaction that each producer id has open in a partition.
+    open: BTreeMap<(PartitionId, i64), usize>,
+    /// By consumer group and partition: the offsets from which committed transactions have
+    /// consumed. Each has the transaction, and the time since when its commit is known.
+    consumed: BTreeMap<(String, PartitionId), BTreeMap<i64, (usize, u64)>>,
+    ids: BTreeMap<String, answers::Id>,
+    replicas: replicas::Replicas,
+    pub counts: Counts,
+}
+
+#[derive(Debug)]
+struct Transaction {
+    /// Its producer, at the time of its last request.
+    by: Sender,
+    begun_at: u64,
+    /// The offset from which it has consumed.
+    read: Option<(Source, i64)>,
+    /// The partition of each batch that isn't stored yet.
+    unstored: Vec<PartitionId>,
+    /// The groups that have written a marker.
+    marked: BTreeSet<u32>,
+    /// Whether its producer has asked to commit before it was fenced.
+    may_commit: bool,
+    /// Whether its producer has asked to abort, or for a new epoch.
+    may_abort: bool,
+    /// Whether it has committed, and what has shown that first.
+    outcome: Option<(bool, &'static str)>,
+}
+
+impl Transactions {
+    /// A producer begins a transaction. Returns its number.
+    pub fn begin(&mut self, by: &Sender, read: Option<(Source, i64)>, now: u64) -> usize {
+        if let Some((source, _)) = &read {
+            self.consumed.entry((source.who.group.clone(), source.partition)).or_default();
+        }
+        self.all.push(Transaction {
+            by: by.clone(),
+            begun_at: now,
+            read,
+            unstored: Vec::new(),
+            marked: BTreeSet::new(),
+            may_commit: false,
+            may_abort: false,
+            outcome: None,
+        });
+        self.all.len() - 1
+    }
+
+    /// The newest transaction has this batch.
+    pub fn writes(&mut self, partition: PartitionId, by: Producer) {
+        let number = self.all.len() - 1;
+        self.unstored.insert((partition, (by.id, by.epoch), by.base_sequence), number);
+        self.all[number].unstored.push(partition);
+    }
+
+    /// Whether the outcome of a transaction is known.
+    pub fn has_ended(&self, number: usize) -> bool {
+        self.all[number].outcome.is_some()
+    }
+
+    /// All that transactions have consumed from.
+    pub fn sources(&self) -> impl Iterator<Item = Source> {
+        let places = self.consumed.keys().cloned();
+        places.map(|(group, partition)| Source { who: Identity::outside(group), partition })
+    }
+
+    fn broken(&self, number: usize, why: &str) -> Result<(), String> {
+        Err(format!("transactions: number {number} {why}: {:?}", self.all[number]))
+    }
+}
+
+impl World {
+    /// `witness` shows how a transaction has ended.
+    fn ended(&mut self, number: usize, commit: bool, witness: &'static str) -> Result<(), String> {
+        let may_be_overdue = self.may_be_overdue(number);
+        let checks = &mut self.checks.transactions;
+        match checks.all[number].outcome {
+            Some((known, _)) if known == commit => return Ok(()),
+            Some((_, first)) => {
+                let (commits, aborts) = if commit { (witness, first) } else { (first, witness) };
+                return checks.broken(number, &format!("commits by {commits}, aborts by {aborts}"));
+            }
+            None => checks.all[number].outcome = Some((commit, witness)),
+        }
+        let transaction = &checks.all[number];
+        if !commit {
+            let has_cause = transaction.may_abort || checks.is_disturbed(&transaction.by);
+            checks.counts.aborted += 1;
+            checks.counts.timed_out += u64::from(!has_cause);
+            return match has_cause || may_be_overdue {
+                true => Ok(()),
+                false => checks.broken(number, "is aborted without a cause"),
+            };
+        }
+        if !transaction.may_commit {
+            return checks.broken(number, "commits unasked, or for a fenced producer");
+        }
+        checks.counts.committed += 1;
+        let Some((Source { who, partition }, from)) = &transaction.read else { return Ok(()) };
+        checks.counts.offsets += 1;
+        let consumed = checks.consumed.entry((who.group.clone(), *partition)).or_default();
+        match consumed.insert(*from, (number, self.now)) {
+            Some((other, _)) if self.topics.is_live(&partition.0) => {
+                checks.broken(number, &format!("has consumed the same as number {other}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the batches and markers that were committed since the last call.
+    ///
+    /// # Errors
+    /// The broken rule.
+    pub(crate) fn check_markers(&mut self) -> Result<(), String> {
+        for (group, key, record) in std::mem::take(&mut self.checks.consensus.ledger.transactional)
+        {
+            let partition = self.checks.consensus.placement.ids[&key];
+            let line = || format!("{} in group {group} gets {record:?}", name(&partition));
+            self.trace.event(self.now, &[25], line);
+            let checked = match record.role {
+                _ if !self.topics.is_live(&partition.0) => Ok(()),
+                Role::Marker { commit } => self.marked(group.0, partition, &record, commit),
+                _ => self.appended(group.0, partition, &record),
+            };
+            checked.map_err(|why| format!("{why}; {}", line()))?;
+        }
+        Ok(())
+    }
+
+    fn appended(
+        &mut self,
+        group: u32,
+        partition: PartitionId,
+        first: &Record,
+    ) -> Result<(), String> {
+        let (checks, by) = (&mut self.checks.transactions, first.producer);
+        let number = checks.unstored.remove(&(partition, (by.id, by.epoch), by.base_sequence));
+        let number = number.ok_or("transactions: a batch is stored twice")?;
+        let transaction = &mut checks.all[number];
+        let at = transaction.unstored.iter().position(|it| *it == partition);
+        transaction.unstored.swap_remove(at.expect("both lists have the same batches"));
+        if transaction.marked.contains(&group) {
+            return checks.broken(number, "has a batch behind its marker");
+        }
+        match checks.open.insert((partition, by.id), number) {
+            Some(open) if open != number => {
+                checks.broken(number, &format!("has a batch before the marker of number {open}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn marked(
+        &mut self,
+        group: u32,
+        partition: PartitionId,
+        marker: &Record,
+        commit: bool,
+    ) -> Result<(), String> {
+        let number = self.checks.transactions.open.remove(&(partition, marker.producer.id));
+        let number = number.ok_or("transactions: a marker has no records")?;
+        self.ended(number, commit, "a marker")?;
+        let checks = &mut self.checks.transactions;
+        let Transaction { marked, unstored, .. } = &mut checks.all[number];
+        checks.counts.spanning += u64::from(marked.insert(group) && marked.len() == 2);
+        match commit && unstored.contains(&partition) {
+            true => checks.broken(number, "has its marker in front of a batch"),
+            false => Ok(()),
+        }
+    }
+
+    /// A coordinator has told a stable offset, for a request from the time `asked_at`.
+    fn check_offset(&mut self, source: &Source, offset: i64, asked_at: u64) -> Result<(), String> {
+        if !self.topics.is_live(&source.partition.0) {
+            return Ok(());
+        }
+        let (checks, place) =
+            (&self.checks.transactions, (source.who.group.clone(), source.partition));
+        let mut committed = checks.consumed.get(&place).into_iter().flat_map(BTreeMap::values);
+        if let Some((lost, _)) = committed.find(|(it, at)| *it as i64 > offset && *at < asked_at) {
+            return checks.broken(*lost, "has committed without its offset");
+        }
+        let Ok(number) = usize::try_from(offset) else { return Ok(()) };
+        match checks.all.get(number).and_then(|transaction| transaction.read.as_ref()) {
+            Some((it, _)) if it.who.group == place.0 && it.partition == place.1 => {
+                self.ended(number, true, "its offset")
+            }
+            _ => Err("transactions: nobody has committed this offset".into()),
+        }
+    }
+
+    /// The producers are gone, and their time-outs have passed. Checks that nothing is left over.
+    ///
+    /// # Errors
+    /// A transaction that hangs, or that has committed in part.
+    pub(crate) fn transactions_at_rest(&self) -> Result<(), String> {
+        let checks = &self.checks.transactions;
+        let is_live = |partition: &PartitionId| self.topics.is_live(&partition.0);
+        if let Some(((partition, _), number)) = checks.open.iter().find(|(it, _)| is_live(&it.0)) {
+            return checks.broken(*number, &format!("hangs in {}", name(partition)));
+        }
+        let is_torn = |it: &Transaction| {
+            matches!(it.outcome, Some((true, _))) && it.unstored.iter().any(is_live)
+        };
+        match checks.all.iter().position(is_torn) {
+            Some(number) => checks.broken(number, "has committed without a batch"),
+            None => self.leaders_at_rest(),
+        }
+    }
+}

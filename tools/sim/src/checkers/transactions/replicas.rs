@@ -1,0 +1,108 @@
+//! Checks what the nodes keep about transactions. After the same entry, all replicas have the same
+//! bytes, whether they come from leading, following, a snapshot, or a checkpoint and a replay.
+
+use std::collections::BTreeMap;
+
+use hutong::journal::format::checksum;
+use hutong::model::ids::{GroupId, PartitionKey};
+use hutong::partition::Partition;
+
+use crate::checkers::ledger::History;
+use crate::host::Place;
+use crate::world::World;
+
+/// The states that replicas have had.
+#[derive(Debug, Default)]
+pub struct Replicas {
+    /// The applied index at which each replica was last checked.
+    checked: BTreeMap<(usize, GroupId), u64>,
+    /// The checksum of each part after each entry, and the node that had it first.
+    states: BTreeMap<(GroupId, u64, Part), (u32, usize)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Transactions,
+    ConsumerGroups,
+    Partition(PartitionKey),
+}
+
+impl Replicas {
+    /// A process has ended.
+    pub fn restarted(&mut self, node: usize) {
+        self.checked.retain(|(of, _), _| *of != node);
+    }
+}
+
+impl World {
+    /// Checks a shard after a turn.
+    ///
+    /// # Errors
+    /// If a replica differs from another one, or from the committed records.
+    pub(crate) fn check_replicas(&mut self, Place { node, shard }: Place) -> Result<(), String> {
+        let Some(process) = &self.hosts[node].node else { return Ok(()) };
+        for group in process.shards[usize::from(shard)].shard.groups().iter() {
+            let (id, index) = (group.id, group.applied().index.0);
+            let checked = &mut self.checks.transactions.replicas.checked;
+            if group.is_filling() || checked.insert((node, id), index) == Some(index) {
+                continue;
+            }
+            let wrong =
+                |why| Err(format!("replicas: node {node}, group {id}, entry {index}: {why}"));
+            let mut parts = vec![
+                (Part::Transactions, sum(|out| group.transactions.store.encode(out))),
+                (Part::ConsumerGroups, sum(|out| group.consumer_groups.encode(out))),
+            ];
+            for it in group.partitions.iter() {
+                let Some((topic, history)) = self.history(it.key) else { continue };
+                if let Some(why) = difference(it, history) {
+                    return wrong(format!("partition key {} {why}", it.key));
+                }
+                // Each member compacts at its own pace, and then forgets aborted transactions.
+                if topic.keyed.is_none() {
+                    parts.push((Part::Partition(it.key), sum(|out| it.encode_transactions(out))));
+                }
+            }
+            for (part, sum) in parts {
+                let states = &mut self.checks.transactions.replicas.states;
+                let (known, other) = *states.entry((id, index, part)).or_insert((sum, node));
+                if known != sum {
+                    return wrong(format!("{part:?} differs from what node {other} had"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no leader has an open transaction or an unconfirmed outcome.
+    pub(super) fn leaders_at_rest(&self) -> Result<(), String> {
+        for (node, group) in self.replicas().filter(|(_, group)| group.is_serving()) {
+            let numbers = group.transaction_numbers(self.clocks(node).wallclock);
+            if numbers.open + numbers.hanging + numbers.unconfirmed > 0 {
+                return Err(format!("transactions: group {} is left with {numbers:?}", group.id));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// How a partition's transactions differ from those in the committed records.
+fn difference(partition: &Partition, history: &History) -> Option<String> {
+    let (start, end) = (partition.log_start(), partition.high_watermark());
+    let (stable, expected) =
+        (partition.stable_offset().0, history.stable_offset(end.0).max(start.0));
+    if stable != expected {
+        return Some(format!("is stable up to {stable} in place of {expected}"));
+    }
+    let from = start.max(partition.forgotten());
+    let kept = || partition.aborted_by_marker(from, end).map(|it| (it.first.0, it.marker.0));
+    kept()
+        .ne(history.aborted(from.0..end.0))
+        .then(|| format!("has the wrong aborted transactions {:?}", kept().collect::<Vec<_>>()))
+}
+
+fn sum(encode: impl FnOnce(&mut Vec<u8>)) -> u32 {
+    let mut bytes = Vec::with_capacity(1000);
+    encode(&mut bytes);
+    checksum(&bytes)
+}
