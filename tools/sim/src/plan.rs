@@ -276,10 +276,21 @@ impl Plan {
         (self.groups, self.topics) = (random.pick(&[1, 2, 2, 3, 3, 4]), self.topics.min(2));
         self.settling.topics = self.settling.topics.min(1);
         self.checkpoint_bytes = random.pick(&[128 << 10, 1 << 20]);
-        self.faults_for = random.between(15, 30) * SECOND;
+        self.faults_for = random.between(20, 40) * SECOND;
+        if self.is_brief() {
+            self.faults_for /= 4;
+            (self.restart, self.cut_for) = (self.restart.min(SECOND), self.cut_for.min(SECOND));
+            // These take minutes to come to an end.
+            (self.settling.awaits_compaction, self.settling.damage_every) = (false, RARE);
+        }
         if self.wipe_at < RARE {
             self.wipe_at %= self.faults_for;
         }
+    }
+
+    /// Whether the run is short, and is audited as soon as its transactions have ended.
+    pub fn is_brief(&self) -> bool {
+        self.transactions.is_some_and(|load| load.is_brief)
     }
 
     /// Whether nodes and groups are added and removed.

@@ -53,7 +53,10 @@ impl Plan {
             }
             Lie::KeepsNoReserve => (self.full_every, self.retained_percent) = (4 * SECOND, 0),
             Lie::ConfirmsUnwritten => (self.groups, self.shards) = (3, 3),
-            Lie::DecidesEarly => (self.crash_every, self.write) = (SECOND, 30 * MS),
+            Lie::DecidesEarly => {
+                (self.crash_every, self.restart) = (SECOND / 2, 5 * MS);
+                (self.write, self.faults_for) = (30 * MS, 60 * SECOND);
+            }
             _ => {}
         }
     }

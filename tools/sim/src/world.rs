@@ -367,7 +367,8 @@ impl World {
         for host in &mut self.hosts {
             (host.full_until, host.full_last) = (0, host.full_last.min(self.now));
         }
-        self.events.push(self.now + liveness::SETTLE, Event::Check);
+        let rest = if self.plan.is_brief() { SECOND } else { liveness::SETTLE };
+        self.events.push(self.now + rest, Event::Check);
     }
 
     fn check(&mut self) -> Result<(), String> {
@@ -376,6 +377,16 @@ impl World {
                 Some(why) => return self.check_again("freeing space", self.healed_at, &why),
                 None => self.make_room(),
             },
+            // A brief run that doesn't come to rest is judged like a long one.
+            Phase::Settling
+                if self.plan.is_brief() && self.now < self.healed_at + liveness::SETTLE =>
+            {
+                if self.is_brief_run_at_rest() {
+                    self.probe_transactions();
+                    self.phase = Phase::Tidying;
+                }
+                self.events.push(self.now + self.check_every(), Event::Check);
+            }
             Phase::Settling => {
                 if let Err(why) = self.members_at_rest() {
                     return self.check_again("a change's coming into force", self.healed_at, &why);
@@ -410,9 +421,12 @@ impl World {
                 {
                     return self.check_again(&audit, since, &why);
                 }
+                // A new leader repeats the outcomes whose confirmations weren't recorded.
+                if let Err(why) = self.transactions_at_rest() {
+                    return self.check_again(&audit, since, &why);
+                }
                 self.checks.consensus.at_rest(&mut self.hosts)?;
                 self.audit_shelves()?;
-                self.transactions_at_rest()?;
                 self.after_audit(round)?;
             }
             Phase::Faults | Phase::Done => {}
@@ -423,21 +437,29 @@ impl World {
     /// Begins the audits once the last transactions and the work on dense files are done.
     fn tidy(&mut self) -> Result<(), String> {
         self.check_all_shelves();
-        match self.probes_unfinished().or_else(|| self.shelves_unfinished()) {
+        let shelves = self.shelves_unfinished().filter(|_| !self.plan.is_brief());
+        match self.probes_unfinished().or(shelves) {
             None => self.audit(1),
             Some(why) if self.now > self.healed_at + liveness::DENSE_PATIENCE => {
                 return Err(format!("liveness: {why}; {}", liveness::state(&self.hosts)));
             }
-            Some(_) => self.events.push(self.now + self.random.around(SECOND), Event::Check),
+            Some(_) => {
+                let pause = self.random.around(self.check_every());
+                self.events.push(self.now + pause, Event::Check);
+            }
         }
         Ok(())
+    }
+
+    fn check_every(&self) -> u64 {
+        if self.plan.is_brief() { 200 * MS } else { SECOND }
     }
 
     /// Something hasn't finished yet. It is checked again later, unless it has taken too long.
     fn check_again(&mut self, what: &str, since: u64, why: &str) -> Result<(), String> {
         liveness::patience(what, since, self.now)
             .map_err(|late| format!("{late}: {why}; {}", liveness::state(&self.hosts)))?;
-        self.events.push(self.now + SECOND, Event::Check);
+        self.events.push(self.now + self.check_every(), Event::Check);
         Ok(())
     }
 
@@ -460,7 +482,7 @@ impl World {
                 self.audit(2);
             }
             // Any single node may fail.
-            2 if self.plan.nodes > 2 => {
+            2 if self.plan.nodes > 2 && !self.plan.is_brief() => {
                 let Some(node) = self.dispensable_node() else {
                     self.phase = Phase::Done;
                     return Ok(());
@@ -487,7 +509,7 @@ impl World {
         if self.plan.secured {
             self.add_client(Kind::Warden(Warden::auditing(self)));
         }
-        self.events.push(self.now + SECOND, Event::Check);
+        self.events.push(self.now + self.check_every(), Event::Check);
     }
 
     /// Whether clients should continue to create load.

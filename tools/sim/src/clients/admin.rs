@@ -48,7 +48,8 @@ impl Admin {
         connection: &mut Option<u64>,
         number: usize,
     ) -> Option<u64> {
-        let again = Some(world.random.around(if world.is_loaded() { 60 * MS } else { 500 * MS }));
+        let is_busy = world.is_loaded() || world.plan.is_brief() && world.topics.stale;
+        let again = Some(world.random.around(if is_busy { 60 * MS } else { 500 * MS }));
         if self.waiting {
             return again;
         }
@@ -63,6 +64,7 @@ impl Admin {
         }
         let Some(id) = *connection else { return again };
         let live = world.topics.live().count() as u32;
+        let percent = if world.plan.is_brief() { 30 } else { 10 };
         let is_modern = world.plan.modern_groups + world.plan.mixed_groups > 0
             || world.plan.transactions.is_some_and(|load| load.has_members);
         if is_modern && !world.configured {
@@ -71,7 +73,7 @@ impl Admin {
             self.metadata(world, id);
         } else if live < world.plan.topics {
             self.create(world, id);
-        } else if !world.plan.settling.dwells || world.random.chance(10) {
+        } else if !world.plan.settling.dwells || world.random.chance(percent) {
             // Records that are deleted soon are never settled.
             match world.random.below(100) {
                 0..2 => self.delete(world, id),

@@ -11,10 +11,12 @@ pub mod replies;
 pub mod requests;
 mod strays;
 
+use crate::checkers::liveness;
 use crate::clients::Kind;
 use crate::clients::consumer::Consumer;
 use crate::clients::keyed::Reader;
 use crate::clients::member::Member;
+use crate::connection::What;
 use crate::plan::MS;
 use crate::random::Random;
 use crate::transactions::producer::{Job, Transactor};
@@ -37,6 +39,8 @@ pub struct Load {
     pub crash_permille: u64,
     /// Whether the producers are members of a consumer group.
     pub has_members: bool,
+    /// Most of a long run's cost is the heartbeats of idle nodes. Only compaction needs that time.
+    pub is_brief: bool,
 }
 
 impl Load {
@@ -45,11 +49,12 @@ impl Load {
         Load {
             ids: random.between(2, 4) as u32,
             epoch_max: random.pick(&[4, 10, 10, hutong::limits::PRODUCER_EPOCH_MAX]),
-            think: random.pick(&[200, 400, 800]) * MS,
+            think: random.pick(&[100, 200, 500]) * MS,
             late_percent: random.pick(&[0, 3, 15]),
             stray_percent: random.pick(&[0, 5, 20]),
             crash_permille: random.pick(&[0, 0, 3, 10]),
             has_members: random.chance(50),
+            is_brief: random.chance(92),
         }
     }
 }
@@ -94,6 +99,15 @@ impl World {
             Kind::Transactor(transactor) => Some(&**transactor),
             _ => None,
         })
+    }
+
+    /// The faults of a brief run have stopped. Returns whether its audit can begin.
+    pub(crate) fn is_brief_run_at_rest(&self) -> bool {
+        let mut asked = self.connections.values().flat_map(|connection| &connection.awaiting);
+        !asked.any(|it| it.sent_at <= self.healed_at && !matches!(it.what, What::Join { .. }))
+            && liveness::serving(&self.hosts, |node| self.belongs(node)).is_ok()
+            && (!self.plan.has_changes() || self.members_at_rest().is_ok())
+            && self.transactions_at_rest().is_ok()
     }
 
     /// What the probes haven't achieved yet.

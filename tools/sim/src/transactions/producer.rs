@@ -113,8 +113,11 @@ impl Transactor {
         self.calls.vanish(world);
         self.rests_until = world.now + world.random.around(after);
         self.me.is_modern = world.random.chance(50);
-        let timeouts: &[u64] = if world.is_loaded() { &[300, 1000, 3000, 8000] } else { &[8000] };
-        self.me.timeout = world.random.pick(timeouts) * MS;
+        self.me.timeout = if world.is_loaded() {
+            world.random.pick(&[300, 1000, 2000, 3000]) * MS
+        } else {
+            10 * SECOND
+        };
         (self.me.grant, self.me.transaction) = (None, None);
         self.script = [vec![Step::Init]].into();
     }
