@@ -328,8 +328,11 @@ fn each_api_has_its_versions_in_the_table() {
     let drawn: Vec<(String, String)> =
         rows(table).map(|row| (row[0].clone(), row[1].clone())).collect();
     let offered = APIS.iter().map(|api| {
-        let versions =
-            if api.min == api.max { "0".into() } else { format!("{}-{}", api.min, api.max) };
+        let versions = if api.min == api.max {
+            api.min.to_string()
+        } else {
+            format!("{}-{}", api.min, api.max)
+        };
         (api.name.to_string(), versions)
     });
     assert_eq!(drawn, offered.collect::<Vec<_>>());

@@ -16,15 +16,15 @@ use super::record::{Opened, Record};
 use super::store::Store;
 use super::timers::REPEAT_MS;
 use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
-use crate::limits::{OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS};
+use crate::limits::{
+    AWAITED_BATCHES_MAX, OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
+};
 use crate::model::ids::{GroupId, PartitionKey};
 use crate::model::position::Term;
 use crate::model::time::{Now, Time};
 
 /// How long after its time-out the home is reminded of an open transaction, and then how often.
 const REMIND_MS: u32 = 5000;
-/// How many refused first batches a leader remembers. The lowest producer id is forgotten first.
-const AWAITED_BATCHES_MAX: usize = 100_000;
 
 /// Says for which transaction a queued batch was accepted. That may end while the batch waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

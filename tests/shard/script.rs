@@ -726,6 +726,7 @@ fn open(shards: u16, disk: &mut Disk, now: Now) -> Shard<MemoryPage> {
         scrub_bytes_per_second: 0,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         journal_bytes: u64::MAX,
+        producer_epoch_max: hutong::limits::PRODUCER_EPOCH_MAX,
         compaction_keys: 1000,
         auto_create_topics: false,
         default_partitions: 1,
