@@ -107,6 +107,7 @@ impl World {
         !asked.any(|it| it.sent_at <= self.healed_at && !matches!(it.what, What::Join { .. }))
             && liveness::serving(&self.hosts, |node| self.belongs(node)).is_ok()
             && (!self.plan.has_changes() || self.members_at_rest().is_ok())
+            && self.replicas_have_caught_up()
             && self.transactions_at_rest().is_ok()
     }
 

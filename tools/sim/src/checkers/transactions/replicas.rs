@@ -74,6 +74,15 @@ impl World {
         Ok(())
     }
 
+    /// Whether all replicas of each group have applied the same entries.
+    pub(crate) fn replicas_have_caught_up(&self) -> bool {
+        let mut applied = BTreeMap::new();
+        self.replicas().all(|(_, group)| {
+            let index = group.applied().index;
+            *applied.entry(group.id).or_insert(index) == index
+        })
+    }
+
     /// Checks that no leader has an open transaction or an unconfirmed outcome.
     pub(super) fn leaders_at_rest(&self) -> Result<(), String> {
         for (node, group) in self.replicas().filter(|(_, group)| group.is_serving()) {
