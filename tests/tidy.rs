@@ -140,6 +140,7 @@ const CORE: &[&str] = &[
     "security",
     "metadata",
     "shard",
+    "transactions",
 ];
 
 /// Words that only some modules may use.

@@ -323,7 +323,7 @@ impl Leader {
 
     /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its
     /// producer yet, so it would let the next batch overtake it.
-    pub fn await_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
+    pub fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
         let awaited = &mut self.participant.awaited;
         if awaited.len() >= AWAITED_BATCHES_MAX {
             awaited.pop_first();

@@ -65,7 +65,7 @@ impl<P: Page> Produce<'_, P> {
             && batch.base_sequence == 0
             && let Some(leader) = &mut log.transactions.leader
         {
-            leader.await_first_batch(producer.id, key);
+            leader.expect_first_batch(producer.id, key);
         }
         match admitted {
             Ok((_, pass)) => Ok(pass),
