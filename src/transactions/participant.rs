@@ -17,7 +17,7 @@ use super::store::Store;
 use super::timers::REPEAT_MS;
 use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 use crate::limits::{
-    AWAITED_BATCHES_MAX, OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
+    EXPECTED_BATCHES_MAX, OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
 };
 use crate::model::ids::{GroupId, PartitionKey};
 use crate::model::position::Term;
@@ -43,7 +43,7 @@ pub(super) struct Participant {
     /// The sum of all `Open::written`.
     written: usize,
     /// The producers and partitions whose batch with sequence 0 was refused for now.
-    awaited: BTreeSet<(i64, PartitionKey)>,
+    expected: BTreeSet<(i64, PartitionKey)>,
     /// By producer id.
     questions: BTreeMap<(i64, Caller), Question>,
     homes: BTreeMap<GroupId, HomeTerm>,
@@ -318,17 +318,17 @@ impl Leader {
             return Err(Fault::TooMany);
         }
         Ok(is_first
-            && (open.has_own_epoch || self.participant.awaited.contains(&(producer_id, key))))
+            && (open.has_own_epoch || self.participant.expected.contains(&(producer_id, key))))
     }
 
     /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its
     /// producer yet, so it would let the next batch overtake it.
     pub fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
-        let awaited = &mut self.participant.awaited;
-        if awaited.len() >= AWAITED_BATCHES_MAX {
-            awaited.pop_first();
+        let expected = &mut self.participant.expected;
+        if expected.len() >= EXPECTED_BATCHES_MAX {
+            expected.pop_first();
         }
-        awaited.insert((producer_id, key));
+        expected.insert((producer_id, key));
     }
 
     /// Notes that a batch was appended. Returns whether it is its transaction's first one in the
@@ -338,7 +338,7 @@ impl Leader {
         let is_first = open.is_some_and(|open| open.written.insert(key));
         if is_first {
             self.participant.written += 1;
-            self.participant.awaited.remove(&(producer_id, key));
+            self.participant.expected.remove(&(producer_id, key));
         }
         is_first
     }
