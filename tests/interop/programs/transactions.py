@@ -37,7 +37,8 @@ CLIENTS = {
     "kafkajs": Client(1, CODES, gives_up="LOAD_IN_PROGRESS|Failed to find group coordinator"),
     "aiokafka": Client(1, "ProducerFenced|InvalidProducerEpoch"),
     # In a group of the new protocol it names generation 0, which Kafka refuses too.
-    "platformatic": Client(1, CODES, "UNKNOWN_MEMBER_ID"),
+    # It never looks for a coordinator that has moved since it fetched the record.
+    "platformatic": Client(1, CODES, "UNKNOWN_MEMBER_ID|NOT_COORDINATOR"),
 }
 # Three producers share a partition. `a` writes a record, `a*` a large one, `a+` commits and `a-`
 # aborts. Each word takes one offset. The large records don't fit into one answer of 1 MiB.
