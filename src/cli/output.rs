@@ -28,6 +28,28 @@ pub fn print_json(value: &serde_json::Value) -> anyhow::Result<()> {
     print(&format!("{value:#}\n"))
 }
 
+/// Prints the descriptions that succeeded, and then fails with the first error among the others.
+pub fn print_each<T>(
+    described: impl Iterator<Item = anyhow::Result<T>>,
+    as_json: bool,
+    to_json: impl Fn(&T) -> serde_json::Value,
+    to_text: impl Fn(&T) -> String,
+) -> anyhow::Result<()> {
+    let (mut told, mut problem) = (Vec::new(), None);
+    for result in described {
+        match result {
+            Ok(one) => told.push(one),
+            Err(error) => _ = problem.get_or_insert(error),
+        }
+    }
+    if as_json {
+        print_json(&told.iter().map(to_json).collect())?;
+    } else {
+        print(&told.iter().map(to_text).collect::<Vec<_>>().join("\n"))?;
+    }
+    problem.map_or(Ok(()), Err)
+}
+
 /// Rows whose cells are aligned in columns.
 pub struct Table {
     rows: Vec<Vec<String>>,

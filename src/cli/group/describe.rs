@@ -8,7 +8,7 @@ use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
 use super::super::cluster::Cluster;
-use super::super::output::{Table, plural, print, print_json, printable};
+use super::super::output::{Table, plural, print_each, printable};
 use super::super::topic::offsets::{Offsets, held_back, offsets};
 use super::consumer_group::{ConsumerGroup, group};
 use super::coordinator::{Committed, Subject, committed};
@@ -51,20 +51,10 @@ pub struct Told {
 /// Shows the groups in the order in which they were asked for. Fails at the end if one of them
 /// couldn't be described.
 pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
-    let (mut told, mut problem) = (Vec::new(), None);
-    for id in &args.groups {
-        let why = || format!("can't describe group {}", printable(id));
-        match tell(cluster, id).with_context(why) {
-            Ok(group) => told.push(group),
-            Err(error) => _ = problem.get_or_insert(error),
-        }
-    }
-    if args.json {
-        print_json(&told.iter().map(to_json).collect())?;
-    } else {
-        print(&told.iter().map(to_text).collect::<Vec<_>>().join("\n"))?;
-    }
-    problem.map_or(Ok(()), Err)
+    let told = args.groups.iter().map(|id| {
+        tell(cluster, id).with_context(|| format!("can't describe group {}", printable(id)))
+    });
+    print_each(told, args.json, to_json, to_text)
 }
 
 /// Asks for a group's members and offsets, and for the ends of its partitions.

@@ -15,7 +15,7 @@ use super::partitions::{Open, open_in};
 use crate::cli::cluster::Cluster;
 use crate::cli::complain;
 use crate::cli::group::coordinator::Subject;
-use crate::cli::output::{Table, human_age, print, print_json, printable};
+use crate::cli::output::{Table, human_age, print, print_each, print_json, printable};
 
 #[derive(Debug, Args)]
 #[command(
@@ -58,19 +58,11 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
     if let Some(topic) = &args.topic {
         return show_topic(cluster, topic, args);
     }
-    let (mut told, mut problem) = (Vec::new(), None);
-    for id in &args.ids {
-        match tell(cluster, id).with_context(|| format!("can't describe transaction {id}")) {
-            Ok(one) => told.push(one),
-            Err(error) => _ = problem.get_or_insert(error),
-        }
-    }
-    if args.json {
-        print_json(&told.iter().map(to_json).collect())?;
-    } else {
-        print(&told.iter().map(to_text).collect::<Vec<_>>().join("\n"))?;
-    }
-    problem.map_or(Ok(()), Err)
+    let told = args
+        .ids
+        .iter()
+        .map(|id| tell(cluster, id).with_context(|| format!("can't describe transaction {id}")));
+    print_each(told, args.json, to_json, to_text)
 }
 
 fn tell(cluster: &mut Cluster, id: &str) -> Result<Told> {

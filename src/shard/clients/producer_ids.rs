@@ -93,14 +93,13 @@ impl ProducerIds {
         connections: &mut Connections<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
-        while self.left > 0
+        while self.has_one()
             && let Some((_, ticket, header)) = self.waiting.pop_front()
+            && let Some(id) = self.take()
         {
             let response = InitProducerIdResponse::default()
-                .with_producer_id(ProducerId(self.next))
+                .with_producer_id(ProducerId(id))
                 .with_producer_epoch(0);
-            self.next += 1;
-            self.left -= 1;
             connections.respond(ticket, &header, &response);
         }
         if (self.wanted || !self.waiting.is_empty()) && !self.asked {
