@@ -8,7 +8,7 @@ use crate::model::release::Level;
 
 /// The first level of a cluster that has transactions.
 const TRANSACTIONS_FROM: Level = Level(2);
-/// What clients are told below that level.
+/// The error message for clients below that level.
 pub const NO_TRANSACTIONS: &str = "Transactions need cluster level 2, and this cluster is at level \
      1: run 'hutong cluster upgrade'.";
 

@@ -19,7 +19,7 @@ pub use crate::partition::aborted::Aborted;
 /// The first offset of each open transaction, by its producer id.
 pub(super) type Open = FxHashMap<i64, Offset>;
 
-/// What a partition keeps from its first transaction on.
+/// The state that a partition keeps from its first transaction on.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
     open: Open,

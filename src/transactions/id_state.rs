@@ -4,7 +4,7 @@ use super::words::{Fault, Outcome, Producer, Protocol};
 use crate::model::ids::GroupId;
 use crate::model::time::Wallclock;
 
-/// What a home knows of a transactional id.
+/// The state of a transactional id at its home.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdState {
     pub producer: Producer,

@@ -32,7 +32,7 @@ pub struct Leader {
     counted: Numbers,
 }
 
-/// What decisions depend on.
+/// The time, settings and resources that a leader's decisions depend on.
 pub struct Context<'a> {
     pub now: Now,
     /// How long an unused id is kept.

@@ -37,7 +37,7 @@ pub struct Asker {
     pub caller: Caller,
 }
 
-/// What a leader says.
+/// A message from one group's leader to another's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// To the home: may the producer write here? `proven` is a term in which the home is known to

@@ -1,4 +1,4 @@
-//! What a leader has decided: records to append, and the answers and messages that wait for them.
+//! A leader's decisions: records to append, and the answers and messages that wait for them.
 //!
 //! An answer waits for a batch even if it has no record of its own. A deposed leader can't commit
 //! that batch, so nobody is told anything from its outdated state.
@@ -33,7 +33,7 @@ pub struct Ending {
     pub partitions: Vec<PartitionKey>,
 }
 
-/// What to do once a batch is applied.
+/// The step that follows once a batch is applied.
 #[derive(Debug)]
 pub(super) enum Then {
     Answer(Caller, Answer),

@@ -1,4 +1,4 @@
-//! What a home does when time passes: it aborts overdue transactions, repeats outcomes, and forgets
+//! The timers of a home. It aborts overdue transactions, repeats outcomes, and forgets
 //! unused ids.
 //!
 //! A leader measures with the clock that never jumps. Only a new leader asks the wall clock how

@@ -22,7 +22,7 @@ pub enum Protocol {
     V2,
 }
 
-/// What a transaction can write to.
+/// A partition or a store of offsets that a transaction can write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     Partition(PartitionKey),
@@ -63,7 +63,7 @@ pub enum Fault {
     Unproven = 7,
 }
 
-/// What a caller is told.
+/// A leader's answer to a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The request has succeeded, and the client goes on as this producer.

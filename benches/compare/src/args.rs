@@ -100,7 +100,7 @@ impl Args {
         }
     }
 
-    /// What the names of the page and of the raw results end with.
+    /// The suffix in the names of the page and of the raw results.
     pub fn suffix(&self) -> &'static str {
         match self.transactions {
             true => "-transactions",

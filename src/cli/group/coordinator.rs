@@ -55,7 +55,7 @@ pub fn patiently<T>(
     ask()
 }
 
-/// What a coordinator is in charge of.
+/// The consumer group or transactional id that a coordinator is in charge of.
 #[derive(Clone, Copy)]
 pub enum Subject<'a> {
     Group(&'a str),

@@ -1,4 +1,4 @@
-//! What coordinators know of transactional ids.
+//! Asks coordinators about transactional ids.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

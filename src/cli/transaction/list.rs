@@ -16,7 +16,7 @@ use crate::cli::output::{Table, human_age, print, print_json, printable};
 
 /// The states of an id without an open transaction.
 const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
-/// So many of the longest ids fit into one request.
+/// The number of ids in one request. They fit even if each has the greatest length.
 const IDS_PER_REQUEST: usize = 500;
 
 #[derive(Debug, Args)]

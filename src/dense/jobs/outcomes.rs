@@ -1,4 +1,4 @@
-//! What a round of compaction knows about the transactions of its partition.
+//! The outcomes of a partition's transactions, for a round of compaction.
 
 use rustc_hash::FxHashSet;
 

@@ -17,7 +17,7 @@ use crate::model::position::Offset;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::reader::Piece;
 
-/// What is left of the batches that one reader has taken.
+/// The batches that one reader has taken, without the aborted ones.
 #[derive(Clone, Debug)]
 pub struct Sieve<P> {
     pub pieces: Vec<Piece<P>>,

@@ -57,7 +57,7 @@ pub struct Produce<'a, P> {
     pub transactions: &'a Transactions,
 }
 
-/// What has become of a request.
+/// The result of a Produce request's first step.
 pub enum Taken {
     /// Its batches are queued or refused.
     Done,

@@ -26,7 +26,7 @@ use crate::shard::log::Log;
 use crate::shard::replication::groups::Groups;
 use crate::transactions::{Answer, Caller, Fault, Leader, Producer};
 
-/// What a shard keeps for transactions, besides the leaders in its logs.
+/// A shard's waiting requests and messages about transactions. The leaders are in its logs.
 #[derive(Debug, Default)]
 pub struct Transactions {
     /// Whether the shard has had to do with transactions. Before that, a turn skips their phases.
