@@ -10,6 +10,7 @@ use super::client::Client;
 use crate::login::open;
 use crate::net::connection::Connection;
 use crate::net::poller::Poller;
+use crate::produce::UNSENT_BYTES_MAX;
 use crate::routes::{Routes, Share};
 use hutong::cli::client::Endpoint;
 
@@ -86,16 +87,44 @@ impl Slot {
     /// The connection is closed or broken.
     pub fn flush(&mut self, poller: &Poller, token: usize) -> io::Result<()> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
-        let all_left = connection.flush()?;
-        if all_left == self.watched_for_writing {
-            poller.watch_writing(connection.socket(), token, !all_left)?;
-            self.watched_for_writing = !all_left;
+        let has_more = send(connection)?;
+        if has_more != self.watched_for_writing {
+            poller.watch_writing(connection.socket(), token, has_more)?;
+            self.watched_for_writing = has_more;
         }
         Ok(())
     }
 }
 
+/// Returns whether there is more to send as soon as the socket has room. A client that has filled
+/// its buffer may have further requests, which must not wait for a response.
+fn send(connection: &mut Connection) -> io::Result<bool> {
+    let was_full = connection.unsent() >= UNSENT_BYTES_MAX;
+    Ok(!connection.flush()? || (was_full && connection.unsent() == 0))
+}
+
 fn watch(poller: &Poller, token: usize, connection: Connection) -> io::Result<Connection> {
     poller.add(connection.socket(), token)?;
     Ok(connection)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use nix::sys::socket::{setsockopt, sockopt};
+
+    use super::*;
+
+    #[test]
+    fn a_client_that_has_filled_its_buffer_is_called_again_though_no_response_comes() {
+        for (bytes, goes_on) in [(100, false), (UNSENT_BYTES_MAX, true)] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            setsockopt(&socket, sockopt::SndBuf, &(4 * UNSENT_BYTES_MAX)).unwrap();
+            let mut connection = Connection::new(socket, None, None).unwrap();
+            connection.out().resize(bytes, 0);
+            assert_eq!(send(&mut connection).unwrap(), goes_on);
+        }
+    }
 }
