@@ -12,7 +12,9 @@ use crate::metadata::Catalog;
 #[derive(Debug, Default)]
 pub(super) struct Writable {
     catalog_version: u64,
-    bits: Vec<u64>,
+    /// The first 64 slots need no memory of their own.
+    first: u64,
+    rest: Vec<u64>,
 }
 
 impl Writable {
@@ -22,8 +24,24 @@ impl Writable {
     pub(super) fn follow(&mut self, catalog_version: u64) {
         if self.catalog_version != catalog_version {
             self.catalog_version = catalog_version;
-            self.bits.clear();
+            self.first = 0;
+            self.rest.clear();
         }
+    }
+
+    #[inline]
+    fn contains(&self, slot: u32) -> bool {
+        let word = match slot {
+            0..64 => self.first,
+            _ => self.rest.get(slot as usize / 64 - 1).copied().unwrap_or(0),
+        };
+        word >> (slot % 64) & 1 == 1
+    }
+
+    fn insert(&mut self, slot: u32) {
+        let words = slot as usize / 64;
+        self.rest.resize(self.rest.len().max(words), 0);
+        *self.rest[..words].last_mut().unwrap_or(&mut self.first) |= 1 << (slot % 64);
     }
 }
 
@@ -31,9 +49,7 @@ impl Sessions {
     /// Whether the entered session is known to have the right to write to the topic in this slot.
     #[inline]
     pub fn is_writable(&self, slot: u32) -> bool {
-        let session = self.slots.get(self.entered);
-        let word = session.and_then(|session| session.writable.bits.get(slot as usize / 64));
-        word.is_some_and(|word| word >> (slot % 64) & 1 == 1)
+        self.slots.get(self.entered).is_some_and(|session| session.writable.contains(slot))
     }
 
     /// Asks the ACLs whether the entered session may write to a topic. `slot` is `None` if the
@@ -57,10 +73,23 @@ impl Sessions {
         }
         rights.topic(&String::from_utf8_lossy(topic))?;
         if let Some(slot) = slot.filter(|slot| *slot < WRITABLE_TOPICS_REMEMBERED) {
-            let (bits, word) = (&mut self.slots[self.entered].writable.bits, slot as usize / 64);
-            bits.resize(bits.len().max(word + 1), 0);
-            bits[word] |= 1 << (slot % 64);
+            self.slots[self.entered].writable.insert(slot);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_noted_slots_are_writable_and_none_after_a_change() {
+        let mut writable = Writable::default();
+        let slots = |it: &Writable| (0..400).filter(|slot| it.contains(*slot)).collect::<Vec<_>>();
+        [200, 1, 64, 63, 130].into_iter().for_each(|slot| writable.insert(slot));
+        assert_eq!(slots(&writable), [1, 63, 64, 130, 200]);
+        writable.follow(1);
+        assert!(slots(&writable).is_empty());
     }
 }
