@@ -46,6 +46,9 @@ pub trait Storage {
     /// Removes what there is of a file whose job has failed.
     fn discard(&mut self, group: GroupId, file: DenseId);
 
+    /// Lets others have the CPU, if it is their time. A job calls this often while it computes.
+    fn give_way(&mut self) {}
+
     /// Exchanges an empty buffer for the one that the last job has left here, if any. Fresh memory
     /// costs more than the copy into it.
     fn swap_memory(&mut self, _memory: &mut Vec<u8>) {}

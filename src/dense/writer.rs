@@ -46,6 +46,7 @@ impl Writer {
         }
         let mut first = offsets.start;
         for (range, batch) in record_batch::batches(batches) {
+            storage.give_way();
             let block = self.block(key, first);
             if block.bytes > 0 && block.bytes as usize + range.len() > DENSE_BLOCK_BYTES {
                 // Only a base offset is a border between batches on every node.

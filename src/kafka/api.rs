@@ -58,7 +58,7 @@ const fn range(key: i16, name: &'static str, min: i16, max: i16, flexible_from: 
 
 /// Everything that this broker supports, by ascending key.
 pub const APIS: &[ApiRange] = &[
-    // Old librdkafka compresses only for brokers that advertise version 0 (research: measured).
+    // Old librdkafka compresses only for brokers that advertise version 0.
     ApiRange {
         key: PRODUCE_KEY,
         name: "Produce",

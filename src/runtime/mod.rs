@@ -54,6 +54,7 @@ pub mod segment_source;
 pub mod shard_io;
 pub mod socket;
 pub mod solo;
+mod spares;
 pub mod static_libc;
 pub mod strangers;
 pub mod sync_probe;

@@ -6,15 +6,12 @@
 //! it gets it unfinished. All its space is allocated, but the unwritten part is slower to write.
 //!
 //! A young journal gets its segment 0 in parts, each of which is filled with zeros at once.
-//!
-//! The journals of a node are a ring. The files of removed segments become spares and are used
-//! again, so that a steady load needs no zeros.
 
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -23,29 +20,20 @@ use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 
 use crate::journal::page::align_up;
-use crate::limits::SEGMENTS_AHEAD;
 use crate::model::ids::{GroupId, SegmentId};
 use crate::model::position::Position;
 use crate::model::release::Level;
 use crate::runtime::aligned::{AlignedMemory, open_direct, sync_dir};
-use crate::runtime::data_dir::{
-    group_dir, names_in, remove_if_there, replace_file, segment_of_name, segment_path,
-};
+use crate::runtime::data_dir::{group_dir, replace_file, segment_path};
 use crate::runtime::dense_files::DenseFiles;
 use crate::runtime::dense_worker::DenseWorker;
-use crate::runtime::disk_room::{Listed, count};
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::process::disk;
+use crate::runtime::spares::{Ring, remove_segment, take_spare};
 use crate::runtime::zero_pace::{Progress, ZERO_BLOCK_BYTES, ZeroPace};
 use crate::runtime::{data_dir, disk_room, group_dirs, known_nodes};
 use crate::shard::NodeAddress;
 use crate::shard::input::{DiskSpace, IoFailure};
-
-/// At least this many files of removed segments are kept for reuse in each group.
-const SPARES_MIN: u64 = 2;
-/// One file is kept for this many segments of the group's journal, if that is more. Retention frees
-/// many segments at once, which are then needed again one by one.
-const SEGMENTS_PER_SPARE: u64 = 8;
 
 /// One block of zeros for all threads.
 static ZEROS: LazyLock<AlignedMemory> = LazyLock::new(|| {
@@ -92,23 +80,6 @@ pub struct FileHelper {
     pub dense: DenseWorker,
 }
 
-/// The size of a node's ring of segments.
-#[derive(Clone, Copy)]
-struct Ring {
-    segment_bytes: u64,
-    /// How much the journals keep together, besides the segments that each one needs to go on.
-    journal_bytes: u64,
-}
-
-impl Ring {
-    /// Whether these groups have more segments and spares than belong to the ring.
-    fn is_exceeded(self, groups: &[Listed]) -> bool {
-        let files = groups.iter().map(|(_, it)| count(it, "segment-") + count(it, "spare-"));
-        let shared = files.map(|files| files.saturating_sub(1 + SEGMENTS_AHEAD + SPARES_MIN));
-        shared.sum::<u64>() * self.segment_bytes > self.journal_bytes
-    }
-}
-
 impl FileHelper {
     /// Starts the threads. This must be called before the calling thread is pinned, so that they
     /// can run on any CPU.
@@ -121,23 +92,24 @@ impl FileHelper {
         journal_bytes: u64,
     ) -> io::Result<FileHelper> {
         let (progress, heard) = flume::unbounded();
+        let ring = Ring { segment_bytes, journal_bytes };
         let start = |name, heard| {
             let pace = ZeroPace::new(data_dir, segment_bytes, heard);
-            start_thread(name, data_dir, Ring { segment_bytes, journal_bytes }, pace)
+            start_thread(name, data_dir, ring, pace)
         };
         Ok(FileHelper {
             segments: start("segment-files", heard)?,
             checkpoints: start("checkpoints", flume::unbounded().1)?,
             parts: start("segment-parts", flume::unbounded().1)?,
             progress,
-            dense: DenseWorker::start(DenseFiles::new(data_dir, segment_bytes))?,
+            dense: DenseWorker::start(DenseFiles::new(data_dir, ring))?,
         })
     }
 
     /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
     /// pace of the helpers.
     pub fn note_write(&self, group: GroupId, segment: SegmentId, at: u64, bytes: usize) {
-        self.dense.note_write();
+        self.dense.note_write(bytes);
         if let Some(progress) = Progress::of_write(group, segment, at, bytes as u64) {
             // This can't fail, since the thread only ends when all senders are gone.
             let _ = self.progress.send(progress);
@@ -333,41 +305,6 @@ fn grow_segment(
     finish(made, header, &half_made, path)
 }
 
-/// Finds the file of a removed segment for reuse, and renames it to `half_made`. Its old bytes
-/// remain. An entry states its position, so an old one can't be taken for a new one.
-///
-/// A spare file with the new segment's number, or a higher one, isn't used. Such files exist after
-/// a journal was given up for a snapshot, and their entries may have the same positions as new
-/// ones.
-fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Result<Option<File>> {
-    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let number = |path: &Path, prefix: &str| {
-        path.file_name()
-            .and_then(|name| name.to_str())
-            .and_then(|name| segment_of_name(name, prefix))
-    };
-    let new = number(path, "segment-");
-    for spare in spares(dir)? {
-        if number(&spare, "spare-") >= new {
-            continue;
-        }
-        match fs::rename(&spare, half_made) {
-            // A dense file has needed its room.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            renamed => renamed?,
-        }
-        if fs::metadata(half_made)?.len() == segment_bytes {
-            let file = open_direct(half_made, false, 0)?;
-            // A segment that was restored from a backup, or never became whole, has holes.
-            if disk_room::fill_holes(half_made).is_ok() {
-                return Ok(Some(file));
-            }
-        }
-        fs::remove_file(half_made)?;
-    }
-    Ok(None)
-}
-
 /// Makes a file with all its space allocated. As much of it as there is time for is filled with
 /// zeros.
 fn zeroed_file(path: &Path, segment_bytes: u64, pace: &mut ZeroPace) -> io::Result<File> {
@@ -408,49 +345,13 @@ fn write_header(file: &File, header: &[u8]) -> io::Result<()> {
     file.sync_data()
 }
 
-/// Makes a segment a spare. While the ring is too large then, the group with the most spares beyond
-/// its own share loses one. So the ring moves from groups that were busy to those that are.
-fn remove_segment(
-    data_dir: &Path,
-    ring: Ring,
-    group: GroupId,
-    segment: SegmentId,
-) -> io::Result<()> {
-    let dir = group_dir(data_dir, group);
-    let spare = dir.join(format!("spare-{:020}.journal", segment.0));
-    let path = segment_path(data_dir, group, segment);
-    if segment == SegmentId(0) && disk_room::allocated(&path).is_some() {
-        // A spare counts as the room for a whole segment, which a young journal doesn't have.
-        return fs::remove_file(&path).and_then(|()| sync_dir(&dir));
-    }
-    // On a full disk there may be no room for another name.
-    fs::rename(&path, spare).or_else(|_| fs::remove_file(&path))?;
-    let surplus = |names: &[String]| {
-        let share = SPARES_MIN.max(count(names, "segment-") / SEGMENTS_PER_SPARE);
-        count(names, "spare-").saturating_sub(share)
-    };
-    sync_dir(&dir)?;
-    let mut groups = disk_room::groups(data_dir);
-    while ring.is_exceeded(&groups) {
-        let richest = groups.iter_mut().max_by_key(|(_, names)| surplus(names));
-        let Some((group, names)) = richest.filter(|(_, names)| surplus(names) > 0) else { break };
-        // The highest number is the last that can be used again.
-        let last = (0..names.len()).max_by_key(|at| segment_of_name(&names[*at], "spare-"));
-        let name = names.swap_remove(last.expect("it has a spare"));
-        remove_if_there(&group_dir(data_dir, *group).join(name))?;
-    }
-    Ok(())
-}
-
-fn spares(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let names = names_in(dir).map_err(io::Error::other)?;
-    let spares = names.iter().filter(|name| segment_of_name(name, "spare-").is_some());
-    Ok(spares.map(|name| dir.join(name)).collect())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use super::*;
+    use crate::runtime::data_dir::names_in;
+    use crate::runtime::spares::{SPARES_MIN, spares};
 
     const GROUP: GroupId = GroupId(0);
     const BYTES: u64 = 3 << 20;

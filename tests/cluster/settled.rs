@@ -293,3 +293,17 @@ fn few_dirty_records_wait_for_the_longest_lag() {
     cluster.run_ms(30_000);
     assert_eq!(offsets(&mut cluster)[19..], [19, 23, 24]);
 }
+
+#[test]
+fn a_pass_has_more_haste_the_further_its_journal_is_behind() {
+    let mut cluster = cluster(1, &[]);
+    cluster.hang(0, |output| matches!(output, Output::RunJob(_)));
+    fill(&mut cluster, 70);
+    // The first pass was given out in time. The second one is late, though not urgent.
+    cluster.hang(0, |output| matches!(output, Output::RunJob(job) if job.haste.degree > 1));
+    cluster.run_ms(2000);
+    assert_eq!(cluster.dense_files(0).len(), 1);
+    cluster.hang(0, |output| matches!(output, Output::RunJob(job) if job.is_urgent));
+    cluster.run_ms(2000);
+    assert!(cluster.dense_files(0).len() > 1);
+}

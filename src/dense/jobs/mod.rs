@@ -12,7 +12,7 @@ use crate::dense::writer::Writer;
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
 use crate::limits::READ_CHUNK_BYTES;
 use crate::model::failure::IoFailure;
-use crate::model::ids::{DenseId, GroupId, PartitionKey};
+use crate::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
 use crate::model::time::Wallclock;
 
 /// A step ends once it has gone through this many bytes.
@@ -34,8 +34,18 @@ pub struct Job {
     pub group: GroupId,
     /// Whether it should run at full speed, even if producers notice.
     pub is_urgent: bool,
+    pub haste: Haste,
     pub task: Task,
     desk: Desk,
+}
+
+/// How fast a job goes while it isn't urgent.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Haste {
+    /// How far the work is behind. Each degree makes it up to twice as fast.
+    pub degree: u64,
+    /// The job becomes urgent when its journal asks for this segment.
+    pub urgent_from: Option<SegmentId>,
 }
 
 /// The kinds of jobs.
@@ -106,7 +116,7 @@ impl Job {
     /// A job that hasn't begun.
     pub fn new(group: GroupId, task: Task, is_urgent: bool) -> Job {
         let desk = Desk { group, reader: BlockReader::default(), writer: None, files: Vec::new() };
-        Job { group, is_urgent, task, desk }
+        Job { group, is_urgent, haste: Haste::default(), task, desk }
     }
 
     /// The lane in which it waits for other jobs.
@@ -122,6 +132,7 @@ impl Job {
     pub fn step(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
         let (desk, mut bytes) = (&mut self.desk, 0);
         let outcome = loop {
+            storage.give_way();
             let progress = match &mut self.task {
                 Task::Settle(task) => task.advance(desk, storage),
                 Task::Rewrite(task) => task.advance(desk, storage, now),

@@ -102,7 +102,7 @@ impl Rewrite {
         let mut batches = desk.reader.read(storage, desk.group, (source.key, block))?;
         if let Some(round) = source.round {
             self.kept.clear();
-            source.sift(&round, batches, &self.keys, &mut self.scratch, &mut self.kept);
+            source.sift(&round, batches, &self.keys, &mut self.scratch, &mut self.kept, storage);
             batches = &self.kept;
         }
         // A block that was partly clean would count as dirty.
@@ -138,6 +138,7 @@ impl Rewrite {
         let batches = desk.reader.read(storage, desk.group, (source.key, block))?;
         let all = record_batch::batches(batches);
         for (range, _) in all.filter(|(_, header)| !source.outcomes.is_aborted(header)) {
+            storage.give_way();
             compact::keys(&batches[range], &mut self.scratch, |Keyed { offset, key, .. }| {
                 if (dirty.0..round.until.0).contains(&offset)
                     && key.is_some_and(|key| !self.keys.insert(key, offset))
@@ -181,9 +182,11 @@ impl Source {
         keys: &KeyMap,
         scratch: &mut Vec<u8>,
         kept: &mut Vec<u8>,
+        storage: &mut dyn Storage,
     ) {
         let cleaned = self.cleaned.get_or_insert_default();
         for (range, header) in record_batch::batches(batches) {
+            storage.give_way();
             let (batch, offset) = (&batches[range], Offset(header.base_offset));
             if offset >= round.until {
                 kept.extend_from_slice(batch);

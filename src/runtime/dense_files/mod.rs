@@ -1,15 +1,18 @@
 //! The real files behind [`Storage`], for the thread that runs jobs.
 //!
-//! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). No file stays
+//! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). No segment stays
 //! open from one job to the next. So a segment that was recycled is never taken for the old one.
 
+mod pace;
 mod read_ahead;
+mod removed;
 mod write_behind;
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::libc;
 use rustc_hash::FxHashMap;
@@ -22,23 +25,33 @@ use crate::runtime::data_dir::{dense_path, group_dir, remove_if_there, segment_p
 use crate::runtime::disk_room;
 use crate::runtime::segment_files::failure;
 use crate::runtime::segment_source::read_all;
+use crate::runtime::spares::{Ring, take_surplus};
+pub use pace::Pace;
 use read_ahead::ReadAhead;
+use removed::Removed;
 use write_behind::{BEHIND_BYTES, WriteBehind};
 
 /// The most that one call reads or writes.
 const PIECE_BYTES: usize = 1 << 20;
-/// The same for a job that makes way for journal writes, which may have to wait for a piece.
-const PACED_PIECE_BYTES: usize = 256 << 10;
+/// In the time of one write, a disk reads this many times its bytes, and frees that many.
+const READ_TIMES: usize = 4;
+const FREE_TIMES: usize = 8;
+/// A step frees this many pieces, which is more than a step of a job writes.
+const FREED_PIECES: usize = 4;
+/// A disk has ample room if this many segments fit besides another ring.
+const AMPLE_SEGMENTS: u64 = 8;
 
 /// The segments and dense files of a data directory.
 pub struct DenseFiles {
     data_dir: PathBuf,
-    segment_bytes: u64,
+    ring: Ring,
     /// The files that are being written, at most one for each lane.
     begun: FxHashMap<(GroupId, DenseId), Begun>,
     /// Direct reads and writes need aligned memory.
     piece: AlignedMemory,
-    is_paced: bool,
+    /// Set during a step that gives way to journals.
+    pace: Option<Pace>,
+    removed: Removed,
     /// For segments and for dense files, which jobs of different lanes read in turn.
     ahead: [ReadAhead; 2],
     sort_memory: Vec<u8>,
@@ -61,13 +74,14 @@ impl Begun {
 
 impl DenseFiles {
     /// Uses the directories of the groups in `data_dir`, which must exist.
-    pub fn new(data_dir: &Path, segment_bytes: u64) -> DenseFiles {
+    pub fn new(data_dir: &Path, ring: Ring) -> DenseFiles {
         DenseFiles {
             data_dir: data_dir.to_path_buf(),
-            segment_bytes,
+            ring,
             begun: FxHashMap::default(),
             piece: AlignedMemory::huge(PIECE_BYTES),
-            is_paced: false,
+            pace: None,
+            removed: Removed::default(),
             ahead: Default::default(),
             sort_memory: Vec::new(),
         }
@@ -75,12 +89,12 @@ impl DenseFiles {
 
     /// Access to the same directory, for other jobs.
     pub fn for_another_thread(&self) -> DenseFiles {
-        DenseFiles::new(&self.data_dir, self.segment_bytes)
+        DenseFiles::new(&self.data_dir, self.ring)
     }
 
     /// Whether this many jobs can settle at the same time, beside journals that grow.
     pub fn has_room_for(&self, jobs: usize) -> bool {
-        disk_room::free_bytes(&self.data_dir) > 2 * jobs as u64 * self.segment_bytes
+        disk_room::free_bytes(&self.data_dir) > 2 * jobs as u64 * self.ring.segment_bytes
     }
 
     /// Forgets what was read ahead for a job that is over.
@@ -93,18 +107,51 @@ impl DenseFiles {
         self.sort_memory = Vec::new();
     }
 
-    /// Sets whether the following reads and writes make way for those of journals.
-    pub fn set_paced(&mut self, is_paced: bool) {
-        self.is_paced = is_paced;
+    /// Does a step of work, which gives way to journals if it has a pace. Returns the rest that is
+    /// due after it.
+    pub fn at_pace(&mut self, pace: Option<Pace>, step: impl FnOnce(&mut Self)) -> Duration {
+        self.pace = pace;
+        step(self);
+        self.pace.take().map_or(Duration::ZERO, |pace| pace.owed())
+    }
+
+    /// Removes the name of a finished file. A backup that has it open can read on. Its space comes
+    /// back with [`DenseFiles::free_removed`].
+    pub fn remove(&mut self, group: GroupId, file: DenseId) {
+        let path = dense_path(&self.data_dir, group, file);
+        let opened = File::options().write(true).open(&path);
+        remove_or_warn(&path);
+        if let Ok(file) = opened {
+            self.removed.add(file);
+        }
+    }
+
+    /// Whether removed files still take space.
+    pub fn has_removed(&self) -> bool {
+        !self.removed.is_empty()
+    }
+
+    /// Frees the space of removed files: some of it in a step with a pace, or else all.
+    pub fn free_removed(&mut self) {
+        self.free_if_short_of(0);
+        let Some(pace) = &mut self.pace else { return self.removed = Removed::default() };
+        for _ in 0..FREED_PIECES {
+            self.removed.free((FREE_TIMES * pace.piece_bytes()) as u64);
+            pace.give_way();
+        }
+    }
+
+    /// No file must be refused for want of space that removed ones still hold.
+    fn free_if_short_of(&mut self, bytes: u64) {
+        let ample = AMPLE_SEGMENTS * self.ring.segment_bytes;
+        let wanted = self.ring.journal_bytes.saturating_add(bytes + ample);
+        if self.has_removed() && disk_room::free_bytes(&self.data_dir) < wanted {
+            self.removed = Removed::default();
+        }
     }
 
     fn piece_bytes(&self) -> usize {
-        if self.is_paced { PACED_PIECE_BYTES } else { PIECE_BYTES }
-    }
-
-    /// Removes the name of a finished file. A backup that has it open can read on.
-    pub fn remove(&self, group: GroupId, file: DenseId) {
-        remove_or_warn(&dense_path(&self.data_dir, group, file));
+        self.pace.as_ref().map_or(PIECE_BYTES, Pace::piece_bytes)
     }
 
     fn half_made(&self, group: GroupId, file: DenseId) -> PathBuf {
@@ -113,16 +160,17 @@ impl DenseFiles {
 
     fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), IoFailure> {
         let is_segment = path.extension().is_some_and(|it| it == "journal");
-        if !self.is_paced && self.ahead[usize::from(is_segment)].read(path, at, into) {
+        if self.pace.is_none() && self.ahead[usize::from(is_segment)].read(path, at, into) {
             return Ok(());
         }
-        let piece_bytes = self.piece_bytes();
+        let piece_bytes = (READ_TIMES * self.piece_bytes()).min(PIECE_BYTES);
         let fail = |error| failure("read", path, &error);
         let file = open_direct(path, false, 0).map_err(fail)?;
         for (at, into) in (at..).step_by(piece_bytes).zip(into.chunks_mut(piece_bytes)) {
             let piece = &mut self.piece.bytes_mut()[..into.len()];
             read_all(&file, at, piece).map_err(fail)?;
             into.copy_from_slice(piece);
+            self.give_way();
         }
         Ok(())
     }
@@ -133,7 +181,8 @@ impl DenseFiles {
         let (dir, more) = (&self.data_dir, bytes.len() as u64);
         let has_room = |bytes| disk_room::free_bytes(dir) >= begun.leaves + bytes;
         // A small file isn't worth a thread.
-        if !self.is_paced && begun.bytes >= PIECE_BYTES as u64 && has_room(more + BEHIND_BYTES) {
+        if self.pace.is_none() && begun.bytes >= PIECE_BYTES as u64 && has_room(more + BEHIND_BYTES)
+        {
             let start = || WriteBehind::start(&begun.file, begun.bytes).ok();
             if let Some(behind) = begun.behind.take().or_else(start) {
                 begun.behind = Some(behind.append(bytes)?);
@@ -144,13 +193,14 @@ impl DenseFiles {
         begun.await_writes()?;
         // Journals may have taken the room since the file was begun.
         if disk_room::free_bytes(dir) < begun.leaves + more {
-            disk_room::make_for_dense(dir, self.segment_bytes, more, begun.frees_space)?;
+            disk_room::make_for_dense(dir, self.ring.segment_bytes, more, begun.frees_space)?;
         }
         for bytes in bytes.chunks(piece_bytes) {
             let piece = &mut self.piece.bytes_mut()[..bytes.len()];
             piece.copy_from_slice(bytes);
             begun.file.write_all_at(piece, begun.bytes)?;
             begun.bytes += bytes.len() as u64;
+            self.pace.iter_mut().for_each(Pace::give_way);
         }
         Ok(())
     }
@@ -158,6 +208,8 @@ impl DenseFiles {
     fn name(&mut self, group: GroupId, file: DenseId) -> io::Result<()> {
         let mut begun = self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
         begun.await_writes()?;
+        // A spare is longer than what was written over it.
+        begun.file.set_len(begun.bytes)?;
         begun.file.sync_data()?;
         fs::rename(self.half_made(group, file), dense_path(&self.data_dir, group, file))?;
         // After a failure the shard doesn't know of the file, and would never remove it.
@@ -195,10 +247,16 @@ impl Storage for DenseFiles {
     ) -> Result<(), IoFailure> {
         let path = self.half_made(group, file);
         let fail = |error| failure("make", &path, &error);
+        self.free_if_short_of(bytes);
         let room =
-            disk_room::make_for_dense(&self.data_dir, self.segment_bytes, bytes, frees_space);
+            disk_room::make_for_dense(&self.data_dir, self.ring.segment_bytes, bytes, frees_space);
         let leaves = room.map_err(fail)?;
-        let opened = open_direct(&path, true, libc::O_TRUNC).map_err(fail)?;
+        // On a disk that is nearly full, spares must stay room that others can claim.
+        let is_spare = bytes >= self.ring.segment_bytes / 2
+            && self.has_room_for(1)
+            && take_surplus(&self.data_dir, self.ring, group, &path);
+        let opened =
+            open_direct(&path, true, if is_spare { 0 } else { libc::O_TRUNC }).map_err(fail)?;
         let begun = Begun { file: opened, bytes: 0, frees_space, leaves, behind: None };
         self.begun.insert((group, file), begun);
         Ok(())
@@ -217,6 +275,10 @@ impl Storage for DenseFiles {
     fn discard(&mut self, group: GroupId, file: DenseId) {
         self.begun.remove(&(group, file));
         remove_or_warn(&self.half_made(group, file));
+    }
+
+    fn give_way(&mut self) {
+        self.pace.iter_mut().for_each(Pace::give_way);
     }
 
     fn swap_memory(&mut self, memory: &mut Vec<u8>) {
@@ -244,7 +306,33 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         prepare_group(&dir, GROUP).unwrap();
-        (dir.clone(), DenseFiles::new(&dir, 1 << 20))
+        (dir.clone(), DenseFiles::new(&dir, Ring { segment_bytes: 1 << 20, journal_bytes: 0 }))
+    }
+
+    fn pace() -> Pace {
+        Pace::begin(0, 4096, || true)
+    }
+
+    #[test]
+    fn a_large_file_takes_a_spare_that_the_ring_does_not_need_and_keeps_nothing_of_it() {
+        for (segments, spares, kib, left) in
+            [(9, 2, 900, 1), (9, 2, 1100, 1), (9, 2, 100, 2), (9, 1, 900, 1), (3, 2, 900, 2)]
+        {
+            let (dir, mut files) = new_files("dense-over-spare");
+            let group = group_dir(&dir, GROUP);
+            for number in 0..spares + segments {
+                let kind = if number < spares { "spare" } else { "segment" };
+                fs::write(group.join(format!("{kind}-{number:020}.journal")), vec![1; 1 << 20])
+                    .unwrap();
+            }
+            let bytes = vec![2; kib << 10];
+            files.create(GROUP, FILE, bytes.len() as u64, true).unwrap();
+            files.append(GROUP, FILE, &bytes).unwrap();
+            files.finish(GROUP, FILE).unwrap();
+            assert!(fs::read(dense_path(&dir, GROUP, FILE)).unwrap() == bytes);
+            assert_eq!(disk_room::count(&names_in(&group).unwrap(), "spare-"), left);
+            fs::remove_dir_all(&dir).unwrap();
+        }
     }
 
     #[test]
@@ -254,7 +342,7 @@ mod tests {
         let bytes: Vec<u8> = (0..24 * PIECE_BYTES + 8192).map(|at| (at % 251) as u8).collect();
         files.create(GROUP, FILE, 100, false).unwrap();
         for (number, part) in bytes.chunks(3 * PIECE_BYTES - 4096).enumerate() {
-            files.set_paced(number == 5);
+            files.pace = (number == 5).then(pace);
             files.append(GROUP, FILE, part).unwrap();
         }
         assert_eq!(listed(), []);
@@ -262,12 +350,16 @@ mod tests {
         assert_eq!(listed(), [(FILE, bytes.len() as u64)]);
         let expected = [&bytes[4096..], &[0; 4096]].concat();
         let (mut by_job, mut by_start) = (vec![1; bytes.len()], vec![1; bytes.len()]);
-        files.set_paced(true);
+        files.pace = Some(pace());
         files.read(GROUP, FILE, 4096, &mut by_job).unwrap();
         DirSource::new(&dir).read_dense(GROUP, FILE, 4096, &mut by_start).unwrap();
         assert!(by_job == expected && by_start == expected);
         files.remove(GROUP, FILE);
         assert!(files.read(GROUP, FILE, 0, &mut by_job).is_err());
+        files.at_pace(Some(pace()), DenseFiles::free_removed);
+        assert!(files.has_removed());
+        files.at_pace(None, DenseFiles::free_removed);
+        assert!(!files.has_removed());
         fs::remove_dir_all(&dir).unwrap();
     }
 

@@ -1,8 +1,7 @@
 //! The thread of a node that runs the jobs on dense files, and removes those files.
 //!
 //! It runs one job of each lane at a time, and the lanes take turns by steps. While journals are
-//! written, jobs that aren't urgent get a quarter of the time: each of their steps is followed by
-//! a rest (`kernel-notes/011-*`).
+//! written, jobs that aren't urgent rest after each short stretch of work ([`Pace`]).
 //!
 //! Nobody waits for the thread. It ends with the process, and only then is the data directory
 //! unlocked. A file that it leaves incomplete is deleted by the next start.
@@ -13,29 +12,26 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use flume::RecvTimeoutError;
 
 use crate::dense::{Job, Lane};
 use crate::limits::SETTLE_THREADS_MAX;
-use crate::model::ids::{DenseId, GroupId};
+use crate::model::ids::{DenseId, GroupId, SegmentId};
 use crate::runtime::clock::Clock;
-use crate::runtime::dense_files::DenseFiles;
+use crate::runtime::dense_files::{DenseFiles, Pace};
 use crate::runtime::host;
 use crate::runtime::mesh::ShardMail;
 use extra::ExtraThreads;
 
-/// The rest after a step, as a multiple of the time that the step took.
-const REST_TIMES: u32 = 3;
-/// The longest rest. A step that takes very long has mostly waited for others.
-const REST_MAX: Duration = Duration::from_millis(100);
 /// When no journal was written for this long, there is nobody to rest for.
 const QUIET_AFTER: Duration = Duration::from_millis(250);
 /// A thread that has settled nothing for this long frees its memory.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// How many steps settling does for each step of another lane. Journals grow while it waits.
+/// How many steps urgent settling does for each step of another lane. Otherwise the lanes get equal
+/// turns, so that compaction keeps up with what is settled.
 const SETTLE_WEIGHT: u64 = 4;
 
 /// A job, and the mailbox for its report.
@@ -44,13 +40,15 @@ type Waiting = (Box<Job>, flume::Sender<ShardMail>);
 enum Order {
     Run(Box<Job>, flume::Sender<ShardMail>),
     Remove(GroupId, DenseId),
+    Grown(GroupId, SegmentId),
 }
 
 /// Gives work to the thread. When the last copy of this is dropped, unfinished jobs are given up.
 #[derive(Clone)]
 pub struct DenseWorker {
     orders: flume::Sender<Order>,
-    journal_written: Arc<AtomicBool>,
+    /// The size of the largest journal write since the thread has last looked.
+    journal_written: Arc<AtomicUsize>,
 }
 
 impl DenseWorker {
@@ -60,7 +58,7 @@ impl DenseWorker {
     /// If the system refuses a thread.
     pub fn start(files: DenseFiles) -> io::Result<DenseWorker> {
         let (orders, received) = flume::unbounded();
-        let journal_written = Arc::new(AtomicBool::new(false));
+        let journal_written = Arc::new(AtomicUsize::new(0));
         let written = journal_written.clone();
         std::thread::Builder::new().name("dense-files".to_string()).spawn(move || {
             host::lower_thread_priority();
@@ -80,21 +78,26 @@ impl DenseWorker {
         let _ = self.orders.send(Order::Remove(group, file));
     }
 
-    /// Notes that a journal is being written.
-    pub fn note_write(&self) {
-        // Shards that only read the flag don't take its cache line from each other.
-        if !self.journal_written.load(Ordering::Relaxed) {
-            self.journal_written.store(true, Ordering::Relaxed);
+    /// Notes that a journal asks for this segment.
+    pub fn note_segment(&self, group: GroupId, segment: SegmentId) {
+        let _ = self.orders.send(Order::Grown(group, segment));
+    }
+
+    /// Notes a journal write of this size.
+    pub fn note_write(&self, bytes: usize) {
+        // Shards that only read the number don't take its cache line from each other.
+        if self.journal_written.load(Ordering::Relaxed) < bytes {
+            self.journal_written.store(bytes, Ordering::Relaxed);
         }
     }
 }
 
-fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written: &AtomicBool) {
+fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written: &AtomicUsize) {
     let (clock, mut lanes) = (Clock::start(), Lanes::default());
     let (mut rest_until, mut quiet_from) = (Instant::now(), Instant::now());
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let mut extra = ExtraThreads::new((cpus / 2).min(SETTLE_THREADS_MAX - 1));
-    let mut settled_at = Instant::now();
+    let (mut settled_at, mut write_bytes) = (Instant::now(), 0);
     loop {
         let settling = &mut lanes.0[Lane::Settle as usize];
         if !settling.jobs.is_empty() {
@@ -103,7 +106,7 @@ fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written:
         } else if settled_at.elapsed() >= IDLE_AFTER {
             files.free_memory();
         }
-        let order = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) {
+        let order = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
             orders.recv_timeout(IDLE_AFTER)
         } else if lanes.0.iter().any(Queue::is_urgent) {
             orders.recv_timeout(Duration::ZERO)
@@ -113,20 +116,27 @@ fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written:
         match order {
             Ok(Order::Run(job, to)) => lanes.0[job.lane() as usize].jobs.push_back((job, to)),
             Ok(Order::Remove(group, file)) => files.remove(group, file),
+            Ok(Order::Grown(group, segment)) => lanes.on_growth(group, segment),
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {
                 let began = Instant::now();
-                let Some(queue) = lanes.take_turn(began < rest_until) else { continue };
-                if journal_written.swap(false, Ordering::Relaxed) {
-                    quiet_from = began + QUIET_AFTER;
+                if let bytes @ 1.. = journal_written.swap(0, Ordering::Relaxed) {
+                    (write_bytes, quiet_from) = (bytes, began + QUIET_AFTER);
                 }
-                let is_paced = !queue.is_urgent() && began < quiet_from;
-                files.set_paced(is_paced);
-                queue.step(&mut files, clock);
-                if is_paced {
-                    let now = Instant::now();
-                    rest_until = now + (REST_TIMES * (now - began)).min(REST_MAX);
-                }
+                let any_urgent = lanes.0.iter().any(Queue::is_urgent);
+                let haste = lanes.haste();
+                let queue = lanes.take_turn(began < rest_until);
+                let is_paced =
+                    began < quiet_from && !queue.as_deref().is_some_and(Queue::is_urgent);
+                let orders = orders.clone();
+                let pace = is_paced.then(|| {
+                    Pace::begin(haste, write_bytes, move || any_urgent || !orders.is_empty())
+                });
+                let rest = files.at_pace(pace, |files| {
+                    files.free_removed();
+                    queue.into_iter().for_each(|queue| queue.step(files, clock));
+                });
+                rest_until = rest_until.max(Instant::now() + rest);
             }
         }
     }
@@ -167,10 +177,30 @@ fn step((job, report_to): &mut Waiting, files: &mut DenseFiles, clock: Clock) ->
 struct Lanes([Queue; 3]);
 
 impl Lanes {
+    /// A burst may begin long before a job at a gentle pace would end.
+    fn on_growth(&mut self, group: GroupId, segment: SegmentId) {
+        for (job, _) in &mut self.0[Lane::Settle as usize].jobs {
+            let is_due = job.haste.urgent_from.is_some_and(|from| from <= segment);
+            job.is_urgent |= is_due && job.group == group;
+        }
+    }
+
+    /// A job in haste also hurries those that it has to wait for, in any lane.
+    fn haste(&self) -> u64 {
+        self.0
+            .iter()
+            .flat_map(|queue| &queue.jobs)
+            .map(|(job, _)| job.haste.degree)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// The lane that does the next step: the one that has waited longest, by its weight.
     fn take_turn(&mut self, only_urgent: bool) -> Option<&mut Queue> {
         self.0.iter_mut().for_each(|queue| queue.waited += 1);
-        let weight = |lane| if lane == Lane::Settle as usize { SETTLE_WEIGHT } else { 1 };
+        let is_urgent = self.0[Lane::Settle as usize].is_urgent();
+        let weight =
+            |lane| if is_urgent && lane == Lane::Settle as usize { SETTLE_WEIGHT } else { 1 };
         let lanes = self.0.iter_mut().enumerate();
         let (_, queue) = lanes
             .filter(|(_, queue)| !queue.jobs.is_empty() && (!only_urgent || queue.is_urgent()))
@@ -186,6 +216,7 @@ mod tests {
     use crate::dense::jobs::Task;
     use crate::dense::jobs::settle::{Settle, Stretch};
     use crate::model::position::Position;
+    use crate::runtime::spares::Ring;
 
     fn job(group: GroupId, is_urgent: bool) -> Box<Job> {
         let at = Position(4096);
@@ -202,7 +233,8 @@ mod tests {
         let mut queue = Queue { jobs: jobs.collect(), waited: 0 };
         let mut extra = ExtraThreads::new(1);
         let mut next_report = |segment_bytes, tries| {
-            let files = DenseFiles::new(&std::env::temp_dir(), segment_bytes);
+            let files =
+                DenseFiles::new(&std::env::temp_dir(), Ring { segment_bytes, journal_bytes: 0 });
             (0..tries).find_map(|_| {
                 extra.relieve(&mut queue, &files);
                 match reports.recv_timeout(Duration::from_millis(10)) {
@@ -214,6 +246,17 @@ mod tests {
         assert_eq!(next_report(1 << 60, 10), None);
         let done = [6000, 6000, 10].map(|tries| next_report(1 << 20, tries));
         assert_eq!(done, [Some(1), Some(3), None]);
+    }
+
+    #[test]
+    fn a_job_becomes_urgent_when_its_own_journal_has_grown_too_far() {
+        let (mut lanes, mut job) = (Lanes::default(), job(GroupId(1), false));
+        job.haste.urgent_from = Some(SegmentId(9));
+        lanes.0[0].jobs.push_back((job, flume::unbounded().0));
+        for (group, segment, is_urgent) in [(1, 8, false), (2, 9, false), (1, 9, true)] {
+            lanes.on_growth(GroupId(group), SegmentId(segment));
+            assert_eq!(lanes.0[0].is_urgent(), is_urgent);
+        }
     }
 
     /// Gives each lane jobs that are urgent or not. Returns how many of 100 turns each one gets, if
@@ -235,10 +278,11 @@ mod tests {
     }
 
     #[test]
-    fn settling_comes_first_and_no_lane_starves() {
-        assert_eq!(turns([&[false], &[false], &[]], |_| false), [80, 20, 0]);
+    fn urgent_settling_comes_first_and_no_lane_starves() {
+        assert_eq!(turns([&[true], &[false], &[]], |_| false), [80, 20, 0]);
+        assert_eq!(turns([&[false], &[false], &[]], |_| false), [50, 50, 0]);
         let [settle, rewrite, answer] = turns([&[false], &[false], &[true]], |turn| turn % 4 > 0);
-        assert!(answer > settle && settle > rewrite && rewrite > 0, "{settle} {rewrite} {answer}");
+        assert!(answer > settle && settle >= rewrite && rewrite > 0, "{settle} {rewrite} {answer}");
     }
 
     #[test]

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::dense::block::bytes_of;
-use crate::dense::jobs::Task;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::rewrite::{Rewrite, Source};
+use crate::dense::jobs::{Haste, Task};
 use crate::dense::shelf::File;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
@@ -23,6 +23,8 @@ const SMALL_FILE_BYTES: u64 = 16 << 20;
 const SMALL_BLOCK_BYTES: u64 = DENSE_BLOCK_BYTES as u64 / 4;
 /// A file of this size isn't merged again. A round of compaction takes no more partitions then.
 const LARGE_FILE_BYTES: u64 = 2 << 30;
+/// A rewrite gets a degree of haste for each such size, up to this. Otherwise it would take hours.
+const HASTE_MAX: u64 = 2;
 /// A file of which less than half counts is rewritten after this time. Often the rest expires
 /// before.
 const SPARSE_WAIT: Duration = Duration::from_secs(30);
@@ -173,7 +175,8 @@ impl<P: Page> Settle<'_, P> {
         let output = (self.group.log.settled.shelf.next_file(), class);
         let keys = KeyMap::new(self.config.seed ^ self.now.time.0, self.config.compaction_keys);
         let task = Task::Rewrite(Rewrite::new(output, sources, keys, frees_space));
-        self.run(task, self.is_disk_full());
+        let degree = (self.plan.merges.bytes / LARGE_FILE_BYTES).min(HASTE_MAX);
+        self.run_in_haste(task, self.is_disk_full(), Haste { degree, urgent_from: None });
         true
     }
 }

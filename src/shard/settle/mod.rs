@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::dense::jobs::{Done, Stop, Task};
+use crate::dense::jobs::{Done, Haste, Stop, Task};
 use crate::dense::{Class, Directory, Job, Lane, Report};
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
@@ -205,7 +205,12 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn run(&mut self, task: Task, is_urgent: bool) {
-        let job = Box::new(Job::new(self.group.id, task, is_urgent));
+        self.run_in_haste(task, is_urgent, Haste::default());
+    }
+
+    fn run_in_haste(&mut self, task: Task, is_urgent: bool, haste: Haste) {
+        let mut job = Box::new(Job::new(self.group.id, task, is_urgent));
+        job.haste = haste;
         assert!(self.plan.running.insert(job.lane()), "a group has one job of each lane");
         self.outputs.push_back(Output::RunJob(job));
     }

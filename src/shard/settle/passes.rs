@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use crate::dense::Lane;
-use crate::dense::jobs::Task;
 use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
+use crate::dense::jobs::{Haste, Task};
 use crate::journal::page::Page;
-use crate::limits::JOURNAL_TIMES_MAX;
-use crate::model::ids::PartitionKey;
+use crate::limits::{JOURNAL_TIMES_MAX, SEGMENTS_AHEAD};
+use crate::model::ids::{PartitionKey, SegmentId};
 use crate::model::position::{Offset, Position};
 use crate::model::time::Time;
 use crate::partition::Partition;
@@ -91,7 +91,12 @@ impl<P: Page> Settle<'_, P> {
         (settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
         let files = [(); 3].map(|()| settled.shelf.next_file());
         let task = Task::Settle(settle::Settle::new(stretch, settlers, files));
-        self.run(task, behind / URGENT_TIMES > size);
+        // One degree for each half of its size that the journal is too long. So a steady load gets
+        // the gentlest pace that keeps up with it.
+        let degree = 2 * behind.saturating_sub(size) / self.journal_size();
+        let last = segment_end.saturating_add(size.saturating_mul(URGENT_TIMES)) / segment_bytes;
+        let urgent_from = Some(SegmentId(last + SEGMENTS_AHEAD));
+        self.run_in_haste(task, behind / URGENT_TIMES > size, Haste { degree, urgent_from });
         self.plan.passes.began = self.now.time;
         let speed = self.plan.passes.speed.take();
         if let Some(speed) = speed.filter(|_| behind / JOURNAL_TIMES_MAX > self.journal_size()) {
