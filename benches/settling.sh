@@ -42,11 +42,12 @@ if [[ -n ${DISK_MB:-} ]]; then
     (DISK_MB='' on_disk benches/settling.sh "$@")
     exit
 fi
-port=$(free_ports)
+port=$(broker_shards=3 free_ports)
 export HUTONG_BOOTSTRAP=127.0.0.1:$port
 # Segments have their default size if two of them fit in the journal.
 segment_mib=$((journal_mib >= 256 ? 128 : 32))
-large=(--batch-records 64 --record-bytes 1024 --connections 4 --in-flight 16)
+batches=(--batch-records 64 --record-bytes 1024 --connections 4)
+large=("${batches[@]}" --in-flight 16)
 
 calc() {
     awk "BEGIN { printf \"%.6f\n\", $1 }"
@@ -113,7 +114,7 @@ again() {
     find "$data/broker" -type f -exec dd if={} iflag=nocache count=0 status=none ';'
     : >"$data/log"
     began=$EPOCHREALTIME
-    "$@" "$hutong" serve --data-dir "$data/broker" "${options[@]}" 2>"$data/log" &
+    "$@" "$hutong" serve --no-page --data-dir "$data/broker" "${options[@]}" 2>"$data/log" &
     broker_pid=$!
     until [[ $(<"$data/log") == *'hutong ready:'* ]]; do
         broker_is_alive || fail "the broker doesn't start: $(tail "$data/log")"
@@ -146,42 +147,46 @@ settle() {
     await is_settled "$1" "$bytes"
 }
 
-# MB/s of direct writes over written blocks, up to their sync. The file is as large as a journal gets here: a disk's cache would absorb
-# writes that come back to the same few megabytes.
+# raw HOW: MB/s of the disk alone. The file is as large as a journal gets here: a disk's cache would absorb writes that come back to the
+# same few megabytes.
 raw() {
-    python3 - "$data/raw" $((4 * journal)) <<'PYTHON'
-import mmap, os, sys, time
-
-# From huge pages, as the broker writes: dd gets half as much out of some disks.
-piece = mmap.mmap(-1, 8 << 20, flags=mmap.MAP_PRIVATE)
-piece.madvise(mmap.MADV_HUGEPAGE)
-piece.write(os.urandom(len(piece)))
-file, size = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_DIRECT), int(sys.argv[2])
-for _ in range(1 if os.fstat(file).st_size else 2):
-    began = time.monotonic()
-    for at in range(0, size, len(piece)):
-        os.pwrite(file, piece, at)
-    os.fdatasync(file)
-print(size / 1e6 / (time.monotonic() - began))
-PYTHON
+    "$interpreter" benches/raw_writes.py "$data/raw" $((4 * journal)) "$1"
+}
+# raw_beside MB: durable writes while so many MB/s of requests go to a broker that only answers. A virtual disk needs CPU time, too.
+raw_beside() {
+    local sink at=127.0.0.1:$((port + 2))
+    taskset -c 0 "$bin/hutong-load" sink --listen "$at" >/dev/null 2>&1 &
+    sink=$!
+    sleep 0.2
+    begin_load --bootstrap "$at" "${batches[@]}" --rate "$(calc "$1 * 1e6 / 2^16")"
+    sleep 0.1
+    raw durable
+    end_load
+    kill "$sink"
+    wait "$sink" || true
 }
 # sustained NAME RETENTION_BYTES: the journal is full before and after, so that as much has to leave it as is produced.
 sustained() {
-    local disk bytes settled began acknowledged speed
+    local new again durable bytes settled began acknowledged speed
     topic create load --partitions 4 --config "retention.bytes=$2"
-    produce $((journal + segment)) "${large[@]}"
+    # Enough to write each segment of the ring once.
+    produce $((journal + 4 * segment)) "${large[@]}"
     # What has expired needs no work, though its segments stay until the next checkpoint.
     (($2 > 0)) || await has_caught_up
-    disk=$(raw)
+    await is_idle
+    new=$(raw new) again=$(raw again)
     bytes=$(total record) settled=$(total settled) began=$EPOCHREALTIME
     produce $((10 * journal)) "${large[@]}"
     acknowledged=$EPOCHREALTIME
     bytes=$(($(total record) - bytes))
     (($2 > 0)) || await has_caught_up
     speed=$(calc "$bytes / 1e6 / ($EPOCHREALTIME - $began)")
-    echo "$(calc "$speed / $disk") $speed $disk $(calc "$bytes / 1e6 / ($acknowledged - $began)")" \
-        "$(calc "($(total settled) - $settled) / $bytes")" >>"$data/$1"
+    settled=$(($(total settled) - settled))
     topic delete load
+    await is_idle
+    durable=$(raw_beside "$speed")
+    echo "$speed $(calc "$bytes / 1e6 / ($acknowledged - $began)") $(calc "$settled / $bytes") $new $(calc "$speed / $new")" \
+        "$again $(calc "$speed / $again") $durable $(calc "$speed / $durable")" >>"$data/$1"
 }
 part_produce() {
     local round name
@@ -191,26 +196,38 @@ part_produce() {
         sustained 'all kept' -1
     done
     for name in 'all kept' 'retention of a quarter of the journal'; do
-        echo "$name: $(spread "$name" 1 2) of the disk's raw writes"
-        echo "  MB/s: $(spread "$name" 2 0) until settling has caught up, $(spread "$name" 4 0) until the last answer, $(spread "$name" 3 0) raw"
-        echo "  share of the bytes that were copied: $(spread "$name" 5 2)"
+        echo "$name: $(spread "$name" 1 0) MB/s until settling has caught up, $(spread "$name" 2 0) until the last answer"
+        echo "  share of the bytes that were copied: $(spread "$name" 3 2)"
+        echo "  $(spread "$name" 5 2) of raw writes to a new file, $(spread "$name" 4 0) MB/s"
+        echo "  $(spread "$name" 7 2) of raw writes over written blocks, $(spread "$name" 6 0) MB/s"
+        echo "  $(spread "$name" 9 2) of durable writes over them beside the same requests, $(spread "$name" 8 0) MB/s"
     done
 }
 
-# p99 SIDE: both sides get the same load. With a full journal it makes the broker settle and compact; an emptied one holds it all.
+# small_requests RATE TIME
+small_requests() {
+    "$bin/hutong-load" produce --cpus 1 --connections 8 --rate "$1" --warmup 100ms --duration "$2" --json >"$data/result" ||
+        grep -q 'rate was not held' "$data/result"
+}
+# p99 SIDE RATE: both sides get the same load. With a full journal it makes the broker settle and compact; an emptied one holds it all.
 p99() {
-    local settled compacted keyed=(--topic keyed --keys 100000 --batch-records 512)
+    local produced settled compacted keyed=(--topic keyed --keys 100000 --batch-records 512)
     topic create keyed --config cleanup.policy=compact
     if [[ $1 == with ]]; then
         produce $((journal + segment)) "${keyed[@]}" --in-flight 4
         await has_caught_up
     fi
     begin_load "${keyed[@]}" --rate "$journal_mib"
-    settled=$(total settled) compacted=$(total compacted)
-    "$bin/hutong-load" produce --cpus 1 --connections 8 --rate $((journal_mib * 20)) --warmup 500ms --duration 4s --json >"$data/result" ||
-        grep -q 'rate was not held' "$data/result"
-    number "it['latency']['produce']['p99_ns'] / 1e6, ($(total settled) - $settled) / 1e6, ($(total compacted) - $compacted) / 1e6" \
-        <"$data/result" >>"$data/$1"
+    # Settling begins at a pace that may be too gentle. What counts is the one that keeps up.
+    [[ $1 != with ]] || small_requests "$2" 20s
+    settled=$(total settled) compacted=$(total compacted) produced=$(total record)
+    # In slices, so that a stall of the machine spoils one figure and not the round.
+    for _ in 1 2 3 4; do
+        small_requests "$2" 1s
+        number "it['latency']['produce']['p99_ns'] / 1e6" <"$data/result" >>"$data/$1.p99"
+    done
+    echo $((($(total record) - produced) / 10 ** 6)) $((($(total settled) - settled) / 10 ** 6)) \
+        $((($(total compacted) - compacted) / 10 ** 6)) >>"$data/$1"
     end_load
     topic delete keyed load
     await is_idle
@@ -222,18 +239,29 @@ is_idle() {
     [[ $(grep _bytes "/proc/$broker_pid/io") == "$before" ]]
 }
 part_tail() {
-    local pair side sides=(with without)
     # Small segments, so that several are settled in each measurement.
     start "$journal_mib" 32
+    # Neither side should meet new segments.
+    produce $((2 * journal)) "${large[@]}"
+    topic delete load
+    await is_idle
+    # The higher rate keeps both CPUs awake. A virtual machine may be paused for that, which hides much (kernel-notes/013).
+    tail_at $((journal_mib * 4))
+    tail_at $((journal_mib * 20))
+}
+tail_at() {
+    local pair side sides=(with without)
+    rm -f "$data"/with*
     # A p99 is noisy, so it gets more pairs.
     for ((pair = 0; pair < 2 * rounds - 1; pair++)); do
-        p99 "${sides[pair % 2]}"
-        p99 "${sides[1 - pair % 2]}"
+        p99 "${sides[pair % 2]}" "$1"
+        p99 "${sides[1 - pair % 2]}" "$1"
     done
-    paste "$data/with" "$data/without" | awk '{ print $1 / $4 }' >"$data/ratios"
-    echo "p99 of $((journal_mib * 20)) small requests/s beside $((journal_mib * 512)) records/s with keys: $(spread ratios 1 2) times that without"
+    printf 'p99 of %s small requests/s beside %s records/s with keys: %.2f times that without\n' "$1" $((journal_mib * 512)) \
+        "$(calc "$(median with.p99 1) / $(median without.p99 1)")"
     for side in "${sides[@]}"; do
-        echo "  $side: $(spread "$side" 1 2) ms, while $(spread "$side" 2 0) MB were settled and $(spread "$side" 3 0) MB compacted"
+        echo "  $side: $(spread "$side.p99" 1 2) ms; MB: $(spread "$side" 1 0) produced, $(spread "$side" 2 0) settled," \
+            "$(spread "$side" 3 0) compacted"
     done
     [[ $(median with 3) != 0.* ]] || echo "  this ratio doesn't count, since nothing was compacted: the machine is busy, or JOURNAL too small"
 }
@@ -243,7 +271,7 @@ space() {
     find "$data/broker" -ignore_readdir_race -type f "$@" -printf '%b\n' | awk '{ blocks += $1 } END { printf "%.0f\n", blocks * 512 }'
 }
 part_disk() {
-    local round dense batches rest=()
+    local round dense kept rest=()
     # The smallest journal, because this load takes 8 s for each 32 MiB.
     start 32 32
     begin_load --rate 1000 --spacing even
@@ -255,8 +283,8 @@ part_disk() {
     end_load
     # The sizes of topics may be a second old.
     sleep 1.5
-    dense=$(space -name 'dense-*') batches=$(metric 'hutong_topic_settled_bytes{topic="load"}')
-    printf 'dense files take %.3f times their batches: %s bytes for %s\n' "$(calc "$dense / $batches")" "$dense" "$batches"
+    dense=$(space -name 'dense-*') kept=$(metric 'hutong_topic_settled_bytes{topic="load"}')
+    printf 'dense files take %.3f times their batches: %s bytes for %s\n' "$(calc "$dense / $kept")" "$dense" "$kept"
     echo "  MiB of the journal and all other files, after each settled segment: ${rest[*]}"
 }
 

@@ -3,7 +3,7 @@
 # of short slices, whose order alternates. So a stall of the disk spoils a few pairs, and not the row. A row shows the medians of both
 # sides, the median ratio of the pairs, and the range that holds the true median with a confidence of 90 % (from 5 pairs on).
 # Usage: benches/tls.sh [SECONDS [PART...]]
-#   SECONDS  for a row of throughput, default 10; a row of latency gets 2.5 times as long. All parts take 3.5 minutes then
+#   SECONDS  for a row of throughput, default 10; a row of latency gets 2.5 times as long. All parts take 4.5 minutes then
 #   PART     produce, fetch, handshakes or memory; default all
 # With TMPDIR=/dev/shm, the journal is in memory and no disk takes part.
 set -euo pipefail
@@ -26,7 +26,7 @@ idle=$(($(ulimit -n) > 5200 ? 5000 : $(ulimit -n) - 200))
 
 "$hutong" cert create-ca "$data/tls" >/dev/null
 "$hutong" cert create-node "$data/tls" --host 127.0.0.1 >/dev/null
-port=$(free_ports)
+port=$(broker_shards=3 free_ports)
 plain=(--bootstrap "127.0.0.1:$port")
 tls=(--bootstrap "127.0.0.1:$((port + 1))" --ssl-ca "$data/tls/ca.crt")
 
@@ -60,18 +60,21 @@ fetched() {
 }
 # Its options are the key exchange and the CPUs of the handshakes.
 bystander() {
-    local crowd=
-    if [[ $1 == beside ]]; then
+    local crowd='' to=("${tls[@]}")
+    [[ $1 != elsewhere ]] || to[1]=127.0.0.1:$((port + 2))
+    if [[ $1 != alone ]]; then
         # In the idle class, the handshakes give up a CPU as soon as the shard or the other generator wants it.
-        chrt --idle 0 taskset -c "$3" "$bin/hutong-load" handshakes "${tls[@]}" --rate "$handshake_rate" \
+        chrt --idle 0 taskset -c "$3" "$bin/hutong-load" handshakes "${to[@]}" --rate "$handshake_rate" \
             --key-exchange "$2" --duration 60s --json >"$data/crowd" &
         crowd=$!
+        # Its start takes much CPU time, and isn't what is measured.
+        sleep 0.1
     fi
     p99 tls --duration 500ms --connections 8 --rate "$bystander_rate"
     if [[ -n $crowd ]]; then
         kill "$crowd"
         # On a busy machine, the idle class may get no time for a single handshake.
-        if wait "$crowd"; then number 'it["connections_per_second"]' <"$data/crowd"; else echo 0; fi >>"$data/reached.$2"
+        if wait "$crowd"; then number 'it["connections_per_second"]' <"$data/crowd"; else echo 0; fi >>"$data/reached.$1.$2"
     fi
 }
 
@@ -135,7 +138,7 @@ part_fetch() {
     row 'MB/s of Fetch, 1 MiB each, from memory' fetched
 }
 part_handshakes() {
-    local exchange rate micros algorithms exchanges=(X25519MLKEM768 X25519)
+    local control exchange rate micros algorithms exchanges=(X25519MLKEM768 X25519)
     local -A cpus
     start
     echo
@@ -149,10 +152,19 @@ part_handshakes() {
         cpus[$exchange]=1
         ((rate * 5 >= handshake_rate * 6)) || cpus[$exchange]=0,1
     done
-    table alone beside "generator's own delay, p99 in us" $((seconds * 5 / 2))
-    for exchange in "${exchanges[@]}"; do
-        row "p99 in us of $bystander_rate/s, handshakes with $exchange" bystander "$exchange" "${cpus[$exchange]}"
-        printf '  handshakes/s meanwhile: %.0f of %s, from CPU %s\n' "$(median "reached.$exchange")" "$handshake_rate" "${cpus[$exchange]}"
+    # A young journal writes zeros, which would lengthen the tail of both sides.
+    fill "$backlog_bytes" "${plain[@]}"
+    "$hutong" topic delete load "${plain[@]}" >/dev/null
+    # Elsewhere, the same handshakes go to a second broker that only gets idle time. So the machine is as busy as beside them, and the
+    # difference is what the shard adds (kernel-notes/013).
+    chrt --idle 0 "$hutong" serve --no-page --data-dir "$data/other" --listeners "SSL://127.0.0.1:$((port + 2))" --shards 1 --cpus 0 \
+        --ssl-certificate "$data/tls/node.crt" --ssl-key "$data/tls/node.key" 2>"$data/other.log" &
+    for control in alone elsewhere; do
+        table "$control" beside "generator's own delay, p99 in us" $((seconds * 5 / 2))
+        for exchange in "${exchanges[@]}"; do
+            row "p99 in us of $bystander_rate/s, handshakes with $exchange" bystander "$exchange" "${cpus[$exchange]}"
+            printf '  handshakes/s beside: %.0f of %s, from CPU %s\n' "$(median "reached.beside.$exchange")" "$handshake_rate" "${cpus[$exchange]}"
+        done
     done
 }
 part_memory() {
