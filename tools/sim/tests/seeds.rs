@@ -91,6 +91,7 @@ fn fixed_seeds_of_five_nodes_pass() {
 }
 
 #[test]
+#[ignore = "takes long; tests/full runs it"]
 fn seeds_that_once_found_something_pass() {
     // These seeds once found the following problems:
     //
@@ -113,6 +114,7 @@ fn seeds_that_once_found_something_pass() {
 }
 
 #[test]
+#[ignore = "takes long; tests/full runs it"]
 fn seeds_of_clusters_that_change_that_once_found_something_pass() {
     // These seeds once found the following problems:
     //
