@@ -310,7 +310,7 @@ mod tests {
     }
 
     fn pace() -> Pace {
-        Pace::begin(0, 4096, || true)
+        Pace::begin(0, 4096, std::sync::Arc::new(true.into()))
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! only get a share of the time. Each stretch of its work is also short
 //! (`kernel-notes/011-*`).
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::PIECE_BYTES;
@@ -24,28 +26,19 @@ pub struct Pace {
     doublings: u32,
     rest_times: u32,
     works_since: Instant,
-    /// Whether other work is waiting for this thread. Then the rests are put off.
-    is_awaited: Box<dyn Fn() -> bool + Send>,
+    /// Whether urgent work is waiting for this thread. Then the rests are put off.
+    is_awaited: Arc<AtomicBool>,
 }
 
 impl Pace {
     /// For a step that begins now, beside journal writes of up to `write_bytes`. Producers that
     /// wait for large writes don't notice large pieces, and small ones would get nowhere there.
-    pub fn begin(
-        haste: u64,
-        write_bytes: usize,
-        is_awaited: impl Fn() -> bool + Send + 'static,
-    ) -> Pace {
+    pub fn begin(haste: u64, write_bytes: usize, is_awaited: Arc<AtomicBool>) -> Pace {
         let unnoticed = (write_bytes / 4 / PIECE_BYTES_MIN).max(1).ilog2();
         let doublings = (haste.saturating_sub(1).min(DOUBLINGS_MAX.into()) as u32 + unnoticed)
             .min(DOUBLINGS_MAX);
         let rest_times = if haste == 0 { REST_TIMES } else { 1 };
-        Pace {
-            doublings,
-            rest_times,
-            works_since: Instant::now(),
-            is_awaited: Box::new(is_awaited),
-        }
+        Pace { doublings, rest_times, works_since: Instant::now(), is_awaited }
     }
 
     /// The most bytes of one write.
@@ -56,7 +49,7 @@ impl Pace {
     /// Rests, if enough work was done since the last time.
     pub fn give_way(&mut self) {
         let stretch = STRETCH_MIN * (1 << self.doublings);
-        if self.works_since.elapsed() >= stretch && !(self.is_awaited)() {
+        if self.works_since.elapsed() >= stretch && !self.is_awaited.load(Ordering::Relaxed) {
             std::thread::sleep(self.owed());
             self.works_since = Instant::now();
         }
@@ -74,17 +67,18 @@ mod tests {
 
     #[test]
     fn pieces_grow_with_haste_and_with_the_writes_of_journals() {
-        let kib =
-            |(haste, write_bytes)| Pace::begin(haste, write_bytes, || false).piece_bytes() >> 10;
+        let kib = |(haste, write_bytes)| {
+            Pace::begin(haste, write_bytes, Arc::default()).piece_bytes() >> 10
+        };
         let cases =
             [(0, 4096), (0, 200 << 10), (3, 4096), (0, 1 << 20), (2, 1 << 20), (u64::MAX, 1 << 20)];
         assert_eq!(cases.map(kib), [32, 32, 128, 256, 512, 1024]);
     }
 
     #[test]
-    fn a_rest_stays_owed_while_other_work_waits() {
+    fn a_rest_stays_owed_while_urgent_work_waits() {
         for is_awaited in [false, true] {
-            let mut pace = Pace::begin(0, 4096, move || is_awaited);
+            let mut pace = Pace::begin(0, 4096, Arc::new(is_awaited.into()));
             let before = Instant::now();
             pace.works_since = before - STRETCH_MIN;
             pace.give_way();

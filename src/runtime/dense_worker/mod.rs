@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use flume::RecvTimeoutError;
@@ -49,6 +49,8 @@ pub struct DenseWorker {
     orders: flume::Sender<Order>,
     /// The size of the largest journal write since the thread has last looked.
     journal_written: Arc<AtomicUsize>,
+    /// Whether an urgent job waits for the thread.
+    is_awaited: Arc<AtomicBool>,
 }
 
 impl DenseWorker {
@@ -59,18 +61,21 @@ impl DenseWorker {
     pub fn start(files: DenseFiles) -> io::Result<DenseWorker> {
         let (orders, received) = flume::unbounded();
         let journal_written = Arc::new(AtomicUsize::new(0));
-        let written = journal_written.clone();
+        let is_awaited = Arc::new(AtomicBool::new(false));
+        let (written, awaited) = (journal_written.clone(), is_awaited.clone());
         std::thread::Builder::new().name("dense-files".to_string()).spawn(move || {
             host::lower_thread_priority();
-            work(files, &received, &written);
+            work(files, &received, &written, &awaited);
         })?;
-        Ok(DenseWorker { orders, journal_written })
+        Ok(DenseWorker { orders, journal_written, is_awaited })
     }
 
     /// Runs a job after the earlier ones of its lane.
     pub fn run(&self, job: Box<Job>, report_to: flume::Sender<ShardMail>) {
+        let is_urgent = job.is_urgent;
         // This can't fail, since the thread only ends when all senders are gone.
         let _ = self.orders.send(Order::Run(job, report_to));
+        self.is_awaited.fetch_or(is_urgent, Ordering::Relaxed);
     }
 
     /// Removes a file. That happens before any later job begins, which may use its number again.
@@ -92,7 +97,12 @@ impl DenseWorker {
     }
 }
 
-fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written: &AtomicUsize) {
+fn work(
+    mut files: DenseFiles,
+    orders: &flume::Receiver<Order>,
+    journal_written: &AtomicUsize,
+    is_awaited: &Arc<AtomicBool>,
+) {
     let (clock, mut lanes) = (Clock::start(), Lanes::default());
     let (mut rest_until, mut quiet_from) = (Instant::now(), Instant::now());
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
@@ -106,9 +116,11 @@ fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written:
         } else if settled_at.elapsed() >= IDLE_AFTER {
             files.free_memory();
         }
+        let is_urgent = lanes.0.iter().any(Queue::is_urgent);
+        is_awaited.store(is_urgent, Ordering::Relaxed);
         let order = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
             orders.recv_timeout(IDLE_AFTER)
-        } else if lanes.0.iter().any(Queue::is_urgent) {
+        } else if is_urgent {
             orders.recv_timeout(Duration::ZERO)
         } else {
             orders.recv_deadline(rest_until)
@@ -123,15 +135,11 @@ fn work(mut files: DenseFiles, orders: &flume::Receiver<Order>, journal_written:
                 if let bytes @ 1.. = journal_written.swap(0, Ordering::Relaxed) {
                     (write_bytes, quiet_from) = (bytes, began + QUIET_AFTER);
                 }
-                let any_urgent = lanes.0.iter().any(Queue::is_urgent);
                 let haste = lanes.haste();
                 let queue = lanes.take_turn(began < rest_until);
                 let is_paced =
                     began < quiet_from && !queue.as_deref().is_some_and(Queue::is_urgent);
-                let orders = orders.clone();
-                let pace = is_paced.then(|| {
-                    Pace::begin(haste, write_bytes, move || any_urgent || !orders.is_empty())
-                });
+                let pace = is_paced.then(|| Pace::begin(haste, write_bytes, is_awaited.clone()));
                 let rest = files.at_pace(pace, |files| {
                     files.free_removed();
                     queue.into_iter().for_each(|queue| queue.step(files, clock));
