@@ -176,7 +176,6 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
         Output::CreateSegment { group, segment, header } => {
             // After a truncation, an older file with this name may still be open.
             io.files.forget(FileKey::Segment(group, segment));
-            io.helper.dense.note_segment(group, segment);
             io.helper.send(FileJob::Create { group, segment, header }, io.mailbox());
         }
         Output::GrowSegment { group, segment, bytes, header } => {

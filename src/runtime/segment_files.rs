@@ -118,6 +118,9 @@ impl FileHelper {
 
     /// Sends a job to its thread.
     pub fn send(&self, job: FileJob, answer_to: flume::Sender<ShardMail>) {
+        if let FileJob::Create { group, segment, .. } = job {
+            self.dense.note_segment(group, segment);
+        }
         let thread = match &job {
             FileJob::Checkpoint { .. } | FileJob::Mark { .. } | FileJob::MeasureDisk => {
                 &self.checkpoints

@@ -296,14 +296,19 @@ fn few_dirty_records_wait_for_the_longest_lag() {
 
 #[test]
 fn a_pass_has_more_haste_the_further_its_journal_is_behind() {
-    let mut cluster = cluster(1, &[]);
-    cluster.hang(0, |output| matches!(output, Output::RunJob(_)));
-    fill(&mut cluster, 70);
-    // The first pass was given out in time. The second one is late, though not urgent.
-    cluster.hang(0, |output| matches!(output, Output::RunJob(job) if job.haste.degree > 1));
-    cluster.run_ms(2000);
-    assert_eq!(cluster.dense_files(0).len(), 1);
-    cluster.hang(0, |output| matches!(output, Output::RunJob(job) if job.is_urgent));
-    cluster.run_ms(2000);
-    assert!(cluster.dense_files(0).len() > 1);
+    let passes = [40, 70, 100].map(|records| {
+        let mut cluster = cluster(1, &[]);
+        let is_job = |output: &Output<_>| matches!(output, Output::RunJob(_));
+        cluster.hang(0, is_job);
+        fill(&mut cluster, records);
+        // After a start, the first pass is planned anew.
+        cluster.take_hanging(0);
+        cluster.kill(0);
+        bring_back(&mut cluster);
+        cluster.run_ms(11_000);
+        let Some(Output::RunJob(job)) = cluster.take_hanging(0).pop() else { panic!("no pass") };
+        assert_eq!(job.haste.urgent_from.map(|segment| segment.0), Some(7));
+        (job.haste.degree, job.is_urgent)
+    });
+    assert!(matches!(passes, [(0, false), (2..=4, false), (_, true)]), "{passes:?}");
 }

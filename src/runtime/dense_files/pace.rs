@@ -1,8 +1,7 @@
 //! Makes the work on dense files give way to the writes of journals.
 //!
 //! A journal write waits for whatever holds the disk or the CPU at that moment. So a job doesn't
-//! only get a share of the time. Each stretch of its work is also short
-//! (`kernel-notes/011-*`).
+//! only get a share of the time. Each stretch of its work is also short (`kernel-notes/011-*`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

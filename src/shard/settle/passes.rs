@@ -92,8 +92,9 @@ impl<P: Page> Settle<'_, P> {
         let files = [(); 3].map(|()| settled.shelf.next_file());
         let task = Task::Settle(settle::Settle::new(stretch, settlers, files));
         // One degree for each half of its size that the journal is too long. So a steady load gets
-        // the gentlest pace that keeps up with it.
-        let degree = 2 * behind.saturating_sub(size) / self.journal_size();
+        // the gentlest pace that keeps up with it. Any pass may be planned a segment late.
+        let degree =
+            2 * behind.saturating_sub(size).saturating_sub(segment_bytes) / self.journal_size();
         let last = segment_end.saturating_add(size.saturating_mul(URGENT_TIMES)) / segment_bytes;
         let urgent_from = Some(SegmentId(last + SEGMENTS_AHEAD));
         self.run_in_haste(task, behind / URGENT_TIMES > size, Haste { degree, urgent_from });
