@@ -335,6 +335,47 @@ fn write_dense(way: Way, piece: usize, rest: u32, spare: &File) -> u128 {
     u128::from(MIB) * 1_000_000 / began.elapsed().as_micros()
 }
 
+/// Measures how late a sleeping thread wakes up while a helper computes on its CPU.
+#[test]
+#[ignore = "a measurement"]
+fn beside_a_helper() {
+    let compute = |micros| {
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_micros(micros) {}
+    };
+    let ways: [(&str, fn()); 3] = [
+        ("nice 0", || ()),
+        // SAFETY: no memory is passed.
+        ("nice 10", || _ = unsafe { libc::nice(10) }),
+        ("nice 10 and a longer slice", hutong::runtime::host::lower_thread_priority),
+    ];
+    pin(0);
+    // SAFETY: no memory is passed. By default, a sleep may be 50 us longer.
+    unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, 1) };
+    for (way, prepare) in ways {
+        let stop = AtomicBool::new(false);
+        let mut late = Vec::new();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                prepare();
+                while !stop.load(Ordering::Relaxed) {
+                    compute(400);
+                    std::thread::sleep(Duration::from_micros(200));
+                }
+            });
+            for nth in 0..5000 {
+                let (began, sleep) = (Instant::now(), Duration::from_micros(100 + nth * 37 % 400));
+                std::thread::sleep(sleep);
+                late.push(began.elapsed() - sleep);
+                compute(30);
+            }
+            stop.store(true, Ordering::Relaxed);
+        });
+        late.sort_unstable();
+        println!("{way}: p50 {:?}, p90 {:?}, p99 {:?}", late[2500], late[4500], late[4950]);
+    }
+}
+
 /// A buffer of ones, which differ from the old data in the file.
 fn ones(bytes: usize) -> Rc<DiskBuffer> {
     let mut buffer = DiskBuffer::take(bytes);

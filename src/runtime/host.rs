@@ -19,6 +19,8 @@ const DESCRIPTORS_OF_NODE: u64 = 128;
 const KEPT_MEMORY_BYTES: i32 = 256 << 20;
 /// The largest memory block that is taken from the kept memory. glibc allows no more.
 const KEPT_BLOCK_BYTES: i32 = 32 << 20;
+/// How much longer than others the time slice of a thread of low priority is. Any amount will do.
+const SLICE_BEYOND_NANOS: u64 = 100_000;
 
 /// Raises the limit of open files as far as possible, since every client and every segment needs
 /// one.
@@ -74,10 +76,29 @@ pub fn pin_thread_if_permitted(cpu: usize) -> io::Result<()> {
     }
 }
 
-/// Leaves the calling thread about a tenth of a CPU that a shard wants too.
+/// Leaves the calling thread about a tenth of a CPU that a shard wants too. A shard that wakes up
+/// takes the CPU from it at once. Threads that it starts afterwards inherit both.
 pub fn lower_thread_priority() {
     // SAFETY: no memory is passed. On Linux, the nice value belongs to the calling thread alone.
     unsafe { libc::nice(10) };
+    // Whatever its nice value, a thread may finish its time slice, unless one with a shorter slice
+    // wakes up (`kernel-notes/014-*`). Before Linux 6.12 the slice reads as 0 and can't be set.
+    if let Some(mut scheduling) = thread_scheduling().filter(|it| it.sched_runtime > 0) {
+        scheduling.sched_runtime += SLICE_BEYOND_NANOS;
+        // SAFETY: the kernel reads as many bytes as it has written there itself.
+        unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const scheduling, 0) };
+    }
+}
+
+/// The policy, the nice value and the time slice of the calling thread. A sandbox may refuse them.
+fn thread_scheduling() -> Option<libc::sched_attr> {
+    // SAFETY: it only has integers.
+    let mut scheduling: libc::sched_attr = unsafe { std::mem::zeroed() };
+    let bytes = size_of_val(&scheduling);
+    // SAFETY: the kernel writes no more than `bytes`.
+    let result =
+        unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut scheduling, bytes, 0) };
+    (result == 0).then_some(scheduling)
 }
 
 /// Tells the allocator to keep large blocks. Frames that don't fit the pools come from it. To page
@@ -100,6 +121,19 @@ pub fn status_field(name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_thread_of_low_priority_and_those_that_it_starts_have_a_longer_slice_than_others() {
+        let read = || thread_scheduling().map(|it| (it.sched_nice, it.sched_runtime)).unwrap();
+        let (nice, slice) = read();
+        let lowered = std::thread::spawn(move || {
+            lower_thread_priority();
+            [read(), std::thread::spawn(read).join().unwrap()]
+        });
+        let longer = if slice == 0 { 0 } else { slice + SLICE_BEYOND_NANOS };
+        assert_eq!(lowered.join().unwrap(), [((nice + 10).min(19), longer); 2]);
+        assert_eq!(read(), (nice, slice));
+    }
 
     #[test]
     fn clients_leave_descriptors_for_journals_however_few_there_are() {
