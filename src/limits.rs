@@ -406,8 +406,8 @@ pub const STRANGER_FRAME_BYTES_MAX: usize = 64 << 10;
 /// How many connections of a shard may be in their TLS handshake or their first login.
 pub const STRANGERS_MAX: usize = 1000;
 
-/// How many TLS handshakes a shard works on between two turns.
-pub const HANDSHAKES_PER_TURN_MAX: usize = 4;
+/// How many steps of TLS handshakes a shard has with the threads that compute them.
+pub const HANDSHAKE_STEPS_MAX: usize = 16;
 
 /// How many passwords and tokens of a shard are with the thread that checks them.
 pub const LOGIN_CHECKS_MAX: usize = 4;

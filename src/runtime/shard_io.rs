@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
-use crate::limits::HANDSHAKES_PER_TURN_MAX;
+use crate::limits::HANDSHAKE_STEPS_MAX;
 use crate::model::ids::{ConnectionId, ShardId};
 use crate::model::time::Time;
 use crate::runtime::access::AccessHelpers;
@@ -72,7 +72,7 @@ pub struct ShardIo {
     descriptors_max: RawFd,
     pub strangers: RefCell<Strangers>,
     pub tls: RefCell<ShardTls>,
-    /// Each step of a TLS handshake keeps one of these places until the next turn is done.
+    /// Each step of a TLS handshake keeps one of these places until it is computed.
     pub handshakes: Rc<Budget>,
     pub access: RefCell<AccessHelpers>,
     pub files: JournalFiles,
@@ -114,7 +114,7 @@ impl ShardIo {
             descriptors_max: host::descriptors_for_clients(mailboxes.len()),
             strangers: RefCell::default(),
             tls: RefCell::default(),
-            handshakes: Budget::of_places(HANDSHAKES_PER_TURN_MAX),
+            handshakes: Budget::of_places(HANDSHAKE_STEPS_MAX),
             access: RefCell::default(),
             files,
             syncs: SyncQueue::default(),

@@ -1,14 +1,14 @@
-//! The work for security that a shard can't do in a turn, each on a thread of its own: [`logins`]
-//! checks passwords and tokens, [`keys`] reads the identity provider's keys, and [`audit_log`]
-//! writes the audit log. `acl_mark` notes that ACLs are on, and [`exposure`] warns of open
-//! listeners. A shard never waits for any of them.
+//! The work for security that a shard can't do in a turn, each on threads of its own:
+//! [`handshakes`] computes TLS handshakes, [`logins`] checks passwords and tokens, [`keys`] reads
+//! the identity provider's keys, and [`audit_log`] writes the audit log. `acl_mark` notes that ACLs
+//! are on, and [`exposure`] warns of open listeners. A shard never waits for any of them.
 
 use anyhow::Result;
 
 use crate::config::Config;
 use crate::config::security::exposure::Exposure;
 use crate::config::security::{BootstrapUser, Security};
-use crate::model::ids::ConnectionId;
+use crate::model::ids::{ConnectionId, ListenerId};
 use crate::runtime::data_dir::random;
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::mesh::ShardMail;
@@ -24,11 +24,13 @@ use crate::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess};
 mod acl_mark;
 pub mod audit_log;
 pub mod exposure;
+pub mod handshakes;
 pub mod keys;
 pub mod logins;
 
 use acl_mark::AclMark;
 use audit_log::AuditLog;
+use handshakes::Handshakes;
 use keys::Keys;
 use logins::{Asker, Logins};
 
@@ -48,7 +50,7 @@ impl NodeSecurity {
     /// If a file can't be used, or the system refuses a thread.
     pub fn start(config: &Config) -> Result<NodeSecurity> {
         let tls = NodeTls::load(config)?;
-        let helpers = AccessHelpers::start(config)?;
+        let helpers = AccessHelpers::start(config, &tls)?;
         tls.watch()?;
         Ok(NodeSecurity { tls, helpers, exposure: Exposure::of(config) })
     }
@@ -64,6 +66,7 @@ impl NodeSecurity {
 /// The way to the threads of this module. The default has none, for a node without security.
 #[derive(Clone, Debug, Default)]
 pub struct AccessHelpers {
+    handshakes: Option<Handshakes>,
     logins: Option<Logins>,
     keys: Option<Keys>,
     audit_log: Option<AuditLog>,
@@ -71,19 +74,27 @@ pub struct AccessHelpers {
 }
 
 impl AccessHelpers {
-    fn start(config: &Config) -> Result<AccessHelpers> {
+    fn start(config: &Config, tls: &NodeTls) -> Result<AccessHelpers> {
         let Security { listeners, oauth, audit_log, .. } = &config.security;
         let acl_mark = AclMark::start(config)?;
+        let has_tls = (0..listeners.len()).any(|id| tls.may_shake_hands(ListenerId(id as u8)));
+        let handshakes = has_tls.then(|| Handshakes::start(config.shards));
         let keys = oauth.clone().map(Keys::start).transpose()?;
         let has_plain = listeners.iter().any(|it| it.mechanisms.contains(&Mechanism::Plain));
         let logins = (has_plain || keys.is_some()).then(|| Logins::start(keys.clone()));
         let audit_log = audit_log.clone().map(|target| AuditLog::start(target, config.node_id));
         Ok(AccessHelpers {
+            handshakes: handshakes.transpose()?,
             logins: logins.transpose()?,
             keys,
             audit_log: audit_log.transpose()?,
             acl_mark,
         })
+    }
+
+    /// The threads for handshakes. A node has them if any of its listeners may shake hands.
+    pub fn handshakes(&self) -> Option<Handshakes> {
+        self.handshakes.clone()
     }
 
     /// Begins a check. The mailbox gets exactly one verdict for it.

@@ -13,7 +13,7 @@ use futures_lite::future::or;
 use super::{Connection, Ended};
 use crate::kafka::frame::{FrameError, LENGTH_BYTES};
 use crate::limits::STRANGERS_MAX;
-use crate::runtime::executor::{let_io_in, sleep};
+use crate::runtime::executor::sleep;
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::tls::client::is_tls_record;
 use crate::runtime::tls::mistakes::{is_mistake, mistake};
@@ -127,21 +127,24 @@ impl Connection {
     }
 
     async fn shake_hands(&self, io: &ShardIo) -> io::Result<(Session, TlsPeer)> {
-        let mut handshake = io.tls.borrow_mut().begin(self.listener);
+        let threads = io.access.borrow().handshakes().expect("this listener may shake hands");
+        let mut handshake = Box::new(io.tls.borrow_mut().begin(self.listener));
         loop {
+            let is_cheap = handshake.is_nearly_done();
             // A place is only taken when bytes are there, and is never held while the other side
             // is waited for.
-            let place = io.handshakes.reserve(1).await;
-            let mut reply = Vec::new();
-            let result = self.receive(io, |wire| handshake.step(wire, &mut reply)).await?;
-            let keep_for_a_turn = async {
-                let_io_in().await;
-                io.inbox.wake_driver();
-                io.inbox.turn_done().await;
-                drop(place);
+            let place = if is_cheap { None } else { Some(io.handshakes.reserve(1).await) };
+            let wire = self.receive(io, <[u8]>::to_vec).await?;
+            let step = move || {
+                let mut reply = Vec::new();
+                (handshake.step(&wire, &mut reply), reply, handshake)
             };
-            let (sent, ()) = futures_lite::future::zip(self.send(&reply), keep_for_a_turn).await;
-            if let Some(done) = result? {
+            let (outcome, reply);
+            (outcome, reply, handshake) =
+                if is_cheap { step() } else { threads.compute(step).await };
+            drop(place);
+            let sent = self.send(&reply).await;
+            if let Some(done) = outcome? {
                 return sent.and(Ok(done));
             }
             sent?;

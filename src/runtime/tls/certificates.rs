@@ -43,7 +43,7 @@ pub struct ForClients {
     pub mapping: Option<Arc<MappingRules>>,
     /// A resumed session skips the check of the client's certificate, which may have expired since.
     /// So only listeners that ask for none resume sessions.
-    pub resumes: bool,
+    pub asks_for_certificates: bool,
 }
 
 /// Both sides of the connections between nodes.
@@ -150,15 +150,16 @@ fn for_clients(
     files: &Files,
 ) -> Result<ForClients> {
     let identity = files[&tls.certificate].with_key(&files[&tls.key])?;
-    let resumes = chains.is_none();
+    let asks_for_certificates = chains.is_some();
     // With SASL, the certificate only lets the client in. The login says who it is.
-    let mapping = (chains.is_some() && !has_sasl).then(|| Arc::new(tls.mapping.clone()));
+    let mapping = (asks_for_certificates && !has_sasl).then(|| Arc::new(tls.mapping.clone()));
     let chains = chains.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
     let verifier: Verifier = match mapping.clone() {
         Some(rules) => Arc::new(Stricter { chains, demand: Demand::Name(rules) }),
         None => chains,
     };
-    Ok(ForClients { config: Arc::new(server_config(identity, verifier)?), mapping, resumes })
+    let config = Arc::new(server_config(identity, verifier)?);
+    Ok(ForClients { config, mapping, asks_for_certificates })
 }
 
 fn for_nodes(peer: &PeerFiles, of_clients: Vec<Verifier>, files: &Files) -> Result<ForNodes> {

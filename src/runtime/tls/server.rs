@@ -4,9 +4,9 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::{AcceptedAlert, Acceptor};
+use rustls::{ProtocolVersion, ServerConfig};
 
 use super::certificates::ForClients;
 use super::mistakes::{explain, mistake};
@@ -66,7 +66,7 @@ impl ShardTls {
         for listener in self.listeners.iter_mut().flatten() {
             let config = Arc::make_mut(&mut listener.config);
             // Without keys for tickets, each handshake is a full one.
-            if listener.resumes
+            if !listener.asks_for_certificates
                 && let Ok(ticketer) = Ticketer::new()
             {
                 (config.ticketer, config.send_tls13_tickets) = (ticketer, 1);
@@ -90,6 +90,16 @@ impl Handshake {
     pub(super) fn new(clients: Option<ForClients>, nodes: Option<Arc<ServerConfig>>) -> Handshake {
         let first_message = Acceptor::default();
         Handshake { clients, nodes, first_message, session: None, is_node: false }
+    }
+
+    /// Whether all work with public keys is done. That is so after the first step of TLS 1.3,
+    /// unless the key exchange has to be asked for again, or a certificate is still to come.
+    pub fn is_nearly_done(&self) -> bool {
+        let Some(Session { tls, .. }) = &self.session else { return false };
+        !self.is_node
+            && self.clients.as_ref().is_some_and(|it| !it.asks_for_certificates)
+            && tls.protocol_version() == Some(ProtocolVersion::TLSv1_3)
+            && tls.negotiated_key_exchange_group().is_some()
     }
 
     /// Takes received bytes, and appends the reply to `reply`. That must also be sent after an
@@ -137,5 +147,57 @@ impl Handshake {
         };
         let tls = first.into_connection(config.map_err(mistake)?.clone()).map_err(refuse)?;
         Ok(Some(Session::new(tls)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::crypto::aws_lc_rs::kx_group::{SECP384R1, X25519};
+    use rustls::pki_types::PrivateKeyDer;
+    use rustls::version::{TLS12, TLS13};
+    use rustls::{ClientConfig, ClientConnection, RootCertStore, SupportedProtocolVersion};
+
+    use super::*;
+    use crate::runtime::tls::provider;
+
+    /// Does a whole handshake. Returns for each step whether it was nearly done before it.
+    fn cheap_steps(
+        version: &'static SupportedProtocolVersion,
+        lacks_key_exchange: bool,
+        asks_for_certificates: bool,
+    ) -> Vec<bool> {
+        let own = rcgen::generate_simple_self_signed(["localhost".to_string()]).unwrap();
+        let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+        let mut offered = Arc::unwrap_or_clone(provider());
+        offered.kx_groups = vec![if lacks_key_exchange { SECP384R1 } else { X25519 }];
+        let server = ServerConfig::builder_with_provider(offered.into());
+        let server = server.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let config = server.with_single_cert(vec![own.cert.der().clone()], key).unwrap().into();
+        let clients = ForClients { config, mapping: None, asks_for_certificates };
+        let mut roots = RootCertStore::empty();
+        roots.add(own.cert.der().clone()).unwrap();
+        let client = ClientConfig::builder_with_provider(provider());
+        let client = client.with_protocol_versions(&[version]).unwrap();
+        let client = client.with_root_certificates(roots).with_no_client_auth();
+        let client = ClientConnection::new(client.into(), "localhost".try_into().unwrap()).unwrap();
+        let (mut client, mut server) = (Session::new(client), Handshake::new(Some(clients), None));
+        let (mut steps, mut reply) = (Vec::new(), Vec::new());
+        while steps.len() < 5 {
+            let mut wire = Vec::new();
+            client.shake(&std::mem::take(&mut reply), &mut wire).unwrap();
+            steps.push(server.is_nearly_done());
+            if server.step(&wire, &mut reply).unwrap().is_some() {
+                break;
+            }
+        }
+        steps
+    }
+
+    #[test]
+    fn only_a_step_without_public_keys_is_left_to_the_shard() {
+        assert_eq!(cheap_steps(&TLS13, false, false), [false, true]);
+        assert_eq!(cheap_steps(&TLS13, true, false), [false, false, true]);
+        assert_eq!(cheap_steps(&TLS13, false, true), [false, false]);
+        assert_eq!(cheap_steps(&TLS12, false, false), [false, false]);
     }
 }
