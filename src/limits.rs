@@ -119,9 +119,6 @@ pub const DENSE_BLOCK_BYTES: usize = 1 << 20;
 /// How many dense files are merged into one.
 pub const DENSE_MERGE_FILES: usize = 8;
 
-/// How many removed dense files a node frees bit by bit. Each one keeps a descriptor meanwhile.
-pub const DENSE_REMOVALS_MAX: usize = 2 * DENSE_MERGE_FILES;
-
 /// How many blocks a shard reads for consumers at the same time.
 pub const DENSE_READS_MAX: usize = 32;
 

@@ -14,7 +14,8 @@
 //! DIR/group-N/vote               term and vote: 8192 bytes
 //! DIR/group-N/checkpoint         always replaced as a whole
 //! DIR/group-N/gone               other nodes hold this group now, and only its vote is left
-//! *.tmp                          incomplete files, which are deleted at start
+//! DIR/group-N/removed-*.tmp      a removed file, whose space is being freed
+//! other *.tmp                    incomplete files, which are deleted at start
 //! ```
 
 use std::collections::BTreeSet;
@@ -223,7 +224,7 @@ pub fn prepare_group(data_dir: &Path, group: GroupId) -> Result<()> {
     }
     let names = names_in(&dir)?;
     for name in &names {
-        if name.ends_with(".tmp") {
+        if name.ends_with(".tmp") && !is_removed(name) {
             fs::remove_file(dir.join(name))
                 .with_context(|| format!("can't remove {shown}/{name}"))?;
         } else if name == "vote" || segment_of_name(name, "segment-").is_some() {
@@ -329,6 +330,16 @@ pub fn dense_path(data_dir: &Path, group: GroupId, file: DenseId) -> PathBuf {
 pub fn dense_of_name(name: &str) -> Option<DenseId> {
     let digits = name.strip_prefix("dense-")?.strip_suffix(".records")?;
     (digits.len() == 20).then(|| digits.parse().ok().map(DenseId)).flatten()
+}
+
+/// The name of a removed file while its space is freed. Earlier releases delete it at their start.
+pub fn removed_path(path: &Path) -> PathBuf {
+    path.with_file_name(format!("removed-{}.tmp", path.file_stem().unwrap_or_default().display()))
+}
+
+/// Whether this is the name of a removed file.
+pub fn is_removed(name: &str) -> bool {
+    name.starts_with("removed-") && name.ends_with(".tmp")
 }
 
 /// Removes a file that another thread may remove as well.

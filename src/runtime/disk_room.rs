@@ -25,7 +25,7 @@ use crate::config::ByteSize;
 use crate::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
 use crate::model::ids::{GroupId, SegmentId};
 use crate::runtime::data_dir::{
-    DirFacts, GONE, dense_of_name, group_dir, names_in, segment_of_name, segment_path,
+    DirFacts, GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name, segment_path,
 };
 
 /// How much to keep free besides a copy of the largest checkpoint, since the next one may be
@@ -210,11 +210,17 @@ pub fn fill_holes(path: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
-/// Deletes the files that all groups keep for reuse. Returns whether there were any.
+/// Deletes the files that all groups keep for reuse, and those whose space is still to be freed.
+/// Returns whether there were any.
 pub fn remove_spares(data_dir: &Path) -> bool {
+    remove_where(data_dir, |name| is_removed(name) || segment_of_name(name, "spare-").is_some())
+}
+
+/// Deletes the files of all groups whose names are `chosen`. Returns whether there were any.
+pub fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
     let mut any = false;
     for (group, names) in groups(data_dir) {
-        for name in names.iter().filter(|name| segment_of_name(name, "spare-").is_some()) {
+        for name in names.iter().filter(|name| chosen(name)) {
             any |= fs::remove_file(group_dir(data_dir, group).join(name)).is_ok();
         }
     }

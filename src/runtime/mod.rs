@@ -49,6 +49,7 @@ pub mod metrics;
 pub mod node;
 pub mod node_connection;
 pub mod read_task;
+mod removed;
 pub mod segment_files;
 pub mod segment_source;
 pub mod shard_io;

@@ -93,16 +93,17 @@ impl FileHelper {
     ) -> io::Result<FileHelper> {
         let (progress, heard) = flume::unbounded();
         let ring = Ring { segment_bytes, journal_bytes };
+        let dense = DenseWorker::start(DenseFiles::new(data_dir, ring))?;
         let start = |name, heard| {
             let pace = ZeroPace::new(data_dir, segment_bytes, heard);
-            start_thread(name, data_dir, ring, pace)
+            start_thread(name, data_dir, ring, pace, dense.clone())
         };
         Ok(FileHelper {
             segments: start("segment-files", heard)?,
             checkpoints: start("checkpoints", flume::unbounded().1)?,
             parts: start("segment-parts", flume::unbounded().1)?,
             progress,
-            dense: DenseWorker::start(DenseFiles::new(data_dir, ring))?,
+            dense,
         })
     }
 
@@ -145,14 +146,19 @@ fn start_thread(
     data_dir: &Path,
     ring: Ring,
     mut pace: ZeroPace,
+    dense: DenseWorker,
 ) -> io::Result<flume::Sender<(FileJob, flume::Sender<ShardMail>)>> {
     let (sender, jobs) = flume::unbounded::<(FileJob, flume::Sender<ShardMail>)>();
     let data_dir = data_dir.to_path_buf();
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
         while let Ok((job, answer_to)) = jobs.recv() {
+            let may_remove_spare = matches!(job, FileJob::Remove { .. });
             if let Some(answer) = run(&data_dir, ring, &mut pace, job) {
                 // A shard that has stopped needs no answers.
                 let _ = answer_to.send(answer);
+            }
+            if may_remove_spare {
+                dense.note_removed_spare();
             }
         }
     })?;

@@ -39,8 +39,8 @@ pub fn serve_alone<C: Core>(
     }
     let Doors { addresses, sockets } = bind_all(&[listen], 1)?;
     let address = addresses[0];
-    // Neither of these uses the path unless the core asks for files.
-    let no_files = Path::new("/");
+    // This core asks for no files, and the helpers find none below this path.
+    let no_files = Path::new("/dev/null");
     let helper = FileHelper::start(no_files, 0, 0).context("can't start the file threads")?;
     let (mailbox, mail) = flume::unbounded();
     let executor = start_executor("sink", cpu, move || async move {

@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use crate::limits::SEGMENTS_AHEAD;
 use crate::model::ids::{GroupId, SegmentId};
 use crate::runtime::aligned::{open_direct, sync_dir};
-use crate::runtime::data_dir::{
-    group_dir, names_in, remove_if_there, segment_of_name, segment_path,
-};
+use crate::runtime::data_dir::{group_dir, names_in, segment_of_name, segment_path};
 use crate::runtime::disk_room::{self, Listed, count};
+use crate::runtime::removed::remove_later;
 
 /// At least this many files of removed segments are kept for reuse in each group.
 pub const SPARES_MIN: u64 = 2;
@@ -110,7 +109,7 @@ pub fn remove_segment(
         // The highest number is the last that can be used again.
         let last = (0..names.len()).max_by_key(|at| segment_of_name(&names[*at], "spare-"));
         let name = names.swap_remove(last.expect("it has a spare"));
-        remove_if_there(&group_dir(data_dir, *group).join(name))?;
+        remove_later(&group_dir(data_dir, *group).join(name))?;
     }
     Ok(())
 }

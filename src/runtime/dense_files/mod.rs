@@ -5,7 +5,6 @@
 
 mod pace;
 mod read_ahead;
-mod removed;
 mod write_behind;
 
 use std::fs::{self, File};
@@ -23,12 +22,12 @@ use crate::model::ids::{DenseId, GroupId, SegmentId};
 use crate::runtime::aligned::{AlignedMemory, open_direct, sync_dir};
 use crate::runtime::data_dir::{dense_path, group_dir, remove_if_there, segment_path};
 use crate::runtime::disk_room;
+use crate::runtime::removed::{Removed, remove_later};
 use crate::runtime::segment_files::failure;
 use crate::runtime::segment_source::read_all;
 use crate::runtime::spares::{Ring, take_surplus};
 pub use pace::Pace;
 use read_ahead::ReadAhead;
-use removed::Removed;
 use write_behind::{BEHIND_BYTES, WriteBehind};
 
 /// The most that one call reads or writes.
@@ -81,7 +80,7 @@ impl DenseFiles {
             begun: FxHashMap::default(),
             piece: AlignedMemory::huge(PIECE_BYTES),
             pace: None,
-            removed: Removed::default(),
+            removed: Removed::new(data_dir),
             ahead: Default::default(),
             sort_memory: Vec::new(),
         }
@@ -118,12 +117,13 @@ impl DenseFiles {
     /// Removes the name of a finished file. A backup that has it open can read on. Its space comes
     /// back with [`DenseFiles::free_removed`].
     pub fn remove(&mut self, group: GroupId, file: DenseId) {
-        let path = dense_path(&self.data_dir, group, file);
-        let opened = File::options().write(true).open(&path);
-        remove_or_warn(&path);
-        if let Ok(file) = opened {
-            self.removed.add(file);
-        }
+        remove_or_warn(&dense_path(&self.data_dir, group, file), remove_later);
+        self.note_removed();
+    }
+
+    /// Notes that a file may have been removed, also by another thread.
+    pub fn note_removed(&mut self) {
+        self.removed.note_more();
     }
 
     /// Whether removed files still take space.
@@ -131,13 +131,15 @@ impl DenseFiles {
         !self.removed.is_empty()
     }
 
-    /// Frees the space of removed files: some of it in a step with a pace, or else all.
+    /// Frees some of the space of removed files, or all of it if the disk is short of room.
     pub fn free_removed(&mut self) {
+        if !self.has_removed() {
+            return;
+        }
         self.free_if_short_of(0);
-        let Some(pace) = &mut self.pace else { return self.removed = Removed::default() };
         for _ in 0..FREED_PIECES {
-            self.removed.free((FREE_TIMES * pace.piece_bytes()) as u64);
-            pace.give_way();
+            self.removed.free((FREE_TIMES * self.piece_bytes()) as u64);
+            self.give_way();
         }
     }
 
@@ -145,8 +147,8 @@ impl DenseFiles {
     fn free_if_short_of(&mut self, bytes: u64) {
         let ample = AMPLE_SEGMENTS * self.ring.segment_bytes;
         let wanted = self.ring.journal_bytes.saturating_add(bytes + ample);
-        if self.has_removed() && disk_room::free_bytes(&self.data_dir) < wanted {
-            self.removed = Removed::default();
+        if disk_room::free_bytes(&self.data_dir) < wanted {
+            self.removed.free_all();
         }
     }
 
@@ -274,7 +276,7 @@ impl Storage for DenseFiles {
 
     fn discard(&mut self, group: GroupId, file: DenseId) {
         self.begun.remove(&(group, file));
-        remove_or_warn(&self.half_made(group, file));
+        remove_or_warn(&self.half_made(group, file), remove_if_there);
     }
 
     fn give_way(&mut self) {
@@ -286,8 +288,8 @@ impl Storage for DenseFiles {
     }
 }
 
-fn remove_or_warn(path: &Path) {
-    if let Err(error) = remove_if_there(path) {
+fn remove_or_warn(path: &Path, remove: fn(&Path) -> io::Result<()>) {
+    if let Err(error) = remove(path) {
         tracing::warn!("can't remove {}: {error}", path.display());
     }
 }

@@ -1,4 +1,4 @@
-//! The thread of a node that runs the jobs on dense files, and removes those files.
+//! The thread of a node that runs the jobs on dense files, and frees removed files.
 //!
 //! It runs one job of each lane at a time, and the lanes take turns by steps. While journals are
 //! written, jobs that aren't urgent rest after each short stretch of work ([`Pace`]).
@@ -40,6 +40,7 @@ type Waiting = (Box<Job>, flume::Sender<ShardMail>);
 enum Order {
     Run(Box<Job>, flume::Sender<ShardMail>),
     Remove(GroupId, DenseId),
+    SpareRemoved,
     Grown(GroupId, SegmentId),
 }
 
@@ -81,6 +82,11 @@ impl DenseWorker {
     /// Removes a file. That happens before any later job begins, which may use its number again.
     pub fn remove(&self, group: GroupId, file: DenseId) {
         let _ = self.orders.send(Order::Remove(group, file));
+    }
+
+    /// Notes that a spare may have been removed, whose space is to be freed.
+    pub fn note_removed_spare(&self) {
+        let _ = self.orders.send(Order::SpareRemoved);
     }
 
     /// Notes that a journal asks for this segment.
@@ -128,6 +134,7 @@ fn work(
         match order {
             Ok(Order::Run(job, to)) => lanes.0[job.lane() as usize].jobs.push_back((job, to)),
             Ok(Order::Remove(group, file)) => files.remove(group, file),
+            Ok(Order::SpareRemoved) => files.note_removed(),
             Ok(Order::Grown(group, segment)) => lanes.on_growth(group, segment),
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {
