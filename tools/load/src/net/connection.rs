@@ -146,14 +146,15 @@ impl Connection {
         }
     }
 
-    /// Reads once. Returns true if there may be more to read.
+    /// Reads what has arrived, at least up to the end of the next frame. Returns true if there may
+    /// be more to read.
     ///
     /// # Errors
     /// The connection is closed or broken. The error is `UnexpectedEof` if the broker closed it.
     pub fn read(&mut self) -> io::Result<bool> {
         if let Some(tls) = &mut self.tls {
             self.input.truncate(self.filled);
-            let more = read_records(&mut self.stream, tls, &mut self.input);
+            let more = read_frame(&mut self.input, |to| read_records(&mut self.stream, tls, to));
             self.filled = self.input.len();
             return more;
         }
@@ -232,6 +233,20 @@ impl Connection {
     }
 }
 
+/// Repeats `read` while the first frame is incomplete and more has arrived. In plain text, one read
+/// takes a whole response. With less in each turn, a consumer would fall behind its own producers.
+fn read_frame(
+    input: &mut Vec<u8>,
+    mut read: impl FnMut(&mut Vec<u8>) -> io::Result<bool>,
+) -> io::Result<bool> {
+    while read(input)? {
+        if !matches!(next_frame_bytes(input), Ok(Some(frame)) if frame > input.len()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Reads TLS records once, and appends their plain text. Returns true if there may be more to read.
 fn read_records(stream: &mut TcpStream, tls: &mut Session, to: &mut Vec<u8>) -> io::Result<bool> {
     RECORDS.with_borrow_mut(|records| match stream.read(records) {
@@ -257,5 +272,21 @@ fn next_frame_bytes(bytes: &[u8]) -> io::Result<Option<usize>> {
             ErrorKind::InvalidData,
             format!("it announced an answer of {body} bytes; is it a Kafka broker?"),
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_go_on_to_the_end_of_a_frame_and_no_further() {
+        let frames = [&96_i32.to_be_bytes()[..], &[0; 96]].concat().repeat(3);
+        for (arrived, taken, has_more) in [(300, 120, true), (70, 70, false)] {
+            let (mut socket, mut input) = (&frames[..arrived], Vec::new());
+            let more =
+                read_frame(&mut input, |to| Ok((&mut socket).take(30).read_to_end(to)? == 30));
+            assert_eq!((input.len(), more.unwrap()), (taken, has_more));
+        }
     }
 }
