@@ -1,4 +1,4 @@
-# What tls.sh and quotas.sh share. Sourced in the project's folder. Gives what built.sh gives, and $data, a directory that goes at the end.
+# What tls.sh, quotas.sh and settling.sh share. Sourced in the project's folder. Gives what built.sh gives, and $data, a directory that goes at the end.
 # shellcheck shell=bash
 # shellcheck source=benches/built.sh
 source benches/built.sh
@@ -9,7 +9,8 @@ data=$(mktemp -d)
 stop_all() {
     local pid
     for pid in $(jobs -p); do
-        kill "$pid" 2>/dev/null || true
+        # A paused process must go on to hear of it.
+        { kill "$pid" && kill -CONT "$pid"; } 2>/dev/null || true
         { wait "$pid" || true; } 2>/dev/null
     done
 }
@@ -38,6 +39,17 @@ interpreter=$(python3 -c 'import sys; print(sys.executable)')
 # number FILTER: of the JSON on standard input.
 number() {
     "$interpreter" -I -S -c "import json, sys; it = json.load(sys.stdin); print($1)"
+}
+
+# The median ratio of the third column of standard input to the first, and the range that holds the true median with a confidence of
+# 90 %, by the sign test.
+ratio() {
+    python3 -c '
+import math, statistics, sys
+ratios = sorted(float(it[2]) / float(it[0]) if float(it[0]) else math.inf for it in map(str.split, sys.stdin))
+n = len(ratios)
+cut = max((k for k in range(n) if sum(math.comb(n, i) for i in range(k + 1)) * 20 <= 2**n), default=0)
+print(f"{statistics.median(ratios):.2f} ({ratios[cut]:.2f} to {ratios[-1 - cut]:.2f}), {n} pairs")'
 }
 
 # fill BYTES OPTION...: writes at least so many bytes for consumers to read. The options are those of `hutong-load produce`.

@@ -42,7 +42,7 @@ if [[ -n ${DISK_MB:-} ]]; then
     (DISK_MB='' on_disk benches/settling.sh "$@")
     exit
 fi
-port=$(broker_shards=3 free_ports)
+port=$(broker_shards=5 free_ports)
 export HUTONG_BOOTSTRAP=127.0.0.1:$port
 # Segments have their default size if two of them fit in the journal.
 segment_mib=$((journal_mib >= 256 ? 128 : 32))
@@ -204,66 +204,82 @@ part_produce() {
     done
 }
 
-# small_requests RATE TIME
-small_requests() {
-    "$bin/hutong-load" produce --cpus 1 --connections 8 --rate "$1" --warmup 100ms --duration "$2" --json >"$data/result" ||
-        grep -q 'rate was not held' "$data/result"
-}
-# p99 SIDE RATE: both sides get the same load. With a full journal it makes the broker settle and compact; an emptied one holds it all.
-p99() {
-    local produced settled compacted keyed=(--topic keyed --keys 100000 --batch-records 512)
-    topic create keyed --config cleanup.policy=compact
-    if [[ $1 == with ]]; then
-        produce $((journal + segment)) "${keyed[@]}" --in-flight 4
-        await has_caught_up
-    fi
-    begin_load "${keyed[@]}" --rate "$journal_mib"
-    # Settling begins at a pace that may be too gentle. What counts is the one that keeps up.
-    [[ $1 != with ]] || small_requests "$2" 20s
-    settled=$(total settled) compacted=$(total compacted) produced=$(total record)
-    # In slices, so that a stall of the machine spoils one figure and not the round.
-    for _ in 1 2 3 4; do
-        small_requests "$2" 1s
-        number "it['latency']['produce']['p99_ns'] / 1e6" <"$data/result" >>"$data/$1.p99"
-    done
-    echo $((($(total record) - produced) / 10 ** 6)) $((($(total settled) - settled) / 10 ** 6)) \
-        $((($(total compacted) - compacted) / 10 ** 6)) >>"$data/$1"
-    end_load
-    topic delete keyed load
-    await is_idle
-}
 is_idle() {
     local before
     before=$(grep _bytes "/proc/$broker_pid/io")
     sleep 0.5
     [[ $(grep _bytes "/proc/$broker_pid/io") == "$before" ]]
 }
+
+# address SIDE: commands go to this side's broker.
+address() {
+    broker_pid=${pids[$1]} port=${ports[$1]}
+    HUTONG_BOOTSTRAP=127.0.0.1:$port
+}
+# slice SIDE RATE TIME: the broker only runs for this time, and under load. It would hurry its jobs while nobody writes.
+slice() {
+    local before megabytes
+    address "$1"
+    begin_load "${keyed[@]}" --rate "$journal_mib"
+    sleep 0.1
+    kill -CONT "$broker_pid"
+    sleep 0.1
+    before=$(process io read_bytes)
+    "$bin/hutong-load" produce --cpus 1 --connections 8 --rate "$2" --warmup 100ms --duration "$3" --json >"$data/result" ||
+        grep -q 'rate was not held' "$data/result"
+    megabytes=$((($(process io read_bytes) - before) / 10 ** 6))
+    end_load
+    kill -STOP "$broker_pid"
+    number "it['latency']['produce']['p99_ns'] / 1e6, $megabytes" <"$data/result"
+}
+# Two brokers get the same load in turn. One keeps all records. The other one's expire in its journal, so it has no jobs. Slices are
+# short, so that both sides of a pair meet the same state of the machine.
 part_tail() {
-    # Small segments, so that several are settled in each measurement.
+    local side keyed=(--topic keyed --keys 100000 --batch-records 512)
+    local -A pids ports=([with]=$port [without]=$((port + 3))) kept=([with]=-1 [without]=4096)
+    # Small segments, so that many are settled.
     start "$journal_mib" 32
-    # Neither side should meet new segments.
-    produce $((2 * journal)) "${large[@]}"
-    topic delete load
-    await is_idle
+    "$hutong" serve --no-page --data-dir "$data/other" --listen "127.0.0.1:${ports[without]}" \
+        --metrics "127.0.0.1:$((ports[without] + 1))" "${options[@]:4}" 2>"$data/other.log" &
+    pids=([with]=$broker_pid [without]=$!)
+    await grep -qs 'hutong ready:' "$data/other.log"
+    for side in without with; do
+        address "$side"
+        # Neither side should meet new segments.
+        produce $((2 * journal)) --topic filler "${large[@]}"
+        topic delete filler
+        topic create load --config "retention.bytes=${kept[$side]}"
+        topic create keyed --config "retention.bytes=${kept[$side]}" --config cleanup.policy=compact,delete
+        [[ $side == without ]] || produce $((journal + segment)) "${keyed[@]}" --in-flight 4
+        await is_idle
+        kill -STOP "$broker_pid"
+        # Settling begins at a pace that may be too gentle. What counts is the one that keeps up.
+        slice "$side" $((journal_mib * 4)) 20s >/dev/null
+    done
     # The higher rate keeps both CPUs awake. A virtual machine may be paused for that, which hides much (kernel-notes/013).
     tail_at $((journal_mib * 4))
     tail_at $((journal_mib * 20))
+    for side in without with; do
+        address "$side"
+        kill -CONT "$broker_pid"
+        echo "MB in all, $side: $(($(total settled) / 10 ** 6)) settled, $(($(total compacted) / 10 ** 6)) compacted"
+    done
+    stop_all
+    rm -r "$data/other"
 }
 tail_at() {
     local pair side sides=(with without)
     rm -f "$data"/with*
-    # A p99 is noisy, so it gets more pairs.
-    for ((pair = 0; pair < 2 * rounds - 1; pair++)); do
-        p99 "${sides[pair % 2]}" "$1"
-        p99 "${sides[1 - pair % 2]}" "$1"
+    for ((pair = 0; pair < 10 * rounds; pair++)); do
+        for side in "${sides[pair % 2]}" "${sides[1 - pair % 2]}"; do
+            slice "$side" "$1" 1s >>"$data/$side"
+        done
     done
-    printf 'p99 of %s small requests/s beside %s records/s with keys: %.2f times that without\n' "$1" $((journal_mib * 512)) \
-        "$(calc "$(median with.p99 1) / $(median without.p99 1)")"
+    echo "p99 of $1 small requests/s beside $((journal_mib * 512)) records/s with keys, to that without:" \
+        "$(paste "$data/without" "$data/with" | ratio)"
     for side in "${sides[@]}"; do
-        echo "  $side: $(spread "$side.p99" 1 2) ms; MB: $(spread "$side" 1 0) produced, $(spread "$side" 2 0) settled," \
-            "$(spread "$side" 3 0) compacted"
+        echo "  $side: $(spread "$side" 1 2) ms, while jobs read $(spread "$side" 2 0) MB in a slice"
     done
-    [[ $(median with 3) != 0.* ]] || echo "  this ratio doesn't count, since nothing was compacted: the machine is busy, or JOURNAL too small"
 }
 
 # space TEST...: bytes that the file system has given to these files.

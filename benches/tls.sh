@@ -17,7 +17,8 @@ if [[ ! "$seconds $parts" =~ ^[1-9][0-9]*(\ (produce|fetch|handshakes|memory))+$
 fi
 # shellcheck source=benches/secured.sh
 source benches/secured.sh
-handshake_rate=2000
+# The crowd's start counts in its short runs. This many are asked for, so that 2,000 a second are reached.
+handshake_rate=2100
 # Low enough to leave most of CPU 1 to the clients' side of the handshakes.
 bystander_rate=1000
 backlog_bytes=1000000000
@@ -87,15 +88,6 @@ table() {
     sides=("$1" "$2")
     row_seconds=$4
     printf '\n%-52s %9s %9s | %-30s | %s\n' '' "$1" "$2" "$2 to $1" "$3"
-}
-# The median ratio of the pairs on standard input, and its range by the sign test.
-ratio() {
-    python3 -c '
-import math, statistics, sys
-ratios = sorted(float(it[2]) / float(it[0]) if float(it[0]) else math.inf for it in map(str.split, sys.stdin))
-n = len(ratios)
-cut = max((k for k in range(n) if sum(math.comb(n, i) for i in range(k + 1)) * 20 <= 2**n), default=0)
-print(f"{statistics.median(ratios):.2f} ({ratios[cut]:.2f} to {ratios[-1 - cut]:.2f}), {n} pairs")'
 }
 # row TITLE MEASUREMENT OPTION...
 row() {
