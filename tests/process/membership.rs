@@ -258,3 +258,17 @@ fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
         assert_eq!(node.said().matches("hutong ready").count(), 1, "{}", node.said());
     }
 }
+
+#[test]
+fn changes_that_overtake_each_other_are_all_made() {
+    let nodes = Nodes::start(3, &[]);
+    let all = addresses_of_running(&nodes);
+    std::thread::scope(|scope| {
+        for _ in 0..6 {
+            scope.spawn(|| changed(&all, &["add-groups", "1"]));
+        }
+    });
+    wait_until("each node has six more groups", CHANGE_TIMEOUT, || {
+        nodes.all.iter().all(|node| node.data_dir().join("group-8").exists())
+    });
+}

@@ -20,8 +20,10 @@ use crate::runtime::journal_client::JournalClient;
 use crate::runtime::node_connection::NodeConnection;
 use crate::shard::peers::visit::{Change, Visit};
 
-/// The pause between two checks of the progress.
+/// The pause between two checks of the progress, and before a change is repeated.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How often a change is repeated if others overtake it.
+const REPEATS_MAX: usize = 10;
 
 /// How long to wait for the effects of a change.
 #[derive(Debug, Args)]
@@ -306,9 +308,23 @@ impl Cluster<'_> {
             .map_err(|error| self.login.explain(at, error))
     }
 
-    /// Sends the change to the first node that answers.
+    /// Makes a change. Nodes change the layout, too, when they first meet each other. A change that
+    /// was overtaken like that has had no effect, and a node checks it anew when it is repeated.
     fn change(&self, change: Change) -> anyhow::Result<()> {
         let question = Visit::Change(change);
+        for _ in 0..REPEATS_MAX {
+            match self.ask(&question) {
+                Err(error) if error.to_string().contains("changed by somebody else") => {
+                    std::thread::sleep(PAUSE);
+                }
+                answer => return answer,
+            }
+        }
+        self.ask(&question)
+    }
+
+    /// Sends the question to the first node that answers.
+    fn ask(&self, question: &Visit) -> anyhow::Result<()> {
         let mut problem = anyhow!("no node was named");
         for at in self.bootstrap {
             match self.open(at).and_then(|mut node| node.visit(question.clone())) {
