@@ -1,8 +1,8 @@
 """Writes and reads topics with confluent-kafka, to feed a program and to check what it did."""
 
 import time
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Callable, Iterable
+from typing import NamedTuple, TypeVar
 
 from confluent_kafka import (
     OFFSET_BEGINNING,
@@ -19,6 +19,23 @@ from plan import check, wait_until
 SECONDS = 240
 # With Kafka's defaults, a small topic is first compacted after a week.
 COMPACT_SOON = {"segment.ms": "1000", "min.cleanable.dirty.ratio": "0"}
+# How long one question may take.
+ASK_SECONDS = 10
+
+T = TypeVar("T")
+
+
+def patiently(ask: Callable[[int], T]) -> T:
+    """Asks again if the broker that got the question was killed, or coordinates no more."""
+    deadline = time.monotonic() + SECONDS
+    while True:
+        try:
+            return ask(ASK_SECONDS)
+        except KafkaException as error:
+            passes = error.args[0].code() in (KafkaError._TIMED_OUT, KafkaError.NOT_COORDINATOR)
+            if not passes or time.monotonic() > deadline:
+                raise
+            time.sleep(0.1)
 
 
 class Record(NamedTuple):
@@ -74,7 +91,7 @@ class Topics:
 
     def partitions(self, topic: str) -> list[TopicPartition]:
         # Asking for a topic by its name would create it.
-        found = self.admin.list_topics(timeout=SECONDS).topics.get(topic)
+        found = patiently(lambda seconds: self.admin.list_topics(timeout=seconds)).topics.get(topic)
         numbers = sorted(found.partitions) if found else []
         return [TopicPartition(topic, number, OFFSET_BEGINNING) for number in numbers]
 
@@ -124,7 +141,8 @@ class Topics:
         return bool(stable) and stable == self.latest(topic, committed=False)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
-        found = self.consumer(group).committed(self.partitions(topic), SECONDS)
+        consumer, partitions = self.consumer(group), self.partitions(topic)
+        found = patiently(lambda seconds: consumer.committed(partitions, seconds))
         return {it.partition: it.offset for it in found if it.offset > 0}
 
 
