@@ -264,6 +264,8 @@ part_tail() {
         kill -CONT "$broker_pid"
         echo "MB in all, $side: $(($(total settled) / 10 ** 6)) settled, $(($(total compacted) / 10 ** 6)) compacted"
     done
+    address with
+    (($(total compacted) > 0)) || echo "these ratios don't count, since nothing was compacted: the machine is busy, or JOURNAL too small"
     stop_all
     rm -r "$data/other"
 }
