@@ -40,6 +40,8 @@ pub struct Sessions {
     is_strict: bool,
     /// The slot of the session whose requests are being read.
     entered: usize,
+    /// The first bits of its [`Writable`] when it was entered. They save most requests a lookup.
+    entered_writable: u64,
     /// Whether each of these requests must be looked at before it is handled.
     pub inspects: bool,
     /// Whether ACLs count for these requests.
@@ -99,6 +101,7 @@ impl Sessions {
             slots: Slab::new(),
             by_id: FxHashMap::default(),
             entered: 0,
+            entered_writable: 0,
             inspects: false,
             checks_writes: false,
             asker: None,
@@ -184,10 +187,10 @@ impl Sessions {
             }
         };
         self.checks_writes = access.authorizer;
-        self.inspects = session.is_none_or(|session| {
-            session.writable.follow(catalog.version);
+        (self.entered_writable, self.inspects) = session.map_or((0, true), |session| {
             let is_known = matches!(session.step, Step::Done) && now < session.expires;
-            !is_known || !session.is_counted || !access.quotas.is_empty()
+            let inspects = !is_known || !session.is_counted || !access.quotas.is_empty();
+            (session.writable.follow(catalog.version), inspects)
         });
     }
 

@@ -19,14 +19,15 @@ pub(super) struct Writable {
 
 impl Writable {
     /// Forgets everything if the catalog has changed. ACLs may differ now, and a slot may belong to
-    /// another topic.
+    /// another topic. Returns the bits of the first 64 slots.
     #[inline]
-    pub(super) fn follow(&mut self, catalog_version: u64) {
+    pub(super) fn follow(&mut self, catalog_version: u64) -> u64 {
         if self.catalog_version != catalog_version {
             self.catalog_version = catalog_version;
             self.first = 0;
             self.rest.clear();
         }
+        self.first
     }
 
     #[inline]
@@ -49,7 +50,8 @@ impl Sessions {
     /// Whether the entered session is known to have the right to write to the topic in this slot.
     #[inline]
     pub fn is_writable(&self, slot: u32) -> bool {
-        self.slots.get(self.entered).is_some_and(|session| session.writable.contains(slot))
+        (slot < 64 && self.entered_writable >> slot & 1 == 1)
+            || self.slots.get(self.entered).is_some_and(|session| session.writable.contains(slot))
     }
 
     /// Asks the ACLs whether the entered session may write to a topic. `slot` is `None` if the
