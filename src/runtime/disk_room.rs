@@ -221,7 +221,13 @@ pub fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
     let mut any = false;
     for (group, names) in groups(data_dir) {
         for name in names.iter().filter(|name| chosen(name)) {
-            any |= fs::remove_file(group_dir(data_dir, group).join(name)).is_ok();
+            let path = group_dir(data_dir, group).join(name);
+            match fs::remove_file(&path) {
+                Ok(()) => any = true,
+                // Another thread was quicker.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => tracing::warn!("can't remove {}: {error}", path.display()),
+            }
         }
     }
     any
