@@ -52,7 +52,7 @@ start_broker() {
     fi
     said=$(ready_count "$log")
     "$hutong" serve --data-dir "$data_dir" ${port:+--listen "127.0.0.1:$port"} --shards "$broker_shards" --no-pin \
-        --default-partitions 4 "$@" </dev/null >>"$log" 2>&1 &
+        --no-page --default-partitions 4 "$@" </dev/null >>"$log" 2>&1 &
     broker_pid=$!
     for ((i = 0; i < 600; i++)); do
         # A restarted broker appends to the same log, so only a new line counts.
