@@ -403,6 +403,15 @@ pub const STRANGER_FRAME_BYTES_MAX: usize = 64 << 10;
 /// How many connections of a shard may be in their TLS handshake or their first login.
 pub const STRANGERS_MAX: usize = 1000;
 
+/// The longest message of a TLS handshake, such as a chain of certificates.
+pub const TLS_MESSAGE_BYTES_MAX: usize = 64 << 10;
+
+/// The longest first message of a TLS handshake. It is held twice while it is incomplete.
+pub const TLS_FIRST_MESSAGE_BYTES_MAX: usize = TLS_MESSAGE_BYTES_MAX / 2;
+
+/// How many TLS records in a row may bring no data, but tickets, new keys, warnings or nothing.
+pub const TLS_RECORDS_WITHOUT_DATA_MAX: u32 = 32;
+
 /// How many steps of TLS handshakes a shard has with the threads that compute them.
 pub const HANDSHAKE_STEPS_MAX: usize = 16;
 

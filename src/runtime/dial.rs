@@ -17,6 +17,7 @@ use crate::runtime::executor::{sleep, spawn_blocking, spawn_local};
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::socket::Stream;
 use crate::runtime::tls::mistakes::{is_hang_up, is_mistake, mistake};
+use crate::runtime::tls::negotiation::Negotiation;
 use crate::runtime::tls::session::Session;
 use crate::runtime::transport::Transport;
 use crate::shard::input::Input;
@@ -52,14 +53,13 @@ async fn open(io: &ShardIo, host: &str, port: u16) -> io::Result<Transport> {
     let mut transport = Transport::from(connect(host, port).await?);
     let node = io.tls.borrow().node.clone();
     let Some(tls) = node.dials() else { return Ok(transport) };
-    let mut session = tls.begin(host)?;
+    let shaken = shake_hands(&mut transport.stream, tls.begin(host)?);
     let too_late = async {
         sleep(HANDSHAKE_TIMEOUT).await;
         Err(io::Error::new(ErrorKind::TimedOut, "it doesn't answer the TLS handshake"))
     };
-    match futures_lite::future::or(shake_hands(&mut transport.stream, &mut session), too_late).await
-    {
-        Ok(()) => {
+    match futures_lite::future::or(shaken, too_late).await {
+        Ok(session) => {
             transport.secure(session);
             Ok(transport)
         }
@@ -71,14 +71,14 @@ async fn open(io: &ShardIo, host: &str, port: u16) -> io::Result<Transport> {
     }
 }
 
-async fn shake_hands(stream: &mut Stream, session: &mut Session) -> io::Result<()> {
+async fn shake_hands(stream: &mut Stream, mut negotiation: Negotiation) -> io::Result<Session> {
     let (mut wire, mut read) = (vec![0; HANDSHAKE_READ_BYTES], 0);
     loop {
         let mut reply = Vec::new();
-        let result = session.shake(&wire[..read], &mut reply);
+        let result = negotiation.step(&wire[..read], &mut reply);
         result.and(send(stream, &reply).await)?;
-        if !session.is_handshaking() {
-            return Ok(());
+        if negotiation.is_done() {
+            return negotiation.finish();
         }
         read = poll_fn(|context| stream.poll_read(context, &mut wire)).await?;
         if read == 0 {

@@ -88,9 +88,7 @@ impl Tls {
             unpolled(stream.poll_read(context, wire)).inspect(|received| *in_a_row += received)
         });
         if read.is_err() {
-            // The connection may be idle from now on.
             *in_a_row = 0;
-            self.session.rest();
         }
         read
     }
@@ -104,7 +102,7 @@ impl Tls {
     }
 }
 
-/// A stream as rustls writes to it. After `WouldBlock`, the task is woken when there is room.
+/// A stream as a session writes to it. After `WouldBlock`, the task is woken when there is room.
 struct Waiting<'a, 'b> {
     stream: &'a mut Stream,
     context: &'a mut Context<'b>,

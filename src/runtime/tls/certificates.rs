@@ -135,6 +135,7 @@ fn server_config(identity: Arc<CertifiedKey>, verifier: Verifier) -> Result<Serv
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+    config.enable_secret_extraction = true;
     config.ignore_client_order = true;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rustls::client::{Resumption, WantsClientCert};
+use rustls::client::{Resumption, UnbufferedClientConnection, WantsClientCert};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ClientConnection, ConfigBuilder, RootCertStore};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 
-use super::mistakes::{explain, is_hang_up, mistake};
+use super::mistakes::{explained, is_hang_up, mistake};
+use super::negotiation::{Negotiation, Side};
 use super::pem::Pem;
+use super::records::RECORD_BYTES_MAX;
 use super::server::Handshake;
-use super::session::{RECORD_BYTES, Session};
+use super::session::Session;
 use super::verifiers::Servers;
 use super::{NODE_ALPN, provider};
 use crate::runtime::socket::Sender;
@@ -68,7 +70,12 @@ impl ClientTls {
         if !resumes {
             config.resumption = Resumption::disabled();
         }
-        Ok(ClientTls { config: Arc::new(config), servers })
+        Ok(ClientTls::of(config, servers))
+    }
+
+    fn of(mut config: ClientConfig, servers: Arc<Servers>) -> ClientTls {
+        config.enable_secret_extraction = true;
+        ClientTls { config: Arc::new(config), servers }
     }
 
     /// A client that offers only the key exchange of this name, and resumes no sessions.
@@ -87,22 +94,22 @@ impl ClientTls {
         let mut config = builder(Arc::new(provider), self.servers.clone())?
             .with_client_cert_resolver(self.config.client_auth_cert_resolver.clone());
         config.resumption = Resumption::disabled();
-        Ok(ClientTls { config: Arc::new(config), ..self.clone() })
+        Ok(ClientTls::of(config, self.servers.clone()))
     }
 
     /// The same settings, for connections that ask to be taken as those of a node.
     pub fn as_node(&self) -> ClientTls {
         let mut config = ClientConfig::clone(&self.config);
         config.alpn_protocols = vec![NODE_ALPN.to_vec()];
-        ClientTls { config: Arc::new(config), ..self.clone() }
+        ClientTls::of(config, self.servers.clone())
     }
 
     /// Begins a handshake with a host, whose name must be in its certificate.
-    pub fn begin(&self, host: &str) -> io::Result<Session> {
+    pub fn begin(&self, host: &str) -> io::Result<Negotiation> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|_| mistake(format!("no certificate can be for the host {host:?}")))?;
-        let tls = ClientConnection::new(self.config.clone(), name);
-        tls.map(Session::new).map_err(|error| mistake(explain(&error)))
+        let tls = UnbufferedClientConnection::new(self.config.clone(), name).map_err(explained)?;
+        Ok(Negotiation::new(Side::Client(Box::new(tls))))
     }
 }
 
@@ -168,12 +175,12 @@ impl ClientStream {
     /// A sentence with the address. Its cause is an `io::Error`.
     pub fn secure(socket: TcpStream, host: &str, tls: &ClientTls) -> Result<ClientStream> {
         let port = socket.peer_addr().map_or(String::new(), |peer| format!(":{}", peer.port()));
-        let shaken = tls.begin(host).and_then(|mut session| {
+        let shaken = tls.begin(host).and_then(|mut negotiation| {
             converse(&socket, |wire, reply| {
-                session.shake(wire, reply)?;
-                Ok((!session.is_handshaking()).then_some(()))
+                negotiation.step(wire, reply)?;
+                Ok(negotiation.is_done().then_some(()))
             })?;
-            Ok(session)
+            negotiation.finish()
         });
         let hung_up = "it has closed the connection: does that listener expect plain text?";
         let session = shaken
@@ -255,7 +262,7 @@ fn converse<T>(
     mut step: impl FnMut(&[u8], &mut Vec<u8>) -> io::Result<Option<T>>,
 ) -> io::Result<T> {
     let (began, patience) = (Instant::now(), socket.read_timeout()?);
-    let (mut wire, mut received) = (vec![0; RECORD_BYTES], 0);
+    let (mut wire, mut received) = (vec![0; RECORD_BYTES_MAX], 0);
     while patience.is_none_or(|patience| began.elapsed() < patience) {
         let mut reply = Vec::new();
         let result = step(&wire[..received], &mut reply);

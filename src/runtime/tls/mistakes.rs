@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, ContentType, Error, InvalidMessage};
 
 /// An error that another attempt won't cure.
 pub fn mistake(why: impl Into<String>) -> io::Error {
@@ -28,6 +28,11 @@ pub(super) fn date(seconds: i64) -> String {
     }
 }
 
+/// An error of rustls as a mistake with a sentence.
+pub(super) fn explained(error: Error) -> io::Error {
+    mistake(explain(&error))
+}
+
 /// The sentence for an error. Names from certificates can't break its line.
 pub(super) fn explain(error: &Error) -> String {
     let sentence = match error {
@@ -44,6 +49,14 @@ pub(super) fn explain(error: &Error) -> String {
         Error::PeerIncompatible(what) => format!(
             "it must offer TLS 1.2 or 1.3 with ECDHE, and with AES-GCM or ChaCha20 ({what:?})"
         ),
+        Error::DecryptError => {
+            "a record of it was changed on the way, or isn't of this connection: check proxies \
+             between the two sides"
+                .into()
+        }
+        Error::InappropriateMessage { got_type: ContentType::Handshake, .. } => {
+            "it has sent a handshake message out of turn: if it renegotiates, turn that off".into()
+        }
         error => error.to_string(),
     };
     sentence.replace(char::is_control, "\u{fffd}")

@@ -1,18 +1,24 @@
 //! TLS for clients and between nodes. Only this folder names the types of rustls.
 //!
-//! [`session`] opens and seals records. [`client`] and [`server`] make sessions by a handshake.
+//! [`client`] and [`server`] begin a [`negotiation`], which ends in a [`session`]. That opens and
+//! seals [`records`].
 //! [`NodeTls`] holds a node's certificates, and replaces them when their files change.
 
 mod certificates;
 pub mod client;
+mod control;
 pub mod https;
 pub mod mistakes;
+pub mod negotiation;
 mod node;
 mod own_cluster;
 pub mod pem;
+pub mod records;
 mod reload;
 pub mod server;
 pub mod session;
+#[cfg(test)]
+mod tests;
 mod verifiers;
 
 use std::sync::Arc;

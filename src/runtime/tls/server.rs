@@ -5,14 +5,16 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::crypto::aws_lc_rs::Ticketer;
-use rustls::server::{AcceptedAlert, Acceptor};
-use rustls::{ProtocolVersion, ServerConfig};
+use rustls::server::{Acceptor, UnbufferedServerConnection};
+use rustls::{InvalidMessage, ProtocolVersion, ServerConfig};
 
 use super::certificates::ForClients;
-use super::mistakes::{explain, mistake};
+use super::mistakes::{explained, mistake};
+use super::negotiation::{Negotiation, Side};
 use super::session::Session;
 use super::verifiers::user_of;
 use super::{NODE_ALPN, NodeTls};
+use crate::limits::TLS_FIRST_MESSAGE_BYTES_MAX;
 use crate::model::ids::ListenerId;
 use crate::shard::boundary::access::TlsPeer;
 
@@ -80,22 +82,24 @@ pub struct Handshake {
     clients: Option<ForClients>,
     nodes: Option<Arc<ServerConfig>>,
     first_message: Acceptor,
+    /// What `first_message` has got. The negotiation reads it again.
+    first_bytes: Vec<u8>,
     /// Set once the first message is complete.
-    session: Option<Session>,
-    /// Whether the session was made with `nodes`.
+    negotiation: Option<Negotiation>,
+    /// Whether the negotiation was begun with `nodes`.
     is_node: bool,
 }
 
 impl Handshake {
     pub(super) fn new(clients: Option<ForClients>, nodes: Option<Arc<ServerConfig>>) -> Handshake {
-        let first_message = Acceptor::default();
-        Handshake { clients, nodes, first_message, session: None, is_node: false }
+        let (first_message, first_bytes) = Default::default();
+        Handshake { clients, nodes, first_message, first_bytes, negotiation: None, is_node: false }
     }
 
     /// Whether all work with public keys is done. That is so after the first step of TLS 1.3,
     /// unless the key exchange has to be asked for again, or a certificate is still to come.
     pub fn is_nearly_done(&self) -> bool {
-        let Some(Session { tls, .. }) = &self.session else { return false };
+        let Some(tls) = self.negotiation.as_ref().map(Negotiation::state) else { return false };
         !self.is_node
             && self.clients.as_ref().is_some_and(|it| !it.asks_for_certificates)
             && tls.protocol_version() == Some(ProtocolVersion::TLSv1_3)
@@ -109,35 +113,38 @@ impl Handshake {
         mut wire: &[u8],
         reply: &mut Vec<u8>,
     ) -> io::Result<Option<(Session, TlsPeer)>> {
-        while self.session.is_none() && !wire.is_empty() {
-            self.first_message.read_tls(&mut wire)?;
-            self.session = self.choose(reply)?;
+        while self.negotiation.is_none() && !wire.is_empty() {
+            let all = wire;
+            let read = self.first_message.read_tls(&mut wire)?;
+            self.first_bytes.extend_from_slice(&all[..read]);
+            if self.first_bytes.len() > TLS_FIRST_MESSAGE_BYTES_MAX {
+                return Err(explained(InvalidMessage::HandshakePayloadTooLarge.into()));
+            }
+            self.negotiation = self.choose(reply)?;
         }
-        if let Some(session) = &mut self.session {
-            session.shake(wire, reply)?;
+        if let Some(negotiation) = &mut self.negotiation {
+            negotiation.step(&[&std::mem::take(&mut self.first_bytes), wire].concat(), reply)?;
         }
-        let Some(session) = self.session.take_if(|it| !it.is_handshaking()) else {
+        let Some(negotiation) = self.negotiation.take_if(|it| it.is_done()) else {
             return Ok(None);
         };
-        let certificate = session.tls.peer_certificates().and_then(<[_]>::first);
+        let certificate = negotiation.state().peer_certificates().and_then(<[_]>::first);
         let mapping = self.clients.as_ref().and_then(|it| it.mapping.as_ref());
         let peer = match (certificate, mapping) {
             (Some(_), _) if self.is_node => TlsPeer::Node,
             (Some(it), Some(rules)) => TlsPeer::User(user_of(it, rules).map_err(mistake)?),
             _ => TlsPeer::Anonymous,
         };
-        Ok(Some((session, peer)))
+        Ok(Some((negotiation.finish()?, peer)))
     }
 
-    /// Makes the session, if the first message is complete.
-    fn choose(&mut self, reply: &mut Vec<u8>) -> io::Result<Option<Session>> {
-        let mut refuse = |(error, mut alert): (rustls::Error, AcceptedAlert)| {
+    /// Begins the negotiation, if the first message is complete.
+    fn choose(&mut self, reply: &mut Vec<u8>) -> io::Result<Option<Negotiation>> {
+        let first = self.first_message.accept().map_err(|(error, mut alert)| {
             let _ = alert.write_all(reply);
-            mistake(explain(&error))
-        };
-        let Some(first) = self.first_message.accept().map_err(&mut refuse)? else {
-            return Ok(None);
-        };
+            explained(error)
+        });
+        let Some(first) = first? else { return Ok(None) };
         self.is_node =
             first.client_hello().alpn().is_some_and(|mut it| it.any(|it| it == NODE_ALPN));
         // These two refusals have no alert, like those of a node that knows no TLS.
@@ -145,59 +152,7 @@ impl Handshake {
             true => self.nodes.as_ref().ok_or(NO_NODES),
             false => self.clients.as_ref().map(|it| &it.config).ok_or(TLS_ON_PLAIN),
         };
-        let tls = first.into_connection(config.map_err(mistake)?.clone()).map_err(refuse)?;
-        Ok(Some(Session::new(tls)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rustls::crypto::aws_lc_rs::kx_group::{SECP384R1, X25519};
-    use rustls::pki_types::PrivateKeyDer;
-    use rustls::version::{TLS12, TLS13};
-    use rustls::{ClientConfig, ClientConnection, RootCertStore, SupportedProtocolVersion};
-
-    use super::*;
-    use crate::runtime::tls::provider;
-
-    /// Does a whole handshake. Returns for each step whether it was nearly done before it.
-    fn cheap_steps(
-        version: &'static SupportedProtocolVersion,
-        lacks_key_exchange: bool,
-        asks_for_certificates: bool,
-    ) -> Vec<bool> {
-        let own = rcgen::generate_simple_self_signed(["localhost".to_string()]).unwrap();
-        let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-        let mut offered = Arc::unwrap_or_clone(provider());
-        offered.kx_groups = vec![if lacks_key_exchange { SECP384R1 } else { X25519 }];
-        let server = ServerConfig::builder_with_provider(offered.into());
-        let server = server.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        let config = server.with_single_cert(vec![own.cert.der().clone()], key).unwrap().into();
-        let clients = ForClients { config, mapping: None, asks_for_certificates };
-        let mut roots = RootCertStore::empty();
-        roots.add(own.cert.der().clone()).unwrap();
-        let client = ClientConfig::builder_with_provider(provider());
-        let client = client.with_protocol_versions(&[version]).unwrap();
-        let client = client.with_root_certificates(roots).with_no_client_auth();
-        let client = ClientConnection::new(client.into(), "localhost".try_into().unwrap()).unwrap();
-        let (mut client, mut server) = (Session::new(client), Handshake::new(Some(clients), None));
-        let (mut steps, mut reply) = (Vec::new(), Vec::new());
-        while steps.len() < 5 {
-            let mut wire = Vec::new();
-            client.shake(&std::mem::take(&mut reply), &mut wire).unwrap();
-            steps.push(server.is_nearly_done());
-            if server.step(&wire, &mut reply).unwrap().is_some() {
-                break;
-            }
-        }
-        steps
-    }
-
-    #[test]
-    fn only_a_step_without_public_keys_is_left_to_the_shard() {
-        assert_eq!(cheap_steps(&TLS13, false, false), [false, true]);
-        assert_eq!(cheap_steps(&TLS13, true, false), [false, false, true]);
-        assert_eq!(cheap_steps(&TLS13, false, true), [false, false]);
-        assert_eq!(cheap_steps(&TLS12, false, false), [false, false]);
+        let tls = UnbufferedServerConnection::new(config.map_err(mistake)?.clone());
+        Ok(Some(Negotiation::new(Side::Server(Box::new(tls.map_err(explained)?)))))
     }
 }

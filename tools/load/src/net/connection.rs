@@ -1,10 +1,10 @@
 //! One non-blocking connection. It queues bytes to send, and splits what it receives into frames.
 
-use std::cell::RefCell;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
 
 use hutong::limits::FRAME_BYTES_MAX;
+use hutong::runtime::tls::records::RECORD_BYTES_MAX;
 use hutong::runtime::tls::session::Session;
 
 use super::renewal::Renewal;
@@ -13,21 +13,14 @@ use super::renewal::Renewal;
 const READ_BYTES_MIN: usize = 16 << 10;
 /// The most that a read asks for, unless a frame is larger.
 const READ_BYTES_MAX: usize = 512 << 10;
-/// The most bytes of TLS records in one read. They and their plain text fit into a core's cache.
-const RECORDS_BYTES: usize = 128 << 10;
 /// The largest response. It may be larger than the largest request that a broker accepts, because
 /// there are more fields around the records.
 const ANSWER_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
-thread_local! {
-    /// TLS records between the socket and the session. All connections of a thread share this.
-    static RECORDS: RefCell<Vec<u8>> = RefCell::new(vec![0; RECORDS_BYTES]);
-}
-
 /// A connection. Its memory grows with the bytes in flight and isn't freed again.
 pub struct Connection {
     stream: TcpStream,
-    tls: Option<Session>,
+    tls: Option<Box<Session>>,
     /// The SASL session, if it has an end.
     renewal: Option<Box<Renewal>>,
     out: Vec<u8>,
@@ -54,7 +47,7 @@ impl Connection {
         stream.set_nonblocking(true)?;
         Ok(Connection {
             stream,
-            tls,
+            tls: tls.map(Box::new),
             renewal: renewal.map(Box::new),
             out: Vec::new(),
             sent: 0,
@@ -116,23 +109,24 @@ impl Connection {
         Ok(())
     }
 
-    /// Writes until the kernel has all released bytes. Many TLS records go with one system call.
+    /// Writes until the kernel has all released bytes.
     fn write_released(&mut self) -> io::Result<()> {
-        loop {
-            if let Some(tls) = &mut self.tls {
-                tls.send(&mut self.stream)?;
+        if let Some(tls) = &mut self.tls {
+            // Nothing is sealed while the socket is full, so that `unsent` holds back new requests.
+            tls.send(&mut self.stream)?;
+            // As in plain text, all requests go with one system call.
+            while self.sent < self.released {
+                self.sent += tls.write(&[IoSlice::new(&self.out[self.sent..self.released])])?;
             }
-            let left = &self.out[self.sent..self.released];
-            let count = match &mut self.tls {
-                _ if left.is_empty() => return Ok(()),
-                Some(tls) => tls.write(&[IoSlice::new(left)])?,
-                None => self.stream.write(left)?,
-            };
-            if count == 0 {
-                return Err(ErrorKind::WriteZero.into());
-            }
-            self.sent += count;
+            return tls.send(&mut self.stream);
         }
+        while self.sent < self.released {
+            match self.stream.write(&self.out[self.sent..self.released])? {
+                0 => return Err(ErrorKind::WriteZero.into()),
+                count => self.sent += count,
+            }
+        }
+        Ok(())
     }
 
     /// Removes bytes that were sent from the front of the buffer once they are more than half of
@@ -152,31 +146,35 @@ impl Connection {
     /// # Errors
     /// The connection is closed or broken. The error is `UnexpectedEof` if the broker closed it.
     pub fn read(&mut self) -> io::Result<bool> {
-        if let Some(tls) = &mut self.tls {
-            self.input.truncate(self.filled);
-            let more = read_frame(&mut self.input, |to| read_records(&mut self.stream, tls, to));
-            self.filled = self.input.len();
-            return more;
-        }
         // Whether these bytes can be a frame is for `frames` to say.
         let want = match next_frame_bytes(&self.input[..self.filled]) {
             Ok(Some(frame)) => frame.saturating_sub(self.filled),
             _ => 0,
         };
-        let space = want.max(READ_BYTES_MIN);
+        // Records are longer than their plain text, and the last one may go on behind the frame.
+        let for_tls = if self.tls.is_some() { want / 64 + RECORD_BYTES_MAX } else { 0 };
+        let space = want.max(READ_BYTES_MIN) + for_tls;
         if self.input.len() - self.filled < space {
             self.input.resize(self.filled + space, 0);
         }
-        let asked = self.input.len() - self.filled;
-        match self.stream.read(&mut self.input[self.filled..]) {
+        let mut is_full = false;
+        let mut receive = |room: &mut [u8]| {
+            self.stream.read(room).inspect(|count| is_full = *count == room.len())
+        };
+        let room = &mut self.input[self.filled..];
+        let read = match &mut self.tls {
+            Some(tls) => tls.read(room, receive),
+            None => receive(room),
+        };
+        match read {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(count) => {
                 self.filled += count;
-                if count == asked && self.input.len() < READ_BYTES_MAX {
+                if is_full && self.input.len() < READ_BYTES_MAX {
                     let doubled = self.input.len() * 2;
                     self.input.resize(doubled, 0);
                 }
-                Ok(count == asked)
+                Ok(is_full)
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
@@ -233,34 +231,6 @@ impl Connection {
     }
 }
 
-/// Repeats `read` while the first frame is incomplete and more has arrived. In plain text, one read
-/// takes a whole response. With less in each turn, a consumer would fall behind its own producers.
-fn read_frame(
-    input: &mut Vec<u8>,
-    mut read: impl FnMut(&mut Vec<u8>) -> io::Result<bool>,
-) -> io::Result<bool> {
-    while read(input)? {
-        if !matches!(next_frame_bytes(input), Ok(Some(frame)) if frame > input.len()) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Reads TLS records once, and appends their plain text. Returns true if there may be more to read.
-fn read_records(stream: &mut TcpStream, tls: &mut Session, to: &mut Vec<u8>) -> io::Result<bool> {
-    RECORDS.with_borrow_mut(|records| match stream.read(records) {
-        Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
-        Ok(count) => {
-            tls.open(&records[..count], |plain| to.extend_from_slice(plain))?;
-            Ok(count == records.len())
-        }
-        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
-        Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
-        Err(error) => Err(error),
-    })
-}
-
 /// The size of the frame at the front, including its length prefix. `None` if the prefix isn't
 /// complete yet.
 fn next_frame_bytes(bytes: &[u8]) -> io::Result<Option<usize>> {
@@ -272,21 +242,5 @@ fn next_frame_bytes(bytes: &[u8]) -> io::Result<Option<usize>> {
             ErrorKind::InvalidData,
             format!("it announced an answer of {body} bytes; is it a Kafka broker?"),
         )),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reads_go_on_to_the_end_of_a_frame_and_no_further() {
-        let frames = [&96_i32.to_be_bytes()[..], &[0; 96]].concat().repeat(3);
-        for (arrived, taken, has_more) in [(300, 120, true), (70, 70, false)] {
-            let (mut socket, mut input) = (&frames[..arrived], Vec::new());
-            let more =
-                read_frame(&mut input, |to| Ok((&mut socket).take(30).read_to_end(to)? == 30));
-            assert_eq!((input.len(), more.unwrap()), (taken, has_more));
-        }
     }
 }
