@@ -129,7 +129,8 @@ prepare_pipe() {
         ;;
     java)
         prepare_java
-        pipe=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$installed/libs/*:$installed/classes" Pipe)
+        pipe=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "-Djava.security.properties=$here/logins/key-updates.security"
+            -cp "$installed/libs/*:$installed/classes" Pipe)
         ;;
     franz-go)
         prepare_go

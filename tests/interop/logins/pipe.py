@@ -37,11 +37,12 @@ class Login:
         }
         return {name: value for name, value in settings.items() if value}
 
-    def as_keywords(self) -> dict[str, object]:
+    def as_keywords(self, newest: ssl.TLSVersion = ssl.TLSVersion.MAXIMUM_SUPPORTED) -> dict[str, object]:
         """The arguments that kafka-python and aiokafka have in common."""
         context = ssl.create_default_context(cafile=self.ca)
         # The default from Python 3.13 on. It asks more of the certificates that `hutong cert` makes.
         context.verify_flags |= ssl.VERIFY_X509_STRICT
+        context.maximum_version = newest
         if self.keystore:
             context.load_cert_chain(self.keystore)
         settings = {

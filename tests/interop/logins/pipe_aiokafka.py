@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import ssl
 import sys
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
@@ -14,7 +15,8 @@ def settings(login: Login) -> dict[str, object]:
         async def token(self) -> str:
             return login.token
 
-    return login.as_keywords() | {"sasl_oauth_token_provider": Tokens()}
+    # One client stands for all that have no TLS 1.3.
+    return login.as_keywords(newest=ssl.TLSVersion.TLSv1_2) | {"sasl_oauth_token_provider": Tokens()}
 
 
 async def produce(login: Login, topic: str) -> None:
