@@ -1,7 +1,9 @@
-//! The binary. All its code is in the library.
+//! The binary. It sets up the allocator, and all else is in the library.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    // Each TLS record has a block of its own, which would be paged in again for each write.
+    hutong::runtime::host::keep_large_blocks();
     hutong_load::main()
 }
