@@ -33,7 +33,7 @@ impl Negotiation {
         Negotiation { side, wire: Vec::new(), shown: 0 }
     }
 
-    /// What the two sides have agreed on so far.
+    /// The version, the algorithms and the certificates, as far as the handshake has come.
     pub(super) fn state(&self) -> &CommonState {
         match &self.side {
             Side::Client(it) => it,

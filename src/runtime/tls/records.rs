@@ -37,7 +37,7 @@ pub(super) fn whole_record(wire: &[u8]) -> Result<Option<usize>, Error> {
     Ok((bytes <= wire.len()).then_some(bytes))
 }
 
-/// What rustls keeps of a connection after its handshake: the secrets from which new keys follow.
+/// The secrets of a connection, from which rustls derives new keys.
 pub(super) enum Secrets {
     Client(KernelConnection<ClientConnectionData>),
     Server(KernelConnection<ServerConnectionData>),

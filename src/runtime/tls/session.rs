@@ -91,7 +91,10 @@ impl Session {
             }
             let mut room = [0; RECORD_BYTES_MAX];
             let filled = self.fill(&mut room, receive)?;
-            self.unread.extend(&room[..filled]);
+            let mut plain = &room[..filled];
+            let read = plain.read(into)?;
+            self.unread.extend(plain);
+            return Ok(read);
         }
         let read = self.unread.read(into)?;
         if self.unread.is_empty() {

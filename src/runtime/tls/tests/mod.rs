@@ -22,7 +22,6 @@ use super::server::Handshake;
 use super::session::Session;
 
 /// A client and a server that trust each other.
-#[derive(Clone)]
 struct Configs {
     client: ClientConfig,
     server: ServerConfig,

@@ -23,7 +23,6 @@ fn data_passes_with_each_suite_however_it_is_cut() {
         let (mut session, mut other) = Configs::of(suite).connect(is_server, 1000, &[]);
         for piece in [3, 1460, 16_406, 1 << 20] {
             for room in [7, RECORD_BYTES_MAX - 1, RECORD_BYTES_MAX, 256 << 10] {
-                // The other side must finish with TLS 1.2 before it may send.
                 assert_eq!(other.receive(&send(&mut session, &pattern(room))), Ok(pattern(room)));
                 let sizes = &sizes[..if piece < 10 { 2 } else { sizes.len() }];
                 let wire: Vec<u8> = sizes.iter().flat_map(|it| other.send(&pattern(*it))).collect();
@@ -44,12 +43,12 @@ impl Write for NarrowSocket {
         if self.1 {
             self.0.write(&bytes[..bytes.len().min(7000)])
         } else {
-            self.flush().map(|()| 0)
+            Err(ErrorKind::WouldBlock.into())
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        Err(ErrorKind::WouldBlock.into())
+        Ok(())
     }
 }
 
@@ -156,7 +155,7 @@ fn no_changed_record_is_read_and_none_behind_it() {
 /// The type and the plain text.
 type Record<'a> = (ContentType, &'a [u8]);
 
-/// What a server makes of these records, which rustls would never send. Data follows them.
+/// Sends a server these records, and then data. Returns its error, or the data and how it ended.
 fn outcome(suite: SupportedCipherSuite, records: &[Record<'_>]) -> String {
     let configs = Configs::of(suite);
     let (mut client, mut server) = (configs.own_client(), configs.own_server(false));
