@@ -2,7 +2,8 @@
 
 use rustls::{AlertDescription, ContentType, Error, HandshakeType, InvalidMessage, PeerMisbehaved};
 
-use super::records::{Keys, Secrets, unexpected};
+use super::keys::{Keys, Secrets};
+use super::records::unexpected;
 use crate::limits::{TLS_MESSAGE_BYTES_MAX, TLS_RECORDS_WITHOUT_DATA_MAX};
 
 const WARNING: u8 = 1;

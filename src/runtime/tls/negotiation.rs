@@ -7,8 +7,9 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{CommonState, ContentType, Error, HandshakeKind, InvalidMessage};
 
+use super::keys::{Keys, Secrets};
 use super::mistakes::explained;
-use super::records::{Keys, Secrets, unexpected, whole_record};
+use super::records::{unexpected, whole_record};
 use super::session::{Agreed, Session};
 use crate::limits::TLS_MESSAGE_BYTES_MAX;
 

@@ -1,28 +1,25 @@
-//! Where a record of TLS ends, and the keys that open and seal records after the handshake.
+//! The bytes of a record of TLS: where it ends, and how it is sealed and opened with one key.
 //!
-//! The ciphers, the nonces and the derivation of new keys are those of rustls. This file only
-//! counts the records of each key.
+//! The nonces, the authenticated headers and the rules of padding are those of rustls.
 
-use std::ops::Range;
+use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, CHACHA20_POLY1305};
+use rustls::crypto::cipher::{InboundOpaqueMessage, Iv, Nonce, make_tls12_aad, make_tls13_aad};
+use rustls::{ConnectionTrafficSecrets, ContentType, Error, InvalidMessage, ProtocolVersion};
 
-use rustls::client::ClientConnectionData;
-use rustls::crypto::cipher::{
-    AeadKey, InboundOpaqueMessage, Iv, MessageDecrypter, MessageEncrypter, OutboundChunks,
-    OutboundPlainMessage,
-};
-use rustls::kernel::KernelConnection;
-use rustls::server::ServerConnectionData;
-use rustls::{
-    ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, InvalidMessage,
-    ProtocolVersion, SupportedCipherSuite,
-};
+use super::aead::{Aead, TAG_BYTES};
 
 /// The type, the version and the length.
 const HEADER_BYTES: usize = 5;
+/// With AES in TLS 1.2, a record begins with so many last bytes of its nonce (RFC 5288, 3).
+const SENT_NONCE_BYTES: usize = 8;
 /// The most plain text in a record.
 pub(super) const PLAIN_BYTES_MAX: usize = 16 << 10;
+/// The most that sealing adds to a plain text.
+pub(super) const SEALING_BYTES_MAX: usize = HEADER_BYTES + SENT_NONCE_BYTES + TAG_BYTES;
 /// The longest record, with its header (RFC 5246, 6.2.3).
 pub const RECORD_BYTES_MAX: usize = HEADER_BYTES + PLAIN_BYTES_MAX + 2048;
+/// The records of TLS 1.3 say 1.2 as well.
+const VERSION: ProtocolVersion = ProtocolVersion::TLSv1_2;
 
 /// The length of the first record of `wire`, if all of it is there.
 pub(super) fn whole_record(wire: &[u8]) -> Result<Option<usize>, Error> {
@@ -37,142 +34,106 @@ pub(super) fn whole_record(wire: &[u8]) -> Result<Option<usize>, Error> {
     Ok((bytes <= wire.len()).then_some(bytes))
 }
 
-/// The secrets of a connection, from which rustls derives new keys.
-pub(super) enum Secrets {
-    Client(KernelConnection<ClientConnectionData>),
-    Server(KernelConnection<ServerConnectionData>),
-}
-
-/// The current key of each direction, and the number of its next record.
-pub(super) struct Keys {
-    pub(super) secrets: Secrets,
-    pub(super) suite: SupportedCipherSuite,
-    opener: (u64, Box<dyn MessageDecrypter>),
-    sealer: (u64, Box<dyn MessageEncrypter>),
-}
-
-impl Keys {
-    /// Goes on where the handshake has ended.
-    pub(super) fn new(first: ExtractedSecrets, secrets: Secrets) -> Result<Keys, Error> {
-        let suite = match &secrets {
-            Secrets::Client(it) => it.negotiated_cipher_suite(),
-            Secrets::Server(it) => it.negotiated_cipher_suite(),
-        };
-        let (opener, sealer) = (opener(suite, first.rx)?, sealer(suite, first.tx)?);
-        Ok(Keys { secrets, suite, opener, sealer })
-    }
-
-    /// Only TLS 1.3 can change its keys.
-    pub(super) fn is_tls13(&self) -> bool {
-        self.suite.tls13().is_some()
-    }
-
-    /// Decrypts a whole record in place. Returns its true type, and where its plain text lies.
-    pub(super) fn open(&mut self, record: &mut [u8]) -> Result<(ContentType, Range<usize>), Error> {
-        let start = record.as_ptr().addr();
-        let (header, body) = record.split_at_mut(HEADER_BYTES);
-        let (kind, version) = (header[0].into(), u16::from_be_bytes([header[1], header[2]]).into());
-        // In TLS 1.3 all records look like data, and the cipher doesn't check that.
-        if self.is_tls13() && kind != ContentType::ApplicationData {
-            return Err(unexpected(kind));
-        }
-        let (number, cipher) = &mut self.opener;
-        let opened = cipher.decrypt(InboundOpaqueMessage::new(kind, version, body), *number)?;
-        *number += 1;
-        let at = opened.payload.as_ptr().addr() - start;
-        Ok((opened.typ, at..at + opened.payload.len()))
-    }
-
-    /// Makes a record of at most [`PLAIN_BYTES_MAX`].
-    pub(super) fn seal(
-        &mut self,
-        kind: ContentType,
-        payload: OutboundChunks<'_>,
-    ) -> Result<Vec<u8>, Error> {
-        let (number, cipher) = &mut self.sealer;
-        // A number is a nonce. It is used up even if the cipher fails.
-        *number += 1;
-        Ok(cipher.encrypt(plain(kind, payload), *number - 1)?.encode())
-    }
-
-    /// Whether this side's key may seal only one more record. AES-GCM gets weaker with each.
-    pub(super) fn is_worn(&self) -> bool {
-        let common = match self.suite {
-            SupportedCipherSuite::Tls12(it) => &it.common,
-            SupportedCipherSuite::Tls13(it) => &it.common,
-        };
-        self.sealer.0 + 1 >= common.confidentiality_limit
-    }
-
-    /// Changes to the other side's next key.
-    pub(super) fn update_opener(&mut self) -> Result<(), Error> {
-        let next = match &mut self.secrets {
-            Secrets::Client(it) => it.update_rx_secret(),
-            Secrets::Server(it) => it.update_rx_secret(),
-        };
-        self.opener = opener(self.suite, next?)?;
-        Ok(())
-    }
-
-    /// Changes to this side's next key.
-    pub(super) fn update_sealer(&mut self) -> Result<(), Error> {
-        let next = match &mut self.secrets {
-            Secrets::Client(it) => it.update_tx_secret(),
-            Secrets::Server(it) => it.update_tx_secret(),
-        };
-        self.sealer = sealer(self.suite, next?)?;
-        Ok(())
-    }
-}
-
 /// The error for a record that may not come now.
 pub(super) fn unexpected(got_type: ContentType) -> Error {
     Error::InappropriateMessage { expect_types: vec![ContentType::ApplicationData], got_type }
 }
 
-fn opener(
-    suite: SupportedCipherSuite,
-    (number, secrets): (u64, ConnectionTrafficSecrets),
-) -> Result<(u64, Box<dyn MessageDecrypter>), Error> {
-    let (key, iv) = key_and_iv(secrets)?;
-    let cipher = match suite {
-        SupportedCipherSuite::Tls13(it) => it.aead_alg.decrypter(key, iv),
-        SupportedCipherSuite::Tls12(it) => {
-            it.aead_alg.decrypter(key, &iv.as_ref()[..it.aead_alg.key_block_shape().fixed_iv_len])
+/// The key of one direction.
+pub(super) struct RecordKey {
+    aead: Aead,
+    iv: Iv,
+    /// The number of the next record, from which its nonce is made.
+    number: u64,
+    is_tls13: bool,
+    sent_nonce_bytes: usize,
+}
+
+impl RecordKey {
+    /// Takes a key that rustls has derived, and the number of its next record.
+    pub(super) fn new(
+        (number, secrets): (u64, ConnectionTrafficSecrets),
+        is_tls13: bool,
+    ) -> Result<RecordKey, Error> {
+        use ConnectionTrafficSecrets::{Aes128Gcm, Aes256Gcm, Chacha20Poly1305};
+        let with_aes = if is_tls13 { 0 } else { SENT_NONCE_BYTES };
+        let unknown = || Error::General("the cipher is neither AES-GCM nor ChaCha20".into());
+        let (algorithm, key, iv, sent_nonce_bytes) = match secrets {
+            Aes128Gcm { key, iv } => (&AES_128_GCM, key, iv, with_aes),
+            Aes256Gcm { key, iv } => (&AES_256_GCM, key, iv, with_aes),
+            Chacha20Poly1305 { key, iv } => (&CHACHA20_POLY1305, key, iv, 0),
+            _ => return Err(unknown()),
+        };
+        let aead = Aead::new(algorithm, key.as_ref()).ok_or_else(unknown)?;
+        Ok(RecordKey { aead, iv, number, is_tls13, sent_nonce_bytes })
+    }
+
+    /// How many records have used this key.
+    pub(super) fn records(&self) -> u64 {
+        self.number
+    }
+
+    /// Appends a record of at most [`PLAIN_BYTES_MAX`] to `wire`.
+    pub(super) fn seal(
+        &mut self,
+        kind: ContentType,
+        plain: &[u8],
+        wire: &mut Vec<u8>,
+    ) -> Result<(), Error> {
+        let (number, start) = (self.number, wire.len());
+        // A nonce is used up even if the cipher fails.
+        self.number = number.checked_add(1).ok_or(Error::EncryptError)?;
+        let Nonce(nonce) = Nonce::new(&self.iv, number);
+        let sealed = if self.is_tls13 {
+            // The true type follows the text, and is encrypted with it.
+            let header = make_tls13_aad(plain.len() + 1 + TAG_BYTES);
+            wire.extend(header);
+            self.aead.seal(nonce, &header, (plain, &kind.to_array()), wire)
+        } else {
+            wire.push(kind.into());
+            wire.extend(VERSION.to_array());
+            wire.extend(((self.sent_nonce_bytes + plain.len() + TAG_BYTES) as u16).to_be_bytes());
+            wire.extend(&nonce[nonce.len() - self.sent_nonce_bytes..]);
+            let aad = make_tls12_aad(number, kind, VERSION, plain.len());
+            self.aead.seal(nonce, &aad, (plain, &[]), wire)
+        };
+        sealed.ok_or(Error::EncryptError).inspect_err(|_| wire.truncate(start))
+    }
+
+    /// Decrypts a whole record to the front of `into`, which must be at least as long. Returns its
+    /// true type, and the length of its plain text.
+    pub(super) fn open(
+        &mut self,
+        record: &[u8],
+        into: &mut [u8],
+    ) -> Result<(ContentType, usize), Error> {
+        let (header, body) = record.split_at(HEADER_BYTES);
+        let (kind, version) = (header[0].into(), u16::from_be_bytes([header[1], header[2]]).into());
+        let (sent_nonce, (text, tag)) = body
+            .split_at_checked(self.sent_nonce_bytes)
+            .and_then(|(sent_nonce, rest)| Some((sent_nonce, rest.split_last_chunk()?)))
+            .ok_or(Error::DecryptError)?;
+        let (number, into) = (self.number, &mut into[..text.len()]);
+        self.number = number.checked_add(1).ok_or(Error::DecryptError)?;
+        let Nonce(mut nonce) = Nonce::new(&self.iv, number);
+        if self.is_tls13 {
+            // All records look like data, and the authenticated header says so in any case.
+            if kind != ContentType::ApplicationData {
+                return Err(unexpected(kind));
+            }
+            let aad = make_tls13_aad(body.len());
+            self.aead.open(nonce, &aad, (text, tag), into).ok_or(Error::DecryptError)?;
+            let it =
+                InboundOpaqueMessage::new(kind, version, into).into_tls13_unpadded_message()?;
+            return Ok((it.typ, it.payload.len()));
         }
-    };
-    Ok((number, cipher))
-}
-
-fn sealer(
-    suite: SupportedCipherSuite,
-    (number, secrets): (u64, ConnectionTrafficSecrets),
-) -> Result<(u64, Box<dyn MessageEncrypter>), Error> {
-    let (key, iv) = key_and_iv(secrets)?;
-    let mut cipher = match suite {
-        SupportedCipherSuite::Tls13(it) => it.aead_alg.encrypter(key, iv),
-        SupportedCipherSuite::Tls12(it) => {
-            let (fixed, rest) = iv.as_ref().split_at(it.aead_alg.key_block_shape().fixed_iv_len);
-            it.aead_alg.encrypter(key, fixed, rest)
+        let own_bytes = nonce.len() - sent_nonce.len();
+        nonce[own_bytes..].copy_from_slice(sent_nonce);
+        let aad = make_tls12_aad(number, kind, version, text.len());
+        self.aead.open(nonce, &aad, (text, tag), into).ok_or(Error::DecryptError)?;
+        if text.len() > PLAIN_BYTES_MAX {
+            return Err(Error::PeerSentOversizedRecord);
         }
-    };
-    // aws-lc refuses a number that isn't higher than the last, after an XOR with the first that it
-    // has seen. But the handshake has used the lowest numbers. So the cipher first seals a record
-    // that is thrown away, with a number that no other record gets, and whose XOR keeps the order.
-    cipher.encrypt(plain(ContentType::ApplicationData, OutboundChunks::new_empty()), 1 << 63)?;
-    Ok((number, cipher))
-}
-
-fn plain(kind: ContentType, payload: OutboundChunks<'_>) -> OutboundPlainMessage<'_> {
-    // The records of TLS 1.3 say 1.2 as well.
-    OutboundPlainMessage { typ: kind, version: ProtocolVersion::TLSv1_2, payload }
-}
-
-fn key_and_iv(secrets: ConnectionTrafficSecrets) -> Result<(AeadKey, Iv), Error> {
-    match secrets {
-        ConnectionTrafficSecrets::Aes128Gcm { key, iv }
-        | ConnectionTrafficSecrets::Aes256Gcm { key, iv }
-        | ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => Ok((key, iv)),
-        _ => Err(Error::General("the cipher is neither AES-GCM nor ChaCha20".into())),
+        Ok((kind, text.len()))
     }
 }

@@ -1,24 +1,33 @@
 //! One end of a TLS connection after its handshake, without a socket.
 //!
-//! Records are received into the caller's buffer and opened there. An idle session holds no buffer.
+//! The cipher reads from the caller's buffer and writes into it, so little plain text is copied.
+//! An idle session holds no buffer.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
-use rustls::crypto::cipher::OutboundChunks;
 use rustls::{ContentType, Error, NamedGroup};
 
 use super::control::{Control, KEY_UPDATE, alert_for, goodbye};
+use super::keys::Keys;
 use super::mistakes::{explained, mistake};
-use super::records::{Keys, PLAIN_BYTES_MAX, RECORD_BYTES_MAX, whole_record};
+use super::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX, SEALING_BYTES_MAX, whole_record};
 
+/// The most bytes of records that one read receives.
+const RECEIVE_BYTES: usize = 4 << 20;
 /// The most plain text that one write seals.
 const SEAL_BYTES: usize = 256 << 10;
-/// The most records in one system call.
-const SEND_RECORDS_MAX: usize = 64;
+/// Shorter pieces are joined, because to copy them costs less than a record for each.
+const OWN_RECORD_BYTES_MIN: usize = 4 << 10;
 const KEY_IS_WORN: &str = "its key has sealed as many records as is safe, and TLS 1.2 can't \
     change keys: connect again, or use TLS 1.3";
+
+thread_local! {
+    /// Where all sessions of a thread receive their records. It grows to the largest read.
+    static WIRE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
 
 /// Facts of the handshake.
 pub(super) struct Agreed {
@@ -38,9 +47,9 @@ pub struct Session {
     unread: VecDeque<u8>,
     /// Once a record was wrong, nothing behind it is trusted.
     failure: Option<Box<Error>>,
-    /// Sealed records. The first one may have left in part.
-    unsent: VecDeque<Vec<u8>>,
-    sent_of_first: usize,
+    /// Sealed records, and how many of their bytes have left.
+    sealed: Vec<u8>,
+    sent: usize,
     /// Whether this side's last record is sealed.
     is_closed: bool,
 }
@@ -54,8 +63,8 @@ impl Session {
             unopened,
             unread: VecDeque::new(),
             failure: None,
-            unsent: VecDeque::new(),
-            sent_of_first: 0,
+            sealed: Vec::new(),
+            sent: 0,
             is_closed: false,
         }
     }
@@ -72,7 +81,7 @@ impl Session {
 
     /// Whether sealed bytes wait for [`Session::send`].
     pub fn wants_write(&self) -> bool {
-        !self.unsent.is_empty()
+        self.sent < self.sealed.len()
     }
 
     /// Reads plain text, and calls `receive` until there is some. Zero bytes mean the end. Many
@@ -103,25 +112,38 @@ impl Session {
         Ok(read)
     }
 
-    /// Receives into `room`, where any record fits, and leaves plain text at its front.
+    /// Receives no more bytes than `into` has, where any record fits. So all their plain text does.
     fn fill(
         &mut self,
-        room: &mut [u8],
+        into: &mut [u8],
+        receive: impl FnMut(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        let bytes = into.len().min(RECEIVE_BYTES);
+        WIRE.with_borrow_mut(|wire| {
+            wire.resize(wire.len().max(bytes), 0);
+            self.fill_through(&mut wire[..bytes], into, receive)
+        })
+    }
+
+    fn fill_through(
+        &mut self,
+        wire: &mut [u8],
+        into: &mut [u8],
         mut receive: impl FnMut(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
         while self.failure.is_none() && !self.control.has_ended {
-            let kept = self.unopened.len().min(room.len());
+            let kept = self.unopened.len().min(wire.len());
             let mut end = kept;
             if matches!(whole_record(&self.unopened), Ok(None)) {
-                match receive(&mut room[kept..])? {
+                match receive(&mut wire[kept..])? {
                     0 => break,
                     received => end += received,
                 }
             }
-            room[..kept].copy_from_slice(&self.unopened[..kept]);
-            match self.open(&mut room[..end]) {
+            wire[..kept].copy_from_slice(&self.unopened[..kept]);
+            match self.open(&wire[..end], into) {
                 Ok((used, filled)) => {
-                    self.unopened = [&room[used..end], &self.unopened[kept..]].concat();
+                    self.unopened = [&wire[used..end], &self.unopened[kept..]].concat();
                     if filled > 0 {
                         return Ok(filled);
                     }
@@ -135,43 +157,63 @@ impl Session {
         self.failure.as_deref().map_or(Ok(0), |error| Err(explained(error.clone())))
     }
 
-    /// Opens the whole records of `wire`, and joins their data at its front. Returns how many bytes
+    /// Opens the whole records of `wire`, and joins their data in `into`. Returns how many bytes
     /// the records had, and how many the data has.
-    fn open(&mut self, wire: &mut [u8]) -> Result<(usize, usize), Error> {
+    fn open(&mut self, wire: &[u8], into: &mut [u8]) -> Result<(usize, usize), Error> {
         let (mut used, mut filled) = (0, 0);
         // Whatever follows the other side's last word doesn't count.
         while !self.control.has_ended
             && let Some(bytes) = whole_record(&wire[used..])?
         {
-            let (kind, plain) = self.keys.open(&mut wire[used..used + bytes])?;
-            let plain = used + plain.start..used + plain.end;
-            if self.control.take(&mut self.keys, kind, &wire[plain.clone()])? {
-                wire.copy_within(plain.clone(), filled);
-                filled += plain.len();
+            let room = &mut into[filled..];
+            let (kind, plain) = self.keys.opener.open(&wire[used..used + bytes], room)?;
+            if self.control.take(&mut self.keys, kind, &room[..plain])? {
+                filled += plain;
             }
             used += bytes;
         }
         Ok((used, filled))
     }
 
-    /// Joins the first bytes of `pieces` into full records, which wait for [`Session::send`].
-    /// Returns how many bytes it has taken.
+    /// Seals the first bytes of `pieces` into records, which wait for [`Session::send`]. Returns
+    /// how many bytes it has taken.
     pub fn write(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         if self.is_closed {
             return Err(ErrorKind::BrokenPipe.into());
         }
-        let pieces: Vec<&[u8]> = pieces.iter().map(|piece| &**piece).collect();
-        let (mut left, _) = OutboundChunks::new(&pieces).split_at(SEAL_BYTES);
-        let taken = left.len();
-        while !left.is_empty() {
-            if std::mem::take(&mut self.control.owes_key_update) || self.keys.is_worn() {
-                self.update_key()?;
+        let taken = pieces.iter().map(|piece| piece.len()).sum::<usize>().min(SEAL_BYTES);
+        // Of two neighbouring records, at least one is that long.
+        let records = 2 * (taken / OWN_RECORD_BYTES_MIN) + 1;
+        self.sealed.reserve(taken + records * SEALING_BYTES_MAX);
+        let (mut left, mut joined) = (taken, Vec::new());
+        for piece in pieces {
+            let piece = &piece[..piece.len().min(left)];
+            left -= piece.len();
+            for part in piece.chunks(PLAIN_BYTES_MAX) {
+                let is_whole = part.len() >= OWN_RECORD_BYTES_MIN || part.len() == taken;
+                if is_whole || joined.len() + part.len() > PLAIN_BYTES_MAX {
+                    self.seal_data(&joined)?;
+                    joined.clear();
+                }
+                match is_whole {
+                    true => self.seal_data(part)?,
+                    false => joined.extend_from_slice(part),
+                }
             }
-            let record;
-            (record, left) = left.split_at(PLAIN_BYTES_MAX);
-            self.seal(ContentType::ApplicationData, record)?;
         }
+        self.seal_data(&joined)?;
         Ok(taken)
+    }
+
+    /// Adds a record of data, unless there is none. If a new key is due, that comes first.
+    fn seal_data(&mut self, plain: &[u8]) -> io::Result<()> {
+        if plain.is_empty() {
+            return Ok(());
+        }
+        if std::mem::take(&mut self.control.owes_key_update) || self.keys.is_worn() {
+            self.update_key()?;
+        }
+        self.seal(ContentType::ApplicationData, plain)
     }
 
     fn update_key(&mut self) -> io::Result<()> {
@@ -179,35 +221,24 @@ impl Session {
             self.close();
             return Err(mistake(KEY_IS_WORN));
         }
-        self.seal(ContentType::Handshake, KEY_UPDATE.as_slice().into())?;
+        self.seal(ContentType::Handshake, &KEY_UPDATE)?;
         self.keys.update_sealer().map_err(explained)
     }
 
     /// Adds one record to those that wait.
-    pub(super) fn seal(&mut self, kind: ContentType, plain: OutboundChunks<'_>) -> io::Result<()> {
-        self.unsent.push_back(self.keys.seal(kind, plain).map_err(explained)?);
-        Ok(())
+    pub(super) fn seal(&mut self, kind: ContentType, plain: &[u8]) -> io::Result<()> {
+        self.keys.sealer.seal(kind, plain, &mut self.sealed).map_err(explained)
     }
 
     /// Writes all sealed bytes. After an error, the rest of them still wait.
     pub fn send(&mut self, to: &mut dyn Write) -> io::Result<()> {
         while self.wants_write() {
-            let mut pieces = [IoSlice::new(&[]); SEND_RECORDS_MAX];
-            for (piece, record) in pieces.iter_mut().zip(&self.unsent) {
-                *piece = IoSlice::new(record);
-            }
-            pieces[0].advance(self.sent_of_first);
-            match to.write_vectored(&pieces[..self.unsent.len().min(SEND_RECORDS_MAX)])? {
+            match to.write(&self.sealed[self.sent..])? {
                 0 => return Err(ErrorKind::WriteZero.into()),
-                sent => self.sent_of_first += sent,
-            }
-            while let Some(first) = self.unsent.front()
-                && first.len() <= self.sent_of_first
-            {
-                self.sent_of_first -= first.len();
-                self.unsent.pop_front();
+                sent => self.sent += sent,
             }
         }
+        (self.sealed, self.sent) = (Vec::new(), 0);
         Ok(())
     }
 
@@ -221,7 +252,7 @@ impl Session {
             && let Some(alert) = alert
         {
             // Without the alert, the other side still sees the end of the stream.
-            let _ = self.seal(ContentType::Alert, alert.as_slice().into());
+            let _ = self.seal(ContentType::Alert, &alert);
         }
     }
 }

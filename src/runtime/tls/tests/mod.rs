@@ -97,11 +97,9 @@ fn offering(suite: SupportedCipherSuite) -> CryptoProvider {
     CryptoProvider { cipher_suites: vec![suite], ..Arc::unwrap_or_clone(provider()) }
 }
 
-/// All suites that go with the tests' certificate, of each library that may serve them.
+/// All suites that go with the tests' certificate.
 fn suites() -> Vec<SupportedCipherSuite> {
     let mut all = rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES.to_vec();
-    #[cfg(target_arch = "x86_64")]
-    all.extend(rustls::crypto::ring::ALL_CIPHER_SUITES);
     all.retain(|suite| suite.usable_for_signature_algorithm(SignatureAlgorithm::ECDSA));
     all
 }

@@ -7,8 +7,8 @@ use rustls::{AlertDescription, CipherSuiteCommon, Error, Tls12CipherSuite, Tls13
 
 use super::super::records::{RECORD_BYTES_MAX, whole_record};
 use super::{
-    Configs, End, ErrorKind, IoSlice, SupportedCipherSuite, Write, both_versions, io, pattern,
-    receive, receive_in, send, suites,
+    Configs, End, ErrorKind, IoSlice, Read, SupportedCipherSuite, Write, both_versions, io,
+    pattern, receive, receive_in, send, suites,
 };
 use crate::limits::TLS_RECORDS_WITHOUT_DATA_MAX;
 
@@ -53,13 +53,44 @@ impl Write for NarrowSocket {
 }
 
 #[test]
-fn pieces_are_joined_into_full_records_which_wait_for_the_socket() {
+fn short_pieces_are_joined_into_records_which_wait_for_the_socket() {
     let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
     let (plain, mut socket) = (pattern(300_000), NarrowSocket(Vec::new(), false));
     let taken = session.write(&plain.chunks(1234).map(IoSlice::new).collect::<Vec<_>>()).unwrap();
     while session.send(&mut socket).is_err() {}
-    assert_eq!((taken, records(&socket.0).len()), (256 << 10, 16));
+    assert_eq!((taken, records(&socket.0).len()), (256 << 10, 17));
     assert!(other.receive(&socket.0).unwrap() == plain[..taken]);
+}
+
+/// Writes pieces of these lengths at once, and returns the plain bytes of each record.
+fn cut_into_records(lengths: &[usize]) -> Vec<usize> {
+    let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+    let plain = pattern(lengths.iter().sum());
+    let mut left = &plain[..];
+    let pieces = lengths.iter().map(|it| IoSlice::new(left.split_off(..*it).unwrap()));
+    let taken = session.write(&pieces.collect::<Vec<_>>()).unwrap();
+    let wire = send(&mut session, &[]);
+    let texts: Vec<_> = records(&wire).iter().map(|it| other.receive(it).unwrap()).collect();
+    assert!(taken == plain.len().min(256 << 10) && texts.concat() == plain[..taken]);
+    texts.iter().map(Vec::len).collect()
+}
+
+#[test]
+fn long_pieces_get_records_of_their_own() {
+    assert_eq!(cut_into_records(&[70, 0, 30, 20_000, 50, 4096, 9]), [100, 16_384, 3666, 4096, 9]);
+    assert_eq!(cut_into_records(&[0, 60, 0]), [60]);
+    assert_eq!(cut_into_records(&[0]), [0; 0]);
+}
+
+/// With less in each turn, a consumer of hutong-load would fall behind its own producers.
+#[test]
+fn one_read_takes_a_large_response_whole() {
+    let (mut session, mut other) = Configs::of(both_versions()[0]).connect(false, 1000, &[]);
+    let (plain, mut into) = (pattern(1 << 20), vec![0; 2 << 20]);
+    let wire = other.send(&plain);
+    let mut socket = &wire[..];
+    let read = session.read(&mut into, |room| socket.read(room)).unwrap();
+    assert!(into[..read] == plain);
 }
 
 #[test]
@@ -126,12 +157,12 @@ fn nothing_counts_behind_a_goodbye() {
 
 #[test]
 fn no_changed_record_is_read_and_none_behind_it() {
-    for suite in both_versions() {
+    for suite in suites() {
         let configs = Configs::of(suite);
         // In TLS 1.3 the minor version in the header means nothing (RFC 8446, 5.1).
         for at in (0..40).filter(|at| *at != 2 || suite.tls13().is_none()) {
             let (mut session, mut other) = configs.connect(true, 1000, &[]);
-            let mut wire = [other.send(&[1; 18]), other.send(&[2; 1000])].concat();
+            let mut wire = [other.send(&[1; 19]), other.send(&[2; 1000])].concat();
             wire[at] ^= 1;
             let (plain, end) = receive(&mut session, &wire);
             assert!(plain.is_empty() && matches!(end, End::Mistake(_)), "byte {at}: {end:?}");
@@ -152,6 +183,18 @@ fn no_changed_record_is_read_and_none_behind_it() {
     }
 }
 
+#[test]
+fn a_record_too_short_for_its_nonce_and_tag_is_refused() {
+    for suite in suites() {
+        let configs = Configs::of(suite);
+        for bytes in [0, 7, 8, 15, 16, 17, 23, 24] {
+            let wire = [vec![23, 3, 3, 0, bytes], vec![0; bytes.into()]].concat();
+            let (_, end) = receive(&mut configs.connect(true, 1000, &[]).0, &wire);
+            assert!(matches!(&end, End::Mistake(why) if why.contains("was changed")), "{end:?}");
+        }
+    }
+}
+
 /// The type and the plain text.
 type Record<'a> = (ContentType, &'a [u8]);
 
@@ -166,7 +209,7 @@ fn outcome(suite: SupportedCipherSuite, records: &[Record<'_>]) -> String {
         accepted = accepted.or_else(|| server.step(&wire, &mut reply).unwrap());
     }
     let mut client = client.finish().unwrap();
-    records.iter().for_each(|(kind, plain)| client.seal(*kind, (*plain).into()).unwrap());
+    records.iter().for_each(|(kind, plain)| client.seal(*kind, plain).unwrap());
     match receive(&mut accepted.unwrap().0, &send(&mut client, b"data")) {
         (_, End::Mistake(why)) => why,
         (plain, end) => format!("{} {end:?}", String::from_utf8_lossy(&plain)),
@@ -181,7 +224,11 @@ fn records_that_break_the_rules_end_the_connection() {
         (tls13, &empty[1..], "data Waits"),
         (tls13, &empty, "TooManyEmptyFragments"),
         (tls13, &[(ApplicationData, &[1; (16 << 10) + 1])], "excess record size"),
+        (tls12, &[(ApplicationData, &[1; (16 << 10) + 1])], "excess record size"),
         (tls12, &[(ApplicationData, &[1; 20_000])], "excess record size"),
+        // Zeros behind the true type are padding.
+        (tls13, &[(0.into(), b"padded \x17\0\0")], "padded data Waits"),
+        (tls13, &[(0.into(), &[0; 9])], "IllegalTlsInnerPlaintext"),
         (tls13, &[(Alert, &[1, 90]), (Alert, &[1, 0])], " Closed"),
         (tls13, &[(Alert, &[1, 90])], "data Waits"),
         (tls13, &[(Alert, &[1, 100])], "the alert NoRenegotiation"),
@@ -209,6 +256,14 @@ fn records_that_break_the_rules_end_the_connection() {
 }
 
 proptest::proptest! {
+    #[test]
+    fn no_two_short_records_follow_each_other(
+        lengths in vec(select(&[0, 1, 300, 4095, 4096, 16_383, 16_384, 16_385, 70_000][..]), 0..40),
+    ) {
+        let records = cut_into_records(&lengths);
+        assert!(records.windows(2).all(|two| two[0].max(two[1]) >= 4096), "{records:?}");
+    }
+
     /// Any stranger gets as far as sealing records of its choice.
     #[test]
     fn no_record_of_tls_itself_is_taken_for_data(
