@@ -341,12 +341,7 @@ impl Connection {
             Poll::Pending => return Poll::Pending,
             Poll::Ready(Ok(0)) => return Poll::Ready(Ok(None)),
             Poll::Ready(Ok(read)) => read,
-            Poll::Ready(Err(error)) => {
-                if is_mistake(&error) {
-                    self.complain(io, &error);
-                }
-                return Poll::Ready(Err(Ended));
-            }
+            Poll::Ready(Err(error)) => return Poll::Ready(Err(self.broken(io, &error))),
         };
         io.counters.reads.up();
         io.counters.received_bytes.add(read as u64);
@@ -385,12 +380,12 @@ impl Connection {
                 // have run before.
                 self.handed_at.set(Some(io.turn_end()));
             }
-            let sent = poll_fn(|context| self.poll_write(context)).await?;
+            let sent = poll_fn(|context| self.poll_write(context, io)).await?;
             self.took(sent, io);
         }
     }
 
-    fn poll_write(&self, context: &mut Context<'_>) -> Poll<Result<usize, Ended>> {
+    fn poll_write(&self, context: &mut Context<'_>, io: &ShardIo) -> Poll<Result<usize, Ended>> {
         if self.dead.get() {
             return Poll::Ready(Err(Ended));
         }
@@ -404,7 +399,16 @@ impl Connection {
             used += 1;
         }
         let mut transport = self.transport.borrow_mut();
-        transport.poll_write(context, &pieces[..used]).map_err(|_| Ended)
+        transport.poll_write(context, &pieces[..used]).map_err(|error| self.broken(io, &error))
+    }
+
+    /// Logs an error of TLS. Those of the socket are everyday events.
+    #[cold]
+    fn broken(&self, io: &ShardIo, error: &std::io::Error) -> Ended {
+        if is_mistake(error) {
+            self.complain(io, error);
+        }
+        Ended
     }
 
     /// Removes the bytes that were sent from the queue, and tells the core.
