@@ -9,7 +9,7 @@ use rustls::{CommonState, ContentType, Error, HandshakeKind, InvalidMessage};
 
 use super::keys::{Keys, Secrets};
 use super::mistakes::explained;
-use super::records::{unexpected, whole_record};
+use super::records::{HEADER_BYTES, unexpected, whole_record};
 use super::session::{Agreed, Session};
 use crate::limits::TLS_MESSAGE_BYTES_MAX;
 
@@ -82,6 +82,11 @@ impl Negotiation {
                 return Ok(());
             }
             let Some(bytes) = whole_record(&self.wire[self.shown..])? else { return Ok(()) };
+            // rustls skips early data up to a number of bytes, and tries the skipped records again
+            // with each further one. Empty records would never reach that limit.
+            if bytes == HEADER_BYTES {
+                return Err(InvalidMessage::InvalidEmptyPayload.into());
+            }
             self.shown += bytes;
             if self.shown > TLS_MESSAGE_BYTES_MAX {
                 return Err(InvalidMessage::HandshakePayloadTooLarge.into());

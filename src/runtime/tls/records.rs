@@ -9,7 +9,7 @@ use rustls::{ConnectionTrafficSecrets, ContentType, Error, InvalidMessage, Proto
 use super::aead::{Aead, TAG_BYTES};
 
 /// The type, the version and the length.
-const HEADER_BYTES: usize = 5;
+pub(super) const HEADER_BYTES: usize = 5;
 /// With AES in TLS 1.2, a record begins with so many last bytes of its nonce (RFC 5288, 3).
 const SENT_NONCE_BYTES: usize = 8;
 /// The most plain text in a record.

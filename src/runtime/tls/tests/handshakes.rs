@@ -75,6 +75,25 @@ fn a_message_without_an_end_is_refused() {
     assert_eq!(taken(server, 16), TLS_MESSAGE_BYTES_MAX / 6);
 }
 
+/// rustls tries each skipped record again with every further one, on the shard's thread.
+#[test]
+fn few_records_are_skipped_as_early_data() {
+    let mut configs = Configs::of(both_versions()[0]);
+    configs.client.enable_early_data = true;
+    for (bytes, most) in [(0, 0), (1, 200), (17, 50)] {
+        // Only a ticket of a server that takes early data makes rustls's client announce it.
+        configs.server.max_early_data_size = 1000;
+        configs.connect(true, 1000, &[]);
+        configs.server.max_early_data_size = 0;
+        let (mut client, mut server) = (configs.other_client(), configs.own_server(false));
+        server.step(&client.send(&[]), &mut Vec::new()).unwrap();
+        let record = [vec![23, 3, 3, 0, bytes], vec![0; bytes.into()]].concat();
+        let skipped = (0..1000).take_while(|_| server.step(&record, &mut Vec::new()).is_ok());
+        let skipped = skipped.count();
+        assert!((most / 2..=most).contains(&skipped), "{skipped} records of {bytes} bytes");
+    }
+}
+
 #[test]
 fn a_refused_client_gets_an_alert() {
     let [tls13, tls12] = both_versions();
