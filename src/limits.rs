@@ -412,6 +412,13 @@ pub const TLS_FIRST_MESSAGE_BYTES_MAX: usize = TLS_MESSAGE_BYTES_MAX / 2;
 /// How many TLS records in a row may bring no data, but tickets, new keys, warnings or nothing.
 pub const TLS_RECORDS_WITHOUT_DATA_MAX: u32 = 32;
 
+/// How many key updates and tickets one read of a TLS connection may bring, besides one for each
+/// [`TLS_DATA_BYTES_PER_KEY_MIN`] of its data. A new key is far more work than its few bytes.
+pub const TLS_KEY_UPDATES_IN_A_READ_MAX: usize = 32;
+
+/// See [`TLS_KEY_UPDATES_IN_A_READ_MAX`].
+pub const TLS_DATA_BYTES_PER_KEY_MIN: usize = 4 << 10;
+
 /// How many steps of TLS handshakes a shard has with the threads that compute them.
 pub const HANDSHAKE_STEPS_MAX: usize = 16;
 

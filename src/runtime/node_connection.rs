@@ -6,7 +6,7 @@
 //! well, because tools of release 0.1.0 send none.
 
 use std::fmt;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -163,7 +163,7 @@ impl NodeConnection {
         request.encode(&mut payload);
         duplex::put(&mut frame, Kind::Request, serial, &payload);
         let lost = || format!("lost the connection to {address}");
-        self.stream.write_all(&frame).with_context(lost)?;
+        self.stream.send(&frame).with_context(lost)?;
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).with_context(lost)?;
         if is_tls_record(&length) {

@@ -8,7 +8,7 @@ mod codes;
 mod secure;
 
 use std::fmt;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
@@ -308,7 +308,7 @@ impl Connection {
         self.is_broken = true;
         let answer = self
             .stream
-            .write_all(&frame)
+            .send(&frame)
             .and_then(|()| read_frame(&mut self.stream, deadline))
             .map_err(|cause| self.failed::<R>(cause))?;
         let mut body = answer;
@@ -385,7 +385,7 @@ fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> anyhow:
 
 fn read_frame(stream: &mut ClientStream, deadline: Instant) -> io::Result<Bytes> {
     let mut prefix = [0; 4];
-    read_until(stream, &mut prefix, deadline)?;
+    stream.read_until(&mut prefix, deadline)?;
     if !stream.is_tls() && is_tls_record(&prefix) {
         return Err(io::Error::new(ErrorKind::InvalidData, secure::TLS_FORGOTTEN));
     }
@@ -395,24 +395,6 @@ fn read_frame(stream: &mut ClientStream, deadline: Instant) -> io::Result<Bytes>
         return Err(io::Error::new(ErrorKind::FileTooLarge, cause));
     }
     let mut frame = vec![0; length];
-    read_until(stream, &mut frame, deadline)?;
+    stream.read_until(&mut frame, deadline)?;
     Ok(Bytes::from(frame))
-}
-
-/// Fills the buffer before the deadline. That holds even for a peer that sends a byte now and then.
-fn read_until(stream: &mut ClientStream, mut into: &mut [u8], deadline: Instant) -> io::Result<()> {
-    while !into.is_empty() {
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err(ErrorKind::TimedOut.into());
-        }
-        stream.socket().set_read_timeout(Some(left))?;
-        match stream.read(into) {
-            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-            Ok(count) => into = &mut into[count..],
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }

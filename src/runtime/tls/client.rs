@@ -219,6 +219,38 @@ impl ClientStream {
         self.session.as_ref().is_some_and(Session::is_resumed)
     }
 
+    /// Fills the buffer before the deadline. That holds even for a peer that sends a byte now and
+    /// then. The socket keeps a shorter read timeout.
+    pub fn read_until(&mut self, mut into: &mut [u8], deadline: Instant) -> io::Result<()> {
+        let receive = |room: &mut [u8]| {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Err(ErrorKind::TimedOut.into());
+            }
+            self.socket.set_read_timeout(Some(left))?;
+            (&self.socket).read(room)
+        };
+        while !into.is_empty() {
+            let read = match &mut self.session {
+                Some(session) => session.read(into, receive),
+                None => receive(into),
+            };
+            match read {
+                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                Ok(count) => into = &mut into[count..],
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a request. Unlike `write_all`, it fails if the last record hasn't left in time.
+    pub fn send(&mut self, request: &[u8]) -> io::Result<()> {
+        self.write_all(request)?;
+        self.flush()
+    }
+
     /// Whether written bytes wait for room in the socket.
     pub fn wants_write(&self) -> bool {
         self.session.as_ref().is_some_and(Session::wants_write)

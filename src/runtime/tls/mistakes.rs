@@ -2,7 +2,9 @@
 
 use std::io::{self, ErrorKind};
 
-use rustls::{AlertDescription, CertificateError, ContentType, Error, InvalidMessage};
+use rustls::{
+    AlertDescription, CertificateError, ContentType, Error, InvalidMessage, PeerMisbehaved,
+};
 
 /// An error that another attempt won't cure.
 pub fn mistake(why: impl Into<String>) -> io::Error {
@@ -56,6 +58,9 @@ pub(super) fn explain(error: &Error) -> String {
         }
         Error::InappropriateMessage { got_type: ContentType::Handshake, .. } => {
             "it has sent a handshake message out of turn: if it renegotiates, turn that off".into()
+        }
+        Error::PeerMisbehaved(PeerMisbehaved::TooManyKeyUpdateRequests) => {
+            "it changes its key every few bytes: let it send more with each key".into()
         }
         error => error.to_string(),
     };

@@ -8,12 +8,13 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
-use rustls::{ContentType, Error, NamedGroup};
+use rustls::{ContentType, Error, NamedGroup, PeerMisbehaved};
 
 use super::control::{Control, KEY_UPDATE, alert_for, goodbye};
 use super::keys::Keys;
 use super::mistakes::{explained, mistake};
 use super::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX, SEALING_BYTES_MAX, whole_record};
+use crate::limits::{TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX};
 
 /// The most bytes of records that one read receives.
 const RECEIVE_BYTES: usize = 4 << 20;
@@ -141,38 +142,41 @@ impl Session {
                 }
             }
             wire[..kept].copy_from_slice(&self.unopened[..kept]);
-            match self.open(&wire[..end], into) {
-                Ok((used, filled)) => {
-                    self.unopened = [&wire[used..end], &self.unopened[kept..]].concat();
-                    if filled > 0 {
-                        return Ok(filled);
-                    }
-                }
-                Err(error) => {
-                    self.close_with(alert_for(&error));
-                    self.failure = Some(Box::new(error));
-                }
+            let mut filled = 0;
+            match self.open(&wire[..end], into, &mut filled) {
+                Ok(used) => self.unopened = [&wire[used..end], &self.unopened[kept..]].concat(),
+                Err(error) => self.failure = Some(Box::new(error)),
+            }
+            // The records before a wrong one count, as they would have in an earlier read.
+            if filled > 0 {
+                return Ok(filled);
             }
         }
-        self.failure.as_deref().map_or(Ok(0), |error| Err(explained(error.clone())))
+        let Some(error) = self.failure.as_deref().cloned() else { return Ok(0) };
+        self.close();
+        Err(explained(error))
     }
 
-    /// Opens the whole records of `wire`, and joins their data in `into`. Returns how many bytes
-    /// the records had, and how many the data has.
-    fn open(&mut self, wire: &[u8], into: &mut [u8]) -> Result<(usize, usize), Error> {
-        let (mut used, mut filled) = (0, 0);
+    /// Opens the whole records of `wire`, joins their data in `into`, and counts it in `filled`.
+    /// Returns how many bytes the records had.
+    fn open(&mut self, wire: &[u8], into: &mut [u8], filled: &mut usize) -> Result<usize, Error> {
+        let (mut used, mut updates) = (0, 0);
         // Whatever follows the other side's last word doesn't count.
         while !self.control.has_ended
             && let Some(bytes) = whole_record(&wire[used..])?
         {
-            let room = &mut into[filled..];
+            let room = &mut into[*filled..];
             let (kind, plain) = self.keys.opener.open(&wire[used..used + bytes], room)?;
             if self.control.take(&mut self.keys, kind, &room[..plain])? {
-                filled += plain;
+                *filled += plain;
+            }
+            updates += usize::from(kind == ContentType::Handshake);
+            if updates > TLS_KEY_UPDATES_IN_A_READ_MAX + *filled / TLS_DATA_BYTES_PER_KEY_MIN {
+                return Err(PeerMisbehaved::TooManyKeyUpdateRequests.into());
             }
             used += bytes;
         }
-        Ok((used, filled))
+        Ok(used)
     }
 
     /// Seals the first bytes of `pieces` into records, which wait for [`Session::send`]. Returns
@@ -242,14 +246,11 @@ impl Session {
         Ok(())
     }
 
-    /// Seals the record that says that this side sends no more.
+    /// Seals the record that says that this side sends no more, or that tells the other side of its
+    /// mistake.
     pub fn close(&mut self) {
-        self.close_with(Some(goodbye()));
-    }
-
-    fn close_with(&mut self, alert: Option<[u8; 2]>) {
         if !std::mem::replace(&mut self.is_closed, true)
-            && let Some(alert) = alert
+            && let Some(alert) = self.failure.as_deref().map_or(Some(goodbye()), alert_for)
         {
             // Without the alert, the other side still sees the end of the stream.
             let _ = self.seal(ContentType::Alert, &alert);

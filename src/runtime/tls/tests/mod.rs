@@ -1,8 +1,9 @@
-//! Handshakes and sessions without sockets. The other side is an ordinary connection of rustls
-//! wherever it can be, so that a mistake isn't made on both sides alike.
+//! Handshakes and sessions, mostly without sockets. The other side is an ordinary connection of
+//! rustls wherever it can be, so that a mistake isn't made on both sides alike.
 
 mod handshakes;
 mod sessions;
+mod streams;
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::sync::Arc;

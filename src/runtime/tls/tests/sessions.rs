@@ -10,7 +10,9 @@ use super::{
     Configs, End, ErrorKind, IoSlice, Read, SupportedCipherSuite, Write, both_versions, io,
     pattern, receive, receive_in, send, suites,
 };
-use crate::limits::TLS_RECORDS_WITHOUT_DATA_MAX;
+use crate::limits::{
+    TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_RECORDS_WITHOUT_DATA_MAX,
+};
 
 fn records(mut wire: &[u8]) -> Vec<&[u8]> {
     std::iter::from_fn(|| wire.split_off(..whole_record(wire).unwrap()?)).collect()
@@ -109,6 +111,23 @@ fn the_other_side_may_change_its_key_and_ask_for_a_new_one() {
     }
 }
 
+#[test]
+fn one_read_brings_few_new_keys_unless_they_are_used() {
+    let (few, enough) = (TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_DATA_BYTES_PER_KEY_MIN);
+    for (keys, bytes, is_taken) in [(few, 1, true), (few + 1, 1, false), (200, enough, true)] {
+        let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+        let with_new_key = |_| {
+            other.0.refresh_traffic_keys().unwrap();
+            other.send(&pattern(bytes))
+        };
+        let wire: Vec<u8> = (0..keys).flat_map(with_new_key).collect();
+        match receive_in(&mut session, &wire, (1 << 20, 1 << 20)) {
+            (plain, End::Waits) => assert!(is_taken && plain.len() == keys * bytes),
+            (_, end) => assert!(!is_taken && format!("{end:?}").contains("every few bytes")),
+        }
+    }
+}
+
 /// The same suite, whose keys may only seal ten records.
 fn short_lived(suite: SupportedCipherSuite) -> SupportedCipherSuite {
     let common = |it: &CipherSuiteCommon| CipherSuiteCommon { confidentiality_limit: 10, ..*it };
@@ -180,6 +199,16 @@ fn no_changed_record_is_read_and_none_behind_it() {
             let alert = Error::AlertReceived(AlertDescription::BadRecordMac);
             assert_eq!(other.receive(&send(&mut session, &[])), Err(alert));
         }
+    }
+}
+
+#[test]
+fn the_records_before_a_wrong_one_are_read_however_they_arrive() {
+    for piece in [1, 1000] {
+        let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+        let good = other.send(b"good");
+        let (plain, end) = receive_in(&mut session, &good.repeat(2), (piece, 64 << 10));
+        assert!(plain == b"good" && matches!(end, End::Mistake(_)), "{plain:?} {end:?}");
     }
 }
 
