@@ -3,7 +3,7 @@
 # of short slices, whose order alternates. So a stall of the disk spoils a few pairs, and not the row. A row shows the medians of both
 # sides, the median ratio of the pairs, and the range that holds the true median with a confidence of 90 % (from 5 pairs on).
 # Usage: benches/tls.sh [SECONDS [PART...]]
-#   SECONDS  for a row of throughput, default 10; a row of latency gets 2.5 times as long. All parts take 4.5 minutes then
+#   SECONDS  for a row of throughput, default 10; a row of latency gets 2.5 times as long. All parts take 5.5 minutes then
 #   PART     produce, fetch, handshakes or memory; default all
 # With TMPDIR=/dev/shm, the journal is in memory and no disk takes part.
 set -euo pipefail
@@ -18,7 +18,7 @@ fi
 # shellcheck source=benches/secured.sh
 source benches/secured.sh
 # The crowd's start counts in its short runs. This many are asked for, so that 2,000 a second are reached.
-handshake_rate=2100
+handshake_rate=2250
 # Low enough to leave most of CPU 1 to the clients' side of the handshakes.
 bystander_rate=1000
 backlog_bytes=1000000000
@@ -39,6 +39,7 @@ start() {
 load() {
     local to=("${tls[@]}")
     [[ $1 != plain ]] || to=("${plain[@]}")
+    [[ $1 != mock ]] || to=("${plain[@]}" --mock-tls)
     taskset -c 1 "$bin/hutong-load" "${@:2}" "${to[@]}" --json >"$data/result" || grep -q 'rate was not held' "$data/result"
 }
 produce() {
@@ -108,7 +109,7 @@ half() {
 }
 
 part_produce() {
-    local half_small half_large large=(--connections 4 --record-bytes 1024)
+    local control half_small half_large large=(--connections 4 --record-bytes 1024)
     start
     table plain tls "generator's CPU in %" "$seconds"
     row 'requests/s of 100 B' requests --connections 8 --in-flight 512
@@ -116,9 +117,12 @@ part_produce() {
     row 'requests/s of 16 KiB' requests "${large[@]}" --batch-records 16 --in-flight 64
     half_large=$(half)
     row 'requests/s of 64 KiB' requests "${large[@]}" --batch-records 64 --in-flight 16
-    table plain tls "generator's own delay, p99 in us" $((seconds * 5 / 2))
-    row "p99 in us at half load, $half_small/s of 100 B" p99 --duration 200ms --connections 8 --rate "$half_small"
-    row "p99 in us at half load, $half_large/s of 16 KiB" p99 --duration 200ms "${large[@]}" --batch-records 16 --rate "$half_large"
+    # With mock, the broker gets plain text from a generator that is as busy as with TLS. So the difference is what the shard adds.
+    for control in plain mock; do
+        table "$control" tls "generator's own delay, p99 in us" $((seconds * 5 / 2))
+        row "p99 in us at half load, $half_small/s of 100 B" p99 --duration 200ms --connections 8 --rate "$half_small"
+        row "p99 in us at half load, $half_large/s of 16 KiB" p99 --duration 200ms "${large[@]}" --batch-records 16 --rate "$half_large"
+    done
 }
 part_fetch() {
     table plain tls "generator's CPU in %" "$seconds"

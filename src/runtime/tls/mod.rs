@@ -4,7 +4,7 @@
 //! seals [`records`] with its [`keys`].
 //! [`NodeTls`] holds a node's certificates, and replaces them when their files change.
 
-mod aead;
+pub mod aead;
 mod certificates;
 pub mod client;
 mod control;

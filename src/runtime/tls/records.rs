@@ -13,7 +13,7 @@ pub(super) const HEADER_BYTES: usize = 5;
 /// With AES in TLS 1.2, a record begins with so many last bytes of its nonce (RFC 5288, 3).
 const SENT_NONCE_BYTES: usize = 8;
 /// The most plain text in a record.
-pub(super) const PLAIN_BYTES_MAX: usize = 16 << 10;
+pub const PLAIN_BYTES_MAX: usize = 16 << 10;
 /// The most that sealing adds to a plain text.
 pub(super) const SEALING_BYTES_MAX: usize = HEADER_BYTES + SENT_NONCE_BYTES + TAG_BYTES;
 /// The longest record, with its header (RFC 5246, 6.2.3).

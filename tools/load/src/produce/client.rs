@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::Pace;
+use super::mock_tls::MockTls;
 use super::requests::{Answer, Requests};
 use crate::e2e::{Journey, stamp};
 use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
@@ -34,6 +35,7 @@ pub struct Sending {
     pub quota: Option<AtomicI64>,
     /// The run whose consumers measure the records. Each record carries when it was due.
     pub journey: Option<Arc<Journey>>,
+    pub mock_tls: Option<MockTls>,
 }
 
 impl Sending {
@@ -135,6 +137,7 @@ impl Client for Producer {
         if ending || self.is_done() {
             return;
         }
+        let first = to.out().len();
         let mut left = sending.pace.left(self.due.len(), self.unanswered);
         while left > 0 && to.unsent() < UNSENT_BYTES_MAX {
             let Some((partition, batch)) =
@@ -168,6 +171,9 @@ impl Client for Producer {
                 Some(sent) if sent.due == due && sent.bytes == bytes => sent.count += 1,
                 _ => self.in_flight.push_back(Sent { due, bytes, count: 1 }),
             }
+        }
+        if let Some(tls) = &sending.mock_tls {
+            std::hint::black_box(tls.seal(&to.out()[first..]));
         }
     }
 
