@@ -146,7 +146,7 @@ part_handshakes() {
         echo "full handshakes/s, as fast as it goes: $rate, with $micros us of the broker's CPU each ($algorithms)"
         # If CPU 1 is too little for both generators, the handshakes also get what the shard leaves of CPU 0.
         cpus[$exchange]=1
-        ((rate * 5 >= handshake_rate * 6)) || cpus[$exchange]=0,1
+        ((rate >= handshake_rate * 2)) || cpus[$exchange]=0,1
     done
     # A young journal writes zeros, which would lengthen the tail of both sides.
     fill "$backlog_bytes" "${plain[@]}"
