@@ -1,7 +1,7 @@
 //! TLS for clients and between nodes. Only this folder names the types of rustls.
 //!
 //! [`client`] and [`server`] begin a [`negotiation`], which ends in a [`session`]. That opens and
-//! seals [`records`] with its [`keys`].
+//! seals [`records`] with its `keys`.
 //! [`NodeTls`] holds a node's certificates, and replaces them when their files change.
 
 pub mod aead;
