@@ -4,7 +4,10 @@ use rustls::{AlertDescription, ContentType, Error, HandshakeType, InvalidMessage
 
 use super::keys::{Keys, Secrets};
 use super::records::unexpected;
-use crate::limits::{TLS_MESSAGE_BYTES_MAX, TLS_RECORDS_WITHOUT_DATA_MAX};
+use crate::limits::{
+    TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_MESSAGE_BYTES_MAX,
+    TLS_RECORDS_WITHOUT_DATA_MAX,
+};
 
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
@@ -19,6 +22,9 @@ pub(super) struct Control {
     /// The first bytes of a message that goes on in the next record.
     message: Vec<u8>,
     records_without_data: u32,
+    /// What this read has brought so far.
+    messages: usize,
+    data_bytes: usize,
     /// Whether the other side has asked for a new key, which must come before any more data.
     pub(super) owes_key_update: bool,
     /// Whether the other side has said that it sends no more.
@@ -26,6 +32,11 @@ pub(super) struct Control {
 }
 
 impl Control {
+    /// Begins the records of one read, for which [`TLS_KEY_UPDATES_IN_A_READ_MAX`] holds.
+    pub(super) fn begin_read(&mut self) {
+        (self.messages, self.data_bytes) = (0, 0);
+    }
+
     /// Takes the next opened record. Returns whether it is data for the application.
     pub(super) fn take(
         &mut self,
@@ -39,6 +50,7 @@ impl Control {
         match kind {
             ContentType::ApplicationData if !plain.is_empty() => {
                 self.records_without_data = 0;
+                self.data_bytes += plain.len();
                 return Ok(true);
             }
             ContentType::ApplicationData => {}
@@ -79,6 +91,7 @@ impl Control {
                 return Err(InvalidMessage::HandshakePayloadTooLarge.into());
             }
             let Some((body, rest)) = rest.split_at_checked(bytes) else { break };
+            self.count_message()?;
             match (HandshakeType::from(kind), &mut keys.secrets) {
                 // The bytes behind it would have come under the old key.
                 (HandshakeType::KeyUpdate, _) if !rest.is_empty() => {
@@ -99,6 +112,15 @@ impl Control {
             left = rest;
         }
         self.message = left.to_vec();
+        Ok(())
+    }
+
+    fn count_message(&mut self) -> Result<(), Error> {
+        self.messages += 1;
+        let earned = self.data_bytes / TLS_DATA_BYTES_PER_KEY_MIN;
+        if self.messages > TLS_KEY_UPDATES_IN_A_READ_MAX + earned {
+            return Err(PeerMisbehaved::TooManyKeyUpdateRequests.into());
+        }
         Ok(())
     }
 }

@@ -8,13 +8,12 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
-use rustls::{ContentType, Error, NamedGroup, PeerMisbehaved};
+use rustls::{ContentType, Error, NamedGroup};
 
 use super::control::{Control, KEY_UPDATE, alert_for, goodbye};
 use super::keys::Keys;
 use super::mistakes::{explained, mistake};
 use super::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX, SEALING_BYTES_MAX, whole_record};
-use crate::limits::{TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX};
 
 /// The most bytes of records that one read receives.
 const RECEIVE_BYTES: usize = 4 << 20;
@@ -160,7 +159,8 @@ impl Session {
     /// Opens the whole records of `wire`, joins their data in `into`, and counts it in `filled`.
     /// Returns how many bytes the records had.
     fn open(&mut self, wire: &[u8], into: &mut [u8], filled: &mut usize) -> Result<usize, Error> {
-        let (mut used, mut updates) = (0, 0);
+        let mut used = 0;
+        self.control.begin_read();
         // Whatever follows the other side's last word doesn't count.
         while !self.control.has_ended
             && let Some(bytes) = whole_record(&wire[used..])?
@@ -169,10 +169,6 @@ impl Session {
             let (kind, plain) = self.keys.opener.open(&wire[used..used + bytes], room)?;
             if self.control.take(&mut self.keys, kind, &room[..plain])? {
                 *filled += plain;
-            }
-            updates += usize::from(kind == ContentType::Handshake);
-            if updates > TLS_KEY_UPDATES_IN_A_READ_MAX + *filled / TLS_DATA_BYTES_PER_KEY_MIN {
-                return Err(PeerMisbehaved::TooManyKeyUpdateRequests.into());
             }
             used += bytes;
         }
