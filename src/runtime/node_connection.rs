@@ -6,9 +6,9 @@
 //! well, because tools of release 0.1.0 send none.
 
 use std::fmt;
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 
@@ -21,6 +21,10 @@ use crate::shard::peers::hello::{Hello, hello_answer};
 use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::visit::{self, Visit};
 use crate::shard::peers::wire::Request;
+
+/// So much of an answer must arrive within a connection's patience. A backup over a slow link goes
+/// on, but single bytes can't keep a caller waiting for ever.
+const PROGRESS_BYTES: usize = 64 << 10;
 
 /// How a connection is made: as a node with its certificate, or as a client that logs in. The
 /// default is plain text without a login.
@@ -54,6 +58,7 @@ impl fmt::Debug for Dialer {
 pub struct NodeConnection {
     address: String,
     stream: ClientStream,
+    patience: Duration,
     outstanding: Outstanding<()>,
     /// What the node says about itself.
     pub hello: Hello,
@@ -61,7 +66,7 @@ pub struct NodeConnection {
 
 impl NodeConnection {
     /// Connects to a shard. The node must belong to the cluster with this id, unless the id is
-    /// empty. Each question fails if the answer takes longer than `patience`.
+    /// empty. A question fails if its answer, or 64 KiB of a long one, takes more than `patience`.
     ///
     /// # Errors
     /// A message that names the address.
@@ -115,10 +120,9 @@ impl NodeConnection {
     ) -> Result<std::result::Result<NodeConnection, Refusal>> {
         let address = format!("{host}:{port}");
         let stream = dialer.0(host, port, patience)?;
-        stream.socket().set_read_timeout(Some(patience))?;
         stream.socket().set_write_timeout(Some(patience))?;
-        let outstanding = Outstanding::new(1);
-        let mut connection = NodeConnection { address, stream, outstanding, hello: own.clone() };
+        let (outstanding, hello) = (Outstanding::new(1), own.clone());
+        let mut connection = NodeConnection { address, stream, patience, outstanding, hello };
         let answer = match connection.ask(&Request::Hello(own)) {
             Err(error) if is_tls_mistake(&error) => return Err(error),
             answer => answer.with_context(|| {
@@ -165,7 +169,7 @@ impl NodeConnection {
         let lost = || format!("lost the connection to {address}");
         self.stream.send(&frame).with_context(lost)?;
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).with_context(lost)?;
+        self.stream.read_until(&mut length, Instant::now() + self.patience).with_context(lost)?;
         if is_tls_record(&length) {
             let why = "it expects TLS: give a command --ssl-ca, and a node --peer-certificate";
             return Err(mistake(why)).with_context(lost);
@@ -176,7 +180,9 @@ impl NodeConnection {
         }
         let mut received = length.to_vec();
         received.resize(length.len() + bytes, 0);
-        self.stream.read_exact(&mut received[length.len()..]).with_context(lost)?;
+        for part in received[length.len()..].chunks_mut(PROGRESS_BYTES) {
+            self.stream.read_until(part, Instant::now() + self.patience).with_context(lost)?;
+        }
         let nonsense = || format!("{address} says nonsense");
         let answer = Frames::new(&received, FRAME_BYTES_MAX).cut().with_context(nonsense)?;
         let answer = answer.filter(|frame| frame.kind == Kind::Answer).with_context(nonsense)?;
@@ -194,4 +200,30 @@ fn is_timeout(error: &anyhow::Error) -> bool {
     let cause = error.root_cause().downcast_ref::<std::io::Error>();
     // The kind of error for a read that takes too long depends on the system.
     cause.is_some_and(|it| matches!(it.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_that_comes_byte_by_byte_times_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = ("127.0.0.1", listener.local_addr().unwrap().port());
+        let node = thread::spawn(move || {
+            let mut socket = listener.accept()?.0;
+            socket.write_all(&2000_u32.to_be_bytes())?;
+            (0..2000).try_for_each(|_| {
+                thread::sleep(Duration::from_millis(5));
+                socket.write_all(&[0])
+            })
+        });
+        let error = NodeConnection::open(at, "", Duration::from_millis(500)).err().unwrap();
+        assert!(is_timeout(&error), "{error:#}");
+        assert!(node.join().unwrap().is_err(), "the whole answer was awaited");
+    }
 }
