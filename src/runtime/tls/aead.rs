@@ -1,13 +1,15 @@
 //! AES-GCM and ChaCha20-Poly1305 from one buffer into another, by the library that is faster here.
 
-use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, Algorithm, LessSafeKey, Nonce, UnboundKey};
+#[cfg(target_arch = "x86_64")]
+use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM};
+use aws_lc_rs::aead::{Aad, Algorithm, LessSafeKey, Nonce, UnboundKey};
 use rustls::crypto::cipher::NONCE_LEN;
 
 /// The length of the tag that authenticates a text, with all algorithms.
-pub const TAG_BYTES: usize = 16;
+pub(super) const TAG_BYTES: usize = 16;
 
 /// A key. Its caller must never seal two texts with one nonce.
-pub enum Aead {
+pub(super) enum Aead {
     AwsLc(LessSafeKey),
     /// It only works in place, so each text is copied first.
     #[cfg(target_arch = "x86_64")]
@@ -29,11 +31,6 @@ impl Aead {
         Aead::of_aws_lc(algorithm, key)
     }
 
-    /// A key of the cipher that a node prefers.
-    pub fn aes_128_gcm(key: &[u8; 16]) -> Aead {
-        Aead::new(&AES_128_GCM, key).expect("the key has the right length")
-    }
-
     fn of_aws_lc(algorithm: &'static Algorithm, key: &[u8]) -> Option<Aead> {
         Some(Aead::AwsLc(LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?)))
     }
@@ -49,7 +46,7 @@ impl Aead {
 
     /// Appends the encrypted `plain` and `trailer` to `to`, and then the tag. After a failure,
     /// whatever was appended must not be sent.
-    pub fn seal(
+    pub(super) fn seal(
         &self,
         nonce: [u8; NONCE_LEN],
         aad: &[u8],

@@ -136,9 +136,6 @@ pub fn is_tls_record(first: &[u8]) -> bool {
 }
 
 /// A connection in plain text or with TLS.
-///
-/// After the handshake, the socket may be made non-blocking. Then `flush` must be called while
-/// [`ClientStream::wants_write`], and a read that has filled its buffer may have more to give.
 #[derive(Debug)]
 pub struct ClientStream {
     socket: TcpStream,
@@ -249,11 +246,6 @@ impl ClientStream {
     pub fn send(&mut self, request: &[u8]) -> io::Result<()> {
         self.write_all(request)?;
         self.flush()
-    }
-
-    /// Whether written bytes wait for room in the socket.
-    pub fn wants_write(&self) -> bool {
-        self.session.as_ref().is_some_and(Session::wants_write)
     }
 }
 

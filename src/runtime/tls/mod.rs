@@ -4,7 +4,7 @@
 //! seals [`records`] with its `keys`.
 //! [`NodeTls`] holds a node's certificates, and replaces them when their files change.
 
-pub mod aead;
+mod aead;
 mod certificates;
 pub mod client;
 mod control;

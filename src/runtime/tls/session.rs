@@ -79,9 +79,9 @@ impl Session {
         Some(format!("{:?} with {:?}", self.keys.suite.suite(), self.agreed.key_exchange?))
     }
 
-    /// Whether sealed bytes wait for [`Session::send`].
-    pub fn wants_write(&self) -> bool {
-        self.sent < self.sealed.len()
+    /// How many sealed bytes wait for [`Session::send`].
+    pub fn unsent(&self) -> usize {
+        self.sealed.len() - self.sent
     }
 
     /// Reads plain text, and calls `receive` until there is some. Zero bytes mean the end. Many
@@ -232,7 +232,7 @@ impl Session {
 
     /// Writes all sealed bytes. After an error, the rest of them still wait.
     pub fn send(&mut self, to: &mut dyn Write) -> io::Result<()> {
-        while self.wants_write() {
+        while self.unsent() > 0 {
             match to.write(&self.sealed[self.sent..])? {
                 0 => return Err(ErrorKind::WriteZero.into()),
                 sent => self.sent += sent,

@@ -168,11 +168,6 @@ pub struct ProduceArgs {
     #[arg(long, value_enum, default_value_t = Codec::None)]
     pub compression: Codec,
 
-    /// Encrypt each request as TLS would, and throw the result away: in plain text, the generator
-    /// is then as busy as with TLS
-    #[arg(long)]
-    pub mock_tls: bool,
-
     #[command(flatten)]
     pub login: LoginArgs,
 }

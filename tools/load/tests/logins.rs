@@ -84,12 +84,16 @@ fn large_batches_come_back_whole_and_idle_connections_are_held() {
          ssl.truststore.type=PEM\nssl.truststore.location=ca.crt\n",
     );
     let login = "--command-config client.properties";
-    // More is in flight than a socket takes, so records are sent in parts.
-    let produce = "produce --record-bytes 900000 --in-flight 16 --warmup 0s --duration 500ms";
-    let sent = secured.result(produce, login);
-    let read = secured.result("consume --until-end --check-crc", login);
-    assert_eq!(read["consumed"]["bytes"], sent["produced"]["bytes"]);
-    assert_eq!([&sent["errors"], &read["errors"]], [&serde_json::json!({}); 2]);
+    // More is in flight than a socket takes, so records are sent in parts. The smaller batches
+    // fill one record of TLS, and share another with the next request.
+    for (bytes, in_flight) in [(900_000, 16), (17_000, 1000)] {
+        let shape = format!("--topic t{bytes} --record-bytes {bytes} --in-flight {in_flight}");
+        let sent = secured.result(&format!("produce {shape} --warmup 0s --duration 500ms"), login);
+        let consume = format!("consume --topic t{bytes} --until-end --check-crc");
+        let read = secured.result(&consume, login);
+        assert_eq!(read["consumed"]["bytes"], sent["produced"]["bytes"]);
+        assert_eq!([&sent["errors"], &read["errors"]], [&serde_json::json!({}); 2]);
+    }
 
     let pid = secured.broker.child.id();
     let idle = secured.result(&format!("handshakes --hold 20 --duration 1ms --pid {pid}"), login);

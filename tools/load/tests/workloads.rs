@@ -38,16 +38,6 @@ fn produce_tells_what_it_did_and_keeps_a_log() {
 }
 
 #[test]
-fn with_mock_tls_the_requests_still_go_in_plain_text() {
-    let sink = Server::sink(&[]);
-    let args = [&["produce", "--brokers", &sink.address, "--mock-tls", "--json"][..], &SHORT];
-    let result = json(&load(&args.concat()));
-    assert!(result["produced"]["requests"].as_u64().unwrap() > 0, "{result:#}");
-    assert_eq!(result["errors"].to_string(), "{}");
-    assert_eq!(result["settings"]["mock_tls"], true);
-}
-
-#[test]
 fn consume_reads_each_record_once_and_ends_at_the_end() {
     let sink = Server::sink(&["--records", "70001", "--partitions", "5"]);
     for (connections, threads) in [("1", "1"), ("3", "2"), ("7", "3")] {

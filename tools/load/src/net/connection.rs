@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
 
 use hutong::limits::FRAME_BYTES_MAX;
-use hutong::runtime::tls::records::RECORD_BYTES_MAX;
+use hutong::runtime::tls::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX};
 use hutong::runtime::tls::session::Session;
 
 use super::renewal::Renewal;
@@ -28,6 +28,9 @@ pub struct Connection {
     /// How many bytes of `out` may be sent. They are whole frames. The rest may have to wait for a
     /// new login.
     released: usize,
+    /// Whether the socket had no room for all of the last flush. Nothing more is sealed then,
+    /// because a session only frees its records when all have left.
+    is_blocked: bool,
     input: Vec<u8>,
     /// How many bytes of `input` are filled.
     filled: usize,
@@ -52,6 +55,7 @@ impl Connection {
             out: Vec::new(),
             sent: 0,
             released: 0,
+            is_blocked: false,
             input: Vec::new(),
             filled: 0,
         })
@@ -67,9 +71,26 @@ impl Connection {
         &mut self.out
     }
 
+    /// Appends bytes to the requests. With TLS, whole records of them are encrypted where they are.
+    /// So the generator goes over a large batch once, as it does to copy it in plain text.
+    pub fn put(&mut self, mut bytes: &[u8]) {
+        // A new login may have to come before these bytes.
+        if let (Some(tls), None, false) = (&mut self.tls, &self.renewal, self.is_blocked) {
+            while bytes.len() >= PLAIN_BYTES_MAX {
+                let earlier = &self.out[self.sent..];
+                let pieces = [IoSlice::new(earlier), IoSlice::new(&bytes[..PLAIN_BYTES_MAX])];
+                // A session that fails is closed, which the next flush reports.
+                let Ok(taken) = tls.write(&pieces) else { break };
+                self.sent += taken.min(earlier.len());
+                bytes = &bytes[taken.saturating_sub(earlier.len())..];
+            }
+        }
+        self.out.extend_from_slice(bytes);
+    }
+
     /// How many bytes wait to be sent.
     pub fn unsent(&self) -> usize {
-        self.out.len() - self.sent
+        self.out.len() - self.sent + self.tls.as_ref().map_or(0, |tls| tls.unsent())
     }
 
     /// Sends as much as the kernel accepts. Returns true if nothing waits for room in the socket.
@@ -86,6 +107,7 @@ impl Connection {
                 Err(error) => return Err(error),
             }
         };
+        self.is_blocked = !is_done;
         self.move_up();
         Ok(is_done)
     }
@@ -112,8 +134,9 @@ impl Connection {
     /// Writes until the kernel has all released bytes.
     fn write_released(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
-            // Nothing is sealed while the socket is full, so that `unsent` holds back new requests.
-            tls.send(&mut self.stream)?;
+            if self.is_blocked {
+                tls.send(&mut self.stream)?;
+            }
             // As in plain text, all requests go with one system call.
             while self.sent < self.released {
                 self.sent += tls.write(&[IoSlice::new(&self.out[self.sent..self.released])])?;

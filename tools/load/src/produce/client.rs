@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::Pace;
-use super::mock_tls::MockTls;
 use super::requests::{Answer, Requests};
 use crate::e2e::{Journey, stamp};
 use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
@@ -35,7 +34,6 @@ pub struct Sending {
     pub quota: Option<AtomicI64>,
     /// The run whose consumers measure the records. Each record carries when it was due.
     pub journey: Option<Arc<Journey>>,
-    pub mock_tls: Option<MockTls>,
 }
 
 impl Sending {
@@ -137,7 +135,6 @@ impl Client for Producer {
         if ending || self.is_done() {
             return;
         }
-        let first = to.out().len();
         let mut left = sending.pace.left(self.due.len(), self.unanswered);
         while left > 0 && to.unsent() < UNSENT_BYTES_MAX {
             let Some((partition, batch)) =
@@ -148,11 +145,14 @@ impl Client for Producer {
             };
             let due = self.due.pop_front().unwrap_or(now);
             let correlation = self.next_correlation;
-            sending.requests.put(to.out(), correlation, partition as i32, batch);
+            sending.requests.put_head(to.out(), correlation, partition as i32, batch.len());
             if let Some(journey) = &sending.journey {
-                let at = to.out().len() - batch.len();
+                let at = to.out().len();
+                to.out().extend_from_slice(batch);
                 stamp(&mut to.out()[at..], journey.run, due);
                 journey.sent(sending.batch_records);
+            } else {
+                to.put(batch);
             }
             if let Some(quota) = &sending.quota
                 && quota.fetch_sub(batch.len() as i64, Ordering::Relaxed) <= batch.len() as i64
@@ -171,9 +171,6 @@ impl Client for Producer {
                 Some(sent) if sent.due == due && sent.bytes == bytes => sent.count += 1,
                 _ => self.in_flight.push_back(Sent { due, bytes, count: 1 }),
             }
-        }
-        if let Some(tls) = &sending.mock_tls {
-            std::hint::black_box(tls.seal(&to.out()[first..]));
         }
     }
 

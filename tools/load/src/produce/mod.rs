@@ -2,7 +2,6 @@
 //! take.
 
 mod client;
-mod mock_tls;
 pub mod requests;
 
 use std::sync::Arc;
@@ -15,7 +14,6 @@ use crate::routes::{Routes, Share, prepare};
 use crate::run::{Place, Rate, Setup, run};
 use crate::worker::Job;
 pub use client::{Producer, STALE_ROUTES, Sending, UNSENT_BYTES_MAX};
-use mock_tls::MockTls;
 use requests::Requests;
 
 /// How many requests are in flight by default, to send as fast as possible.
@@ -55,8 +53,7 @@ pub fn produce(args: &ProduceArgs) -> anyhow::Result<Summary> {
         Some(_) => Pace::Open,
         None => Pace::Closed { in_flight: args.send.in_flight.unwrap_or(IN_FLIGHT) },
     };
-    let sending = sending(&args.send, &wish.name, pace, args.compression, &routes)?;
-    let sending = Arc::new(Sending { mock_tls: args.mock_tls.then(MockTls::default), ..sending });
+    let sending = Arc::new(sending(&args.send, &wish.name, pace, args.compression, &routes)?);
     let jobs = (0..clients).map(|client| Job {
         client: Box::new(Producer::new(client, sending.clone())),
         topic: 0,
@@ -105,7 +102,6 @@ pub fn sending(
         pool: Pool::new(&shape, routes.partitions(), args.seed)?,
         quota: None,
         journey: None,
-        mock_tls: None,
     })
 }
 
@@ -128,7 +124,6 @@ fn describe(args: &ProduceArgs, routes: &Routes, clients: usize, threads: usize)
     };
     let mut settings = args.send.settings();
     settings["compression"] = format!("{:?}", args.compression).to_lowercase().into();
-    settings["mock_tls"] = args.mock_tls.into();
     Description {
         workload: "produce",
         brokers: args.target.place.bootstrap.brokers.iter().map(ToString::to_string).collect(),

@@ -55,18 +55,17 @@ impl Requests {
         Requests { head, partition_at, topic_bytes: topic.len() }
     }
 
-    /// Appends a request.
-    pub fn put(&self, out: &mut Vec<u8>, correlation_id: i32, partition: i32, batch: &[u8]) {
+    /// Appends a request up to its batch, which has so many `bytes` and must follow.
+    pub fn put_head(&self, out: &mut Vec<u8>, correlation_id: i32, partition: i32, bytes: usize) {
         let at = out.len();
         out.extend_from_slice(&self.head);
         let head = &mut out[at..];
-        let length = (self.head.len() - 4 + batch.len()) as i32;
+        let length = (self.head.len() - 4 + bytes) as i32;
         head[..4].copy_from_slice(&length.to_be_bytes());
         head[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&correlation_id.to_be_bytes());
         let numbers = &mut head[self.partition_at..];
         numbers[..4].copy_from_slice(&partition.to_be_bytes());
-        numbers[4..8].copy_from_slice(&(batch.len() as i32).to_be_bytes());
-        out.extend_from_slice(batch);
+        numbers[4..8].copy_from_slice(&(bytes as i32).to_be_bytes());
     }
 
     /// Reads a response (a frame without its length prefix).

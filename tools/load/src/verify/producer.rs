@@ -175,7 +175,9 @@ impl Producer {
             let bytes = self.plan.record_bytes;
             let batch = batch(stamp, to_send.count, bytes, now_ms(), to_send.producer);
             self.correlation_id = self.correlation_id.wrapping_add(1);
-            self.requests.put(connection.out(), self.correlation_id, partition as i32, &batch);
+            let out = connection.out();
+            self.requests.put_head(out, self.correlation_id, partition as i32, batch.len());
+            connection.put(&batch);
             if self.plan.acks == 0 {
                 outbox.ended(to_send.first, Ending::Unasked, now);
                 self.progress.count(0, u64::from(to_send.count));
