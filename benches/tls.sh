@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
 # What TLS costs. One shard on CPU 0 has a listener with TLS and one without, and gets its load from CPU 1. Each row is measured in pairs
-# of short slices, whose order alternates. So a stall of the disk spoils a few pairs, and not the row. A row shows the medians of both
+# of short slices, in random order. So a stall of the disk spoils a few pairs, and not the row. A row shows the medians of both
 # sides, the median ratio of the pairs, and the range that holds the true median with a confidence of 90 % (from 5 pairs on).
 # Usage: benches/tls.sh [SECONDS [PART...]]
 #   SECONDS  for a row of throughput, default 10; a row of latency gets 2.5 times as long. All parts take 5.5 minutes then
-#   PART     produce, fetch, handshakes or memory; default all
+#   PART     produce, latency, fetch, handshakes or memory; default all
 # With TMPDIR=/dev/shm, the journal is in memory and no disk takes part.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 seconds=${1:-10}
 parts=${*:2}
-parts=${parts:-produce fetch handshakes memory}
-if [[ ! "$seconds $parts" =~ ^[1-9][0-9]*(\ (produce|fetch|handshakes|memory))+$ ]]; then
-    echo "usage: benches/tls.sh [SECONDS [produce|fetch|handshakes|memory]...]" >&2
+parts=${parts:-produce latency fetch handshakes memory}
+if [[ ! "$seconds $parts" =~ ^[1-9][0-9]*(\ (produce|latency|fetch|handshakes|memory))+$ ]]; then
+    echo "usage: benches/tls.sh [SECONDS [produce|latency|fetch|handshakes|memory]...]" >&2
     exit 2
 fi
 # shellcheck source=benches/secured.sh
@@ -22,6 +22,13 @@ handshake_rate=2250
 # Low enough to leave most of CPU 1 to the clients' side of the handshakes.
 bystander_rate=1000
 backlog_bytes=1000000000
+# The shapes of requests, and how many each connection has in flight at full load.
+declare -A shapes=(
+    ['100 B']='--connections 8'
+    ['16 KiB']='--connections 4 --record-bytes 1024 --batch-records 16'
+    ['64 KiB']='--connections 4 --record-bytes 1024 --batch-records 64'
+)
+declare -A in_flight=(['100 B']=512 ['16 KiB']=64 ['64 KiB']=16)
 ulimit -n "$(ulimit -H -n)"
 idle=$(($(ulimit -n) > 5200 ? 5000 : $(ulimit -n) - 200))
 
@@ -38,8 +45,7 @@ start() {
 # load SIDE ARGUMENT...: runs hutong-load, and leaves its result in $data/result. A rate that was not held is told, and is a result.
 load() {
     local to=("${tls[@]}")
-    [[ $1 != plain ]] || to=("${plain[@]}")
-    [[ $1 != mock ]] || to=("${plain[@]}" --mock-tls)
+    [[ $1 != plain* ]] || to=("${plain[@]}")
     taskset -c 1 "$bin/hutong-load" "${@:2}" "${to[@]}" --json >"$data/result" || grep -q 'rate was not held' "$data/result"
 }
 produce() {
@@ -49,12 +55,30 @@ produce() {
 
 # The measurements. Each takes a side and options, and prints its figure and the generator's own part in it.
 requests() {
-    produce "$@" --duration 500ms
+    local shape
+    read -ra shape <<<"${shapes[$2]}"
+    produce "$1" "${shape[@]}" --in-flight "${in_flight[$2]}" --duration 500ms
     number 'it["produced"]["requests_per_second"], it["generator_cpu"] * 100' <"$data/result"
 }
 p99() {
     produce "$@"
     number 'it["latency"]["produce"]["p99_ns"] / 1e3, it["generator_lag"]["p99_ns"] / 1e3' <"$data/result"
+}
+# Each side gets half of its own highest rate, but plain-as-tls gets that of TLS. The highest rate changes with a shared machine's other
+# work. So it is the median of the last three measurements, of which one is made before every sixth pair.
+half_loaded() {
+    local shape
+    read -ra shape <<<"${shapes[$2]}"
+    ((pair % 6 != 0 || turn != 0)) || find_halves "$2"
+    p99 "$1" "${shape[@]}" --rate "$(tail -n 1 "$data/half.${1#plain-as-}")" --duration 200ms
+}
+find_halves() {
+    local side
+    for side in $(shuf -e plain tls); do
+        requests "$side" "$1" >>"$data/full.$side"
+        tail -n 3 "$data/full.$side" >"$data/recent"
+        median recent | number 'round(it / 2)' >>"$data/half.$side"
+    done
 }
 fetched() {
     load "$1" consume --until-end --connections 4
@@ -90,38 +114,51 @@ table() {
     row_seconds=$4
     printf '\n%-52s %9s %9s | %-30s | %s\n' '' "$1" "$2" "$2 to $1" "$3"
 }
-# row TITLE MEASUREMENT OPTION...
-row() {
-    local pair turn side one=${sides[0]}.runs other=${sides[1]}.runs end=$((SECONDS + row_seconds))
-    rm -f "$data/$one" "$data/$other"
+# measure MEASUREMENT OPTION...: for each side in turn, until the row's time is up. The measurement sees $pair and $turn.
+measure() {
+    local pair turn side end=$((SECONDS + row_seconds))
+    rm -f "$data"/*.runs
     for ((pair = 0; pair == 0 || SECONDS < end; pair++)); do
-        for turn in 0 1; do
-            side=${sides[(pair + turn) % 2]}
-            "$2" "$side" "${@:3}" >>"$data/$side.runs"
+        turn=0
+        for side in $(shuf -e "${sides[@]}"); do
+            "$1" "$side" "${@:2}" >>"$data/$side.runs"
+            turn=$((turn + 1))
         done
     done
+}
+# show TITLE ONE OTHER: compares two sides of what was measured last.
+show() {
+    local one=$2.runs other=$3.runs
     printf '%-52s %9.0f %9.0f | %-30s | %6.0f %6.0f\n' "$1" "$(median "$one")" "$(median "$other")" \
         "$(paste "$data/$one" "$data/$other" | ratio)" "$(median "$one" 2)" "$(median "$other" 2)"
 }
-# Half of what TLS reached in the last row. Both sides get this rate.
-half() {
-    median tls.runs | number 'round(it / 2)'
+# row TITLE MEASUREMENT OPTION...
+row() {
+    measure "${@:2}"
+    show "$1" "${sides[@]}"
 }
 
 part_produce() {
-    local control half_small half_large large=(--connections 4 --record-bytes 1024)
+    local size
     start
     table plain tls "generator's CPU in %" "$seconds"
-    row 'requests/s of 100 B' requests --connections 8 --in-flight 512
-    half_small=$(half)
-    row 'requests/s of 16 KiB' requests "${large[@]}" --batch-records 16 --in-flight 64
-    half_large=$(half)
-    row 'requests/s of 64 KiB' requests "${large[@]}" --batch-records 64 --in-flight 16
-    # With mock, the broker gets plain text from a generator that is as busy as with TLS. So the difference is what the shard adds.
-    for control in plain mock; do
-        table "$control" tls "generator's own delay, p99 in us" $((seconds * 5 / 2))
-        row "p99 in us at half load, $half_small/s of 100 B" p99 --duration 200ms --connections 8 --rate "$half_small"
-        row "p99 in us at half load, $half_large/s of 16 KiB" p99 --duration 200ms "${large[@]}" --batch-records 16 --rate "$half_large"
+    for size in '100 B' '16 KiB' '64 KiB'; do
+        row "requests/s of $size" requests "$size"
+    done
+}
+part_latency() {
+    local size
+    start
+    table plain tls "generator's own delay, p99 in us" $((seconds * 5 / 2))
+    sides+=(plain-as-tls)
+    for size in '100 B' '16 KiB'; do
+        rm -f "$data"/full.* "$data"/half.*
+        find_halves "$size"
+        find_halves "$size"
+        measure half_loaded "$size"
+        show "p99 in us of $size, each at its own half load" plain tls
+        show "p99 in us of $size, both at the half load of TLS" plain-as-tls tls
+        printf '%-52s %9.0f %9.0f\n' '  half load in requests/s' "$(median half.plain)" "$(median half.tls)"
     done
 }
 part_fetch() {
