@@ -18,11 +18,11 @@ use crate::config::peers::Peer;
 use crate::model::ids::{GroupId, NodeId, ShardId};
 use crate::runtime::journal_client::JournalClient;
 use crate::runtime::node_connection::NodeConnection;
-use crate::shard::peers::visit::{Change, Visit};
+use crate::shard::peers::visit::{Change, NO_MAJORITY, Visit};
 
 /// The pause between two checks of the progress, and before a change is repeated.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How often a change is repeated if others overtake it.
+/// How often a change is repeated if others overtake it, or an election is under way.
 const REPEATS_MAX: usize = 10;
 
 /// How long to wait for the effects of a change.
@@ -308,19 +308,10 @@ impl Cluster<'_> {
             .map_err(|error| self.login.explain(at, error))
     }
 
-    /// Makes a change. Nodes change the layout, too, when they first meet each other. A change that
-    /// was overtaken like that has had no effect, and a node checks it anew when it is repeated.
+    /// Makes a change.
     fn change(&self, change: Change) -> anyhow::Result<()> {
         let question = Visit::Change(change);
-        for _ in 0..REPEATS_MAX {
-            match self.ask(&question) {
-                Err(error) if error.to_string().contains("changed by somebody else") => {
-                    std::thread::sleep(PAUSE);
-                }
-                answer => return answer,
-            }
-        }
-        self.ask(&question)
+        repeated(PAUSE, || self.ask(&question))
     }
 
     /// Sends the question to the first node that answers.
@@ -369,6 +360,23 @@ impl Cluster<'_> {
     }
 }
 
+/// Asks again after a refusal that may pass in a moment. Such a change has had no effect, and a
+/// node checks it anew.
+fn repeated(pause: Duration, mut ask: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    // Nodes change the layout, too, when they first meet each other. And a node can't tell an
+    // election from a lost majority before the election is over.
+    let passing = ["changed by somebody else", NO_MAJORITY];
+    for _ in 0..REPEATS_MAX {
+        match ask() {
+            Err(error) if passing.iter().any(|it| error.to_string().contains(it)) => {
+                std::thread::sleep(pause);
+            }
+            answer => return answer,
+        }
+    }
+    ask()
+}
+
 /// Whether TLS or the login has failed.
 fn is_refusal(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(ClientError::is_refusal)
@@ -381,4 +389,26 @@ fn leaderless(found: &Found) -> Vec<i32> {
 
 fn leaders(found: &Found) -> impl Iterator<Item = &Led> {
     found.groups.iter().filter_map(|group| group.led.as_ref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The outcome and the number of questions, if a node first refuses so many times.
+    fn after(refusals: usize, why: &str) -> (Result<(), String>, usize) {
+        let mut asked = 0;
+        let outcome = repeated(Duration::ZERO, || {
+            asked += 1;
+            if asked > refusals { Ok(()) } else { bail!("{why}") }
+        });
+        (outcome.map_err(|error| error.to_string()), asked)
+    }
+
+    #[test]
+    fn a_change_waits_for_an_election_but_not_for_a_lost_majority() {
+        assert_eq!(after(3, NO_MAJORITY), (Ok(()), 4));
+        assert_eq!(after(1000, NO_MAJORITY), (Err(NO_MAJORITY.into()), REPEATS_MAX + 1));
+        assert_eq!(after(1, "there is no node 9"), (Err("there is no node 9".into()), 1));
+    }
 }

@@ -22,6 +22,10 @@ use crate::shard::peers::wire::{self, NotUnderstood, PROTOCOL_VERSION, PeerField
 /// would be Produce version 0, as a hello would.
 pub const MAGIC: &[u8; 8] = b"HUTONG\x7f\xfe";
 
+/// The refusal of a change while a node hears no controller. Commands know it by these words.
+pub const NO_MAJORITY: &str = "the cluster can't be changed now: the nodes that run are no \
+    majority of it. Nothing was changed; 'hutong cluster status' tells which nodes are missing";
+
 const JOIN: u8 = 1;
 const ADD: u8 = 2;
 const REMOVE: u8 = 3;

@@ -10,7 +10,7 @@ use crate::security::names::PeerSecurity;
 use crate::shard::Shard;
 use crate::shard::boundary::tickets::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
-use crate::shard::peers::visit::{self, Change, Formation, Joining, Visit};
+use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 
 impl<P: Page> Shard<P> {
@@ -38,11 +38,7 @@ impl<P: Page> Shard<P> {
             Visit::Change(_) if !self.control.has_catalog() => Some(Err(self.starting())),
             // Without a majority, the change would be made whenever one is back, and nobody would
             // be told.
-            Visit::Change(_) if !self.can_decide() => Some(Err(
-                "the cluster can't be changed now: the nodes that run are no majority of it. \
-                 Nothing was changed; 'hutong cluster status' tells which nodes are missing"
-                    .into(),
-            )),
+            Visit::Change(_) if !self.can_decide() => Some(Err(NO_MAJORITY.into())),
             Visit::Change(Change::Add { .. })
                 if self.control.catalog.access().authorizer
                     && self.config.access.peers != PeerSecurity::Required =>
