@@ -22,8 +22,9 @@ pub(super) struct Control {
     /// The first bytes of a message that goes on in the next record.
     message: Vec<u8>,
     records_without_data: u32,
-    /// What this read has brought so far.
+    /// How many key updates and tickets the current read has brought.
     messages: usize,
+    /// How many bytes of data the current read has brought.
     data_bytes: usize,
     /// Whether the other side has asked for a new key, which must come before any more data.
     pub(super) owes_key_update: bool,
