@@ -12,7 +12,7 @@ use std::fmt;
 pub const NAME: &str = env!("HUTONG_RELEASE");
 
 /// The newest version of the peer protocol that this program speaks.
-pub const PEER_PROTOCOL: u16 = 8;
+pub const PEER_PROTOCOL: u16 = 9;
 
 /// The oldest version that it still speaks. Nodes of this version know no other, and close
 /// connections that name one.
@@ -26,13 +26,14 @@ impl Level {
     /// The level of clusters whose nodes don't know levels.
     pub const FIRST: Level = Level(1);
     /// The newest level that this program supports.
-    pub const NEWEST: Level = Level(2);
+    pub const NEWEST: Level = Level(3);
 
     /// The first release that supports the level.
     pub fn release(self) -> &'static str {
         match self.0 {
             0 | 1 => "0.1.0",
             2 => "0.2.0",
+            3 => "0.3.0",
             _ => "a later one than this",
         }
     }
