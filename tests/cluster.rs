@@ -22,6 +22,8 @@ mod levels;
 mod membership;
 #[path = "cluster/older_copies.rs"]
 mod older_copies;
+#[path = "cluster/readiness.rs"]
+mod readiness;
 #[path = "cluster/releases.rs"]
 mod releases;
 #[path = "cluster/rig/mod.rs"]

@@ -30,6 +30,7 @@ mod record_search;
 mod records;
 mod request_schemas;
 pub mod response_errors;
+pub mod snapshot_progress;
 pub mod topic_id_requests;
 pub mod unpack;
 mod wire;

@@ -183,6 +183,27 @@ fn a_member_is_brought_up_although_no_journal_has_one_of_its_next_entries() {
 }
 
 #[test]
+fn the_leader_tells_how_far_a_snapshot_is_with_its_settled_records() {
+    let mut cluster = cluster(3, &[]);
+    cluster.kill(0);
+    cluster.run_ms(2000);
+    fill(&mut cluster, 200);
+    cluster.run_ms(15_000);
+    assert_eq!(cluster.snapshot_progress(0), None);
+    let leader = cluster.leader();
+    cluster.slow_reads(leader, 20);
+    cluster.restart(0);
+    let mut told: Vec<_> = (0..1000).filter_map(|_| cluster.snapshot_progress(0)).collect();
+    told.dedup();
+    assert!(told.len() > 2 && told.is_sorted_by_key(|it| it.bytes), "{told:?}");
+    let (first, last) = (told[0], told[told.len() - 1]);
+    assert!(first.bytes == 0 && first.bytes_max > 200_000, "{told:?}");
+    assert!((200_000..=last.bytes_max).contains(&last.bytes), "{told:?}");
+    assert!(!cluster.is_marked(0));
+    assert_eq!(cluster.snapshot_progress(0), None);
+}
+
+#[test]
 fn a_tombstone_stays_while_a_member_is_away() {
     let mut cluster = cluster(3, COMPACTED);
     put(&mut cluster, "deleted", true);

@@ -4,7 +4,9 @@ use hutong::kafka::record_batch::Producer;
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
 use hutong::shard::repair::at_start::Mended;
+use hutong::shard::report::readiness::Uncounted;
 
+use crate::readiness::{assert_stays, is_ready, uncounted};
 use crate::rig::Cluster;
 use crate::rig::clients::Outcome;
 
@@ -95,6 +97,19 @@ fn assert_brought_up(cluster: &mut Cluster) {
     assert_eq!(cluster.produce(0, "meanwhile", -1), Outcome::At(0));
     cluster.run_ms(300);
     cluster.assert_tails_agree();
+}
+
+#[test]
+fn a_node_is_not_ready_before_it_has_its_snapshot() {
+    let mut cluster = cluster(3);
+    while_one_is_away(&mut cluster, 3);
+    cluster.stall_disk(0, true);
+    cluster.restart(0);
+    assert_stays(&mut cluster, &[0], false, 6000);
+    assert_eq!(uncounted(&cluster, 0), [(0, Uncounted::Filling)]);
+    cluster.stall_disk(0, false);
+    cluster.run_ms(3000);
+    assert!(is_ready(&cluster, 0));
 }
 
 #[test]

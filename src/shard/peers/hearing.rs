@@ -33,7 +33,7 @@ pub enum PeerEvent {
     /// A member has received a Raft message, and holds all entries up to `index` in memory. The
     /// index is 0 if the member doesn't say.
     Received { from: NodeId, group: GroupId, term: Term, index: LogIndex },
-    /// A leader asks how far a group's journal reaches on this node.
+    /// Another member asks how far a group's journal reaches on this node.
     Where { group: GroupId, reply: ReplyTo },
     /// A member of a group that this node leads can't write to its disk now.
     Unfit { node: NodeId, group: GroupId, is_full: bool },
@@ -71,7 +71,7 @@ pub enum PeerEvent {
     /// if the other node doesn't have it.
     Entry { from: NodeId, group: GroupId, at: Position, bytes: Option<Bytes> },
     /// Another member asks about a group's settled records.
-    AsksSettled { group: GroupId, question: SettledQuestion, reply: ReplyTo },
+    AsksSettled { from: NodeId, group: GroupId, question: SettledQuestion, reply: ReplyTo },
     /// The answer to such a question.
     Settled { from: NodeId, group: GroupId, number: u64, answer: SettledAnswer },
     /// Messages about transactions, for the leader of a group.
@@ -210,7 +210,7 @@ impl<P> Peers<P> {
             }
             Request::Journal(question) => PeerEvent::Asked { question, reply },
             Request::Settled { group, question } => {
-                PeerEvent::AsksSettled { group, question, reply }
+                PeerEvent::AsksSettled { from, group, question, reply }
             }
             Request::Transact { group, messages } => {
                 PeerEvent::Transact { group, messages: wire::share(bytes, messages) }

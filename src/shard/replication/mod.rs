@@ -12,12 +12,14 @@ use crate::model::time::Time;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::log::{Log, LogParts, retention};
 use crate::shard::replication::catch_up::CatchUps;
+use crate::shard::replication::counting::Lag;
 use crate::shard::replication::fitness::Fitness;
 use crate::shard::replication::follow::Following;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::replication::snapshot_transfer::send::Snapshots;
 
 pub mod catch_up;
+pub mod counting;
 mod feed;
 pub mod fitness;
 pub mod follow;
@@ -35,6 +37,7 @@ pub struct Group<P> {
     pub snapshots: Snapshots,
     /// Which nodes have disks too slow to lead this group. This node may be one of them.
     pub fitness: Fitness,
+    lag: Lag,
     /// Set while the group is being filled from a snapshot.
     pub filling: Option<Box<Filling>>,
 }
@@ -57,6 +60,7 @@ impl<P: Page> Group<P> {
             catch_ups: CatchUps::default(),
             snapshots: Snapshots::default(),
             fitness: Fitness::default(),
+            lag: Lag::default(),
             filling: None,
         }
     }

@@ -3,4 +3,5 @@
 pub mod lag;
 pub mod numbers;
 pub mod pulse;
+pub mod readiness;
 pub mod topics;

@@ -11,7 +11,7 @@ use crate::dense::shelf::Flaw;
 use crate::dense::{Block, Cleaned};
 use crate::journal::page::Page;
 use crate::limits::{SETTLED_ANSWER_BYTES, SETTLED_QUESTION_ITEMS_MAX, SETTLED_QUESTIONS_MAX};
-use crate::model::ids::PartitionKey;
+use crate::model::ids::{NodeId, PartitionKey};
 use crate::model::position::Offset;
 use crate::shard::boundary::tickets::ReplyTo;
 use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
@@ -20,25 +20,25 @@ use crate::shard::settle::Settle;
 /// The questions that have no answer yet.
 #[derive(Debug, Default)]
 pub struct Questions {
-    waiting: VecDeque<(Vec<Wanted>, ReplyTo)>,
+    waiting: VecDeque<(NodeId, Vec<Wanted>, ReplyTo)>,
     /// The question whose blocks are being read, and where its answer ends.
     current: Option<(ReplyTo, u32, Offset)>,
 }
 
 impl<P: Page> Settle<'_, P> {
-    pub(super) fn on_records_wanted(&mut self, wanted: Vec<Wanted>, reply: ReplyTo) {
+    pub(super) fn on_records_wanted(&mut self, from: NodeId, wanted: Vec<Wanted>, reply: ReplyTo) {
         let waiting = &mut self.plan.questions.waiting;
         if waiting.len() >= SETTLED_QUESTIONS_MAX || self.group.following.is_closed() {
             return self.peers.answer(reply, |out| SettledAnswer::Nothing.encode(out));
         }
-        waiting.push_back((wanted, reply));
+        waiting.push_back((from, wanted, reply));
         if self.plan.questions.current.is_none() {
             self.give_next();
         }
     }
 
     fn give_next(&mut self) {
-        let Some((wanted, reply)) = self.plan.questions.waiting.pop_front() else { return };
+        let Some((from, wanted, reply)) = self.plan.questions.waiting.pop_front() else { return };
         let (mut parcels, mut bytes, mut done, mut next) = (Vec::new(), 0, 0, Offset(0));
         'ranges: for (key, offsets) in wanted {
             // What is still in the journal here is given when the member asks again.
@@ -53,6 +53,7 @@ impl<P: Page> Settle<'_, P> {
             }
             done += 1;
         }
+        self.group.snapshots.gives_settled(from, bytes);
         self.plan.questions.current = Some((reply, done, next));
         self.run(Task::Give(Give::new(parcels)), true);
     }

@@ -189,9 +189,9 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// Another member asks something.
-    pub fn on_question(&mut self, question: SettledQuestion, reply: ReplyTo) {
+    pub fn on_question(&mut self, from: NodeId, question: SettledQuestion, reply: ReplyTo) {
         match question {
-            SettledQuestion::Records(wanted) => self.on_records_wanted(wanted, reply),
+            SettledQuestion::Records(wanted) => self.on_records_wanted(from, wanted, reply),
             SettledQuestion::Cleaned(asked) => self.tell_cleaned(&asked, reply),
         }
     }

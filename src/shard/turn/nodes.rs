@@ -54,6 +54,11 @@ impl<P: Page> Shard<P> {
                 let work = self.groups.at_mut(index).catch_up(now.time);
                 self.do_catch_up(index, work);
             }
+            for group in self.groups.iter_mut() {
+                if let Some(leader) = group.measure_lag(now.time) {
+                    self.peers.ask_where(leader, group.id);
+                }
+            }
             self.nudge_leaders(now.time);
             self.tend_members(now.time);
             self.balance_leaders(now.time);
@@ -189,8 +194,8 @@ impl<P: Page> Shard<P> {
             PeerEvent::Entry { from, group, at, bytes } => {
                 self.repair().on_entry(from, group, at, bytes)
             }
-            PeerEvent::AsksSettled { group, question, reply } => {
-                self.on_settled_question(group, question, reply, now);
+            PeerEvent::AsksSettled { from, group, question, reply } => {
+                self.on_settled_question(from, group, question, reply, now);
             }
             PeerEvent::Settled { from, group, number, answer } => {
                 self.settle(group, now, |settle| settle.on_answer(from, number, answer));

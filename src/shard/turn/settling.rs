@@ -1,7 +1,7 @@
 //! The part of a shard's turn that deals with dense files.
 
 use crate::journal::page::Page;
-use crate::model::ids::{CATALOG_GROUP, GroupId};
+use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId};
 use crate::model::release::Level;
 use crate::model::time::Now;
 use crate::shard::boundary::input::IoFailure;
@@ -84,12 +84,13 @@ impl<P: Page> Shard<P> {
 
     pub(crate) fn on_settled_question(
         &mut self,
+        from: NodeId,
         group: GroupId,
         question: SettledQuestion,
         reply: ReplyTo,
         now: Now,
     ) {
-        if self.settle(group, now, |settle| settle.on_question(question, reply)).is_none() {
+        if self.settle(group, now, |settle| settle.on_question(from, question, reply)).is_none() {
             self.peers.answer(reply, |out| SettledAnswer::Nothing.encode(out));
         }
     }

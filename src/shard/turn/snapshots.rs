@@ -16,7 +16,7 @@ use crate::shard::replication::snapshot_transfer::fill::FillWork;
 use crate::shard::start::open;
 
 impl<P: Page> Shard<P> {
-    /// Another node reports what it has of a group that this node may lead.
+    /// Another node reports what it has of a group.
     pub(in crate::shard) fn on_standing(
         &mut self,
         from: NodeId,
@@ -26,7 +26,9 @@ impl<P: Page> Shard<P> {
         now: Time,
     ) {
         if let Some(index) = self.groups.index(group) {
-            let work = self.groups.at_mut(index).on_standing(from, standing, unasked, now);
+            let own = self.groups.at_mut(index);
+            own.on_leaders_standing(from, standing);
+            let work = own.on_standing(from, standing, unasked, now);
             self.do_catch_up(index, work);
         }
     }

@@ -3,14 +3,16 @@
 use bytes::{Buf, Bytes};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::{self, Producer, build_batch};
+use hutong::kafka::snapshot_progress::SnapshotProgress;
 use hutong::model::ids::ConnectionId;
 use hutong::shard::input::Input;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::describe_quorum_request::TopicData;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, FetchRequest, FetchResponse, ProduceRequest,
-    ProduceResponse, RequestHeader, ResponseHeader, TopicName,
+    CreateTopicsRequest, CreateTopicsResponse, DescribeQuorumRequest, FetchRequest, FetchResponse,
+    ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
@@ -114,6 +116,16 @@ impl Cluster {
             self.answers.remove(at);
         }
         Some(answer)
+    }
+
+    /// How far a node's snapshot of group 0 is, as the leader tells `hutong cluster status`.
+    pub fn snapshot_progress(&mut self, node: usize) -> Option<SnapshotProgress> {
+        let topic = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
+        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        let leader = self.leader();
+        let connection = self.send(leader, 0, &request);
+        let answer = self.answer::<DescribeQuorumRequest>(leader, connection, 0, 100).unwrap();
+        SnapshotProgress::of(&answer.topics[0].partitions[0].current_voters[node])
     }
 
     pub fn create_topic(&mut self, name: &str, partitions: i32) {

@@ -224,7 +224,7 @@ impl<P: Page> Admin<'_, P> {
             .with_leader_epoch(group.replica.term().0 as i32)
             .with_high_watermark(group.replica.committed().0.0 as i64);
         for member in group.replica.members() {
-            let state = match member.node == self.config.node {
+            let mut state = match member.node == self.config.node {
                 true => self
                     .replica_state(group.id, member.node)
                     .with_log_end_offset(last)
@@ -232,6 +232,9 @@ impl<P: Page> Admin<'_, P> {
                     .with_last_caught_up_timestamp(now.wallclock.0),
                 false => self.describe_member(group.id, member, last, now),
             };
+            if let Some(progress) = group.snapshot_progress(member.node) {
+                progress.add_to(&mut state);
+            }
             let list = match member.votes {
                 true => &mut described.current_voters,
                 false => &mut described.observers,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::journal::Journal;
 use crate::journal::page::Page;
+use crate::kafka::snapshot_progress::SnapshotProgress;
 use crate::limits::READ_CHUNK_BYTES;
 use crate::model::ids::{NodeId, ReadFor, ReadId};
 use crate::model::position::{Chain, LogIndex, Position, Term};
@@ -84,6 +85,8 @@ struct Sending {
     heard: Time,
     began: Time,
     sent_bytes: u64,
+    /// The bytes of settled records that the member has fetched from here.
+    settled_bytes: u64,
     /// Whether the log already says that the member is offered a snapshot.
     is_told: bool,
 }
@@ -118,6 +121,7 @@ impl Sending {
             heard: now,
             began: now,
             sent_bytes: 0,
+            settled_bytes: 0,
             is_told: false,
         }
     }
@@ -253,6 +257,13 @@ impl Snapshots {
         }
     }
 
+    /// A member fetches settled records, which may be the rest of its snapshot.
+    pub fn gives_settled(&mut self, node: NodeId, bytes: usize) {
+        if let Some(sending) = self.members.get_mut(&node) {
+            sending.settled_bytes += bytes as u64;
+        }
+    }
+
     /// Whether this member is receiving a snapshot from here.
     fn is_filling(&self, node: NodeId) -> bool {
         let member = self.members.get(&node);
@@ -294,6 +305,20 @@ impl<P: Page> Group<P> {
         if self.snapshots.is_filling(from) {
             self.log.replica.hear(from, term);
         }
+    }
+
+    /// How far a member's snapshot is, if it needs one.
+    pub fn snapshot_progress(&self, node: NodeId) -> Option<SnapshotProgress> {
+        let sending = self.snapshots.members.get(&node)?;
+        let (start, end) = match sending.stage {
+            Stage::Done => return None,
+            Stage::Wanting(_) => (self.journal.start(), self.applied().end),
+            _ => (sending.offer.start, sending.offer.until.end),
+        };
+        let journal = end.0.saturating_sub(start.0);
+        let settled = self.settled.shelf.file_bytes().max(sending.settled_bytes);
+        let bytes = sending.has.0.saturating_sub(start.0).min(journal) + sending.settled_bytes;
+        Some(SnapshotProgress { bytes, bytes_max: journal + settled })
     }
 
     /// Continues all snapshot transfers.
