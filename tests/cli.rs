@@ -1,5 +1,6 @@
 //! Tests the program as people and scripts use it: its help, messages and exit codes.
 
+use std::io::Write;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::{Command, Output};
 
@@ -239,4 +240,69 @@ fn the_doctor_speaks_json_and_leaves_nothing_behind() {
             assert!(check["data"]["p50_us"].as_f64().unwrap() > 0.0);
         }
     }
+}
+
+#[test]
+fn a_command_goes_to_the_cluster_that_counts_and_names_the_others() {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    // Nobody listens on the ports of these clients.
+    let clients = [(); 3].map(|()| TcpStream::connect(listener.local_addr().unwrap()).unwrap());
+    let [typed, filed, set] = clients.each_ref().map(|it| it.local_addr().unwrap().to_string());
+    // The file is a pipe, which can be read only once.
+    let run = |line: &str, variables: &[(&str, &str)], text: &str| {
+        let (input, mut pipe) = std::io::pipe().unwrap();
+        pipe.write_all(text.as_bytes()).unwrap();
+        drop(pipe);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+        command.args(line.split(' ')).env_clear().envs(variables.iter().copied());
+        stderr(&command.stdin(input).output().unwrap())
+    };
+    let (file, text) = ("--command-config /dev/stdin", format!("bootstrap.servers={filed}"));
+    for command in [
+        "topic delete t",
+        "group list",
+        "transaction list",
+        "cluster status",
+        "user list",
+        "acl list",
+        "quota list",
+        "consume t",
+        "produce t /dev/null",
+    ] {
+        let said = run(&format!("{command} {file}"), &[], &text);
+        assert!(said.starts_with(&format!("hutong: can't reach {filed}")), "{command}: {said}");
+    }
+
+    let [by_option, by_file, by_variable] = [
+        format!("--bootstrap ({typed})"),
+        format!("bootstrap.servers in /dev/stdin ({filed})"),
+        format!("HUTONG_BOOTSTRAP ({set})"),
+    ];
+    let both = [("HUTONG_BOOTSTRAP", &*set), ("HUTONG_COMMAND_CONFIG", "/dev/stdin")];
+    let counts = |one: &str, other: &str| format!("hutong: {one} counts, and not {other}\n");
+    let option = format!("--bootstrap {typed}");
+    for (options, variables, note, used) in [
+        (&*format!("{option} {file}"), &[][..], counts(&by_option, &by_file), &typed),
+        (&option, &both[..1], counts(&by_option, &by_variable), &typed),
+        (file, &both[..1], counts(&by_file, &by_variable), &filed),
+        ("--timeout 9", &both, counts(&by_variable, &by_file), &set),
+        ("--timeout 9", &both[1..], String::new(), &filed),
+        (&format!("--bootstrap {filed} {file}"), &[], String::new(), &filed),
+    ] {
+        for line in [format!("topic {options} list"), format!("topic list {options}")] {
+            let said = run(&line, variables, &text);
+            assert!(
+                said.starts_with(&format!("{note}hutong: can't reach {used}")),
+                "{line}: {said}"
+            );
+        }
+    }
+
+    // Only a mistake in addresses that count ends the command. The login is read in any case.
+    let (line, wrong) = (format!("topic list {file}"), "bootstrap.servers=${KAFKA}");
+    assert!(run(&line, &both[..1], wrong).contains("/dev/stdin: bootstrap.servers has"));
+    assert!(run(&format!("{line} {option}"), &[], wrong).contains(&format!("reach {typed}")));
+    let text = format!("{text}\nsecurity.protocol=SASL_PLAINTEXT");
+    assert!(run(&line, &[], &text).contains("has no user"));
+    assert!(run("topic list", &both[1..], &text).contains("has no user"));
 }

@@ -68,7 +68,7 @@ struct FoundBad;
                   hutong consume orders --until-end",
     after_long_help = "HUTONG_BOOTSTRAP=HOST:PORT in the environment stands for --bootstrap. \
                        HUTONG_USER, HUTONG_PASSWORD and HUTONG_SSL_CA hold a login, or \
-                       HUTONG_COMMAND_CONFIG names a file with one.\n\n\
+                       HUTONG_COMMAND_CONFIG stands for --command-config.\n\n\
                        Exit codes: 0 done, 1 failed, 2 asked wrongly."
 )]
 struct Cli {

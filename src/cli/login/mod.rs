@@ -4,6 +4,7 @@
 //! once for all connections of a process.
 
 mod exchange;
+mod file;
 mod jaas;
 mod options;
 mod properties;
@@ -15,6 +16,7 @@ mod token;
 use std::time::Duration;
 
 pub use exchange::Exchange;
+pub use file::PropertiesFile;
 pub use options::LoginArgs;
 
 use super::UsageError;

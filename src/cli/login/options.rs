@@ -5,13 +5,14 @@
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Error, Result};
 use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 
 use super::settings::{self, SaslSettings, Settings};
-use super::{Login, properties, usage};
+use super::{Login, PropertiesFile, file, usage};
 use crate::cli::UsageError;
 use crate::cli::output::printable;
 use crate::config::text_file;
@@ -25,10 +26,11 @@ const HEADING: &str = "Login";
 // command's own description.
 #[derive(Clone, Debug, Default, Args)]
 pub struct LoginArgs {
-    /// Kafka's client properties, with security.protocol, sasl.* and ssl.*
+    /// Kafka's client properties, with bootstrap.servers, security.protocol, sasl.* and ssl.*
     /// [env: HUTONG_COMMAND_CONFIG]
-    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE",
+          value_parser = PathBufValueParser::new().map(PropertiesFile::read))]
+    command_config: Option<PropertiesFile>,
     /// Log in as this user [env: HUTONG_USER]
     #[arg(long, global = true, help_heading = HEADING, value_name = "NAME")]
     user: Option<String>,
@@ -70,14 +72,14 @@ impl LoginArgs {
 
     /// Puts options, properties and variables together.
     pub(super) fn settings(&self, variable: impl Fn(&str) -> Option<OsString>) -> Result<Settings> {
-        let path = |given: &Option<PathBuf>, name| given.clone().or(variable(name).map(Into::into));
         let mut args = self.clone();
-        let mut settings = match path(&self.command_config, "HUTONG_COMMAND_CONFIG") {
-            Some(file) => read_properties(&file)?,
+        let of_variable = || variable(file::VARIABLE).map(|path| PropertiesFile::read(path.into()));
+        let mut settings = match args.command_config.take().or_else(of_variable) {
+            Some(file) => file.settings()?,
             None => {
                 let user = variable("HUTONG_USER").map(|name| name.to_string_lossy().into_owned());
                 args.user = args.user.or(user);
-                args.ssl_ca = path(&self.ssl_ca, "HUTONG_SSL_CA");
+                args.ssl_ca = args.ssl_ca.or(variable("HUTONG_SSL_CA").map(Into::into));
                 Settings::default()
             }
         };
@@ -122,11 +124,6 @@ impl LoginArgs {
         }
         Ok(())
     }
-}
-
-fn read_properties(file: &Path) -> Result<Settings> {
-    let text = text_file::read_small(file).map_err(Error::msg)?;
-    properties::read(&text).with_context(|| file.display().to_string())
 }
 
 fn ask_for_password(sasl: &mut SaslSettings) -> Result<()> {

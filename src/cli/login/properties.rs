@@ -11,6 +11,7 @@ use java_properties::PropertiesIter;
 use super::jaas::{self, Jaas};
 use super::settings::{self, SaslSettings, Settings};
 use super::token::{Provider, Source, Tokens};
+use crate::cli::client::Endpoint;
 use crate::runtime::tls::client::ClientSettings;
 use crate::runtime::tls::pem::Pem;
 use crate::security::names::Protocol;
@@ -30,6 +31,41 @@ const CHAIN: [&str; 4] = [
     "ssl.keystore.location",
 ];
 const KEY: [&str; 3] = ["ssl.keystore.key", "ssl.key.pem", "ssl.key.location"];
+
+/// The names of the property with the cluster's addresses. The second one is librdkafka's.
+const SERVERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
+/// librdkafka takes this port for an address without one.
+const DEFAULT_PORT: u16 = 9092;
+
+/// The addresses of the cluster in the text of a file. If they are needed, an empty or misspelled
+/// property is an error, since the command would go to the default cluster instead.
+pub fn servers(text: &str, is_needed: bool) -> Result<Option<Vec<Endpoint>>> {
+    let properties = Properties::parse(text)?;
+    let listed = SERVERS.iter().find_map(|name| properties.get(name)).unwrap_or_default();
+    let items = listed.split(',').map(str::trim).filter(|item| !item.is_empty());
+    let servers = items.map(server).collect::<Result<Vec<_>>>()?;
+    let is_meant = |name: &&String| name.contains("bootstrap") || name.contains("broker.list");
+    match properties.0.keys().find(is_meant) {
+        Some(name) if servers.is_empty() && is_needed => {
+            bail!(
+                "{name:?} names no cluster: write bootstrap.servers=HOST:PORT, or give --bootstrap"
+            )
+        }
+        _ => Ok((!servers.is_empty()).then_some(servers)),
+    }
+}
+
+/// One address. As in Kafka's clients, a protocol in front of it means nothing.
+fn server(item: &str) -> Result<Endpoint> {
+    let is_word = |text: &str, more: &str| {
+        text.chars().all(|letter| letter.is_ascii_alphanumeric() || more.contains(letter))
+    };
+    let address = item.split_once("://").filter(|it| is_word(it.0, "_-")).map_or(item, |it| it.1);
+    let endpoint = address.parse().or_else(|_| format!("{address}:{DEFAULT_PORT}").parse());
+    endpoint.ok().filter(|it: &Endpoint| is_word(&it.host, "._-:%")).with_context(|| {
+        format!("bootstrap.servers has {item:?}: write HOST:PORT,... without quotes or comments")
+    })
+}
 
 /// The settings in the text of a file. The files that it names are read as well.
 pub fn read(text: &str) -> Result<Settings> {

@@ -83,6 +83,31 @@ fn mistakes_are_named_and_secrets_are_not() {
 }
 
 #[test]
+fn servers_are_read_as_java_or_librdkafka_reads_them() {
+    let read = |text: &str, is_needed| {
+        let servers = properties::servers(text, is_needed).map_err(|error| error.to_string())?;
+        Ok::<_, String>(servers.iter().flatten().map(|it| format!("{it} ")).collect::<String>())
+    };
+    for (text, servers) in [
+        ("bootstrap.servers = a:1, b:2,", "a:1 b:2 "),
+        ("bootstrap.servers: SASL_SSL://a:1,\\\n  [::1]:2", "a:1 [::1]:2 "),
+        ("metadata.broker.list=a", "a:9092 "),
+        ("#bootstrap.servers=a:1\nacks=all", ""),
+    ] {
+        assert_eq!(read(text, true).unwrap(), servers, "{text}");
+    }
+    for value in ["\"a:1\"", "a:1 # staging", "a:1;b:2", "a:1 b:2", "${KAFKA}", "a:99999"] {
+        let error = read(&format!("bootstrap.servers={value}"), false).unwrap_err();
+        assert!(error.contains("write HOST:PORT"), "{value}: {error}");
+    }
+    for text in ["bootstrap.servers=", "bootstrap.server=a:1", "spring.kafka.bootstrap-servers=a:1"]
+    {
+        assert!(read(text, true).unwrap_err().contains("names no cluster"), "{text}");
+        assert_eq!(read(text, false).unwrap(), "");
+    }
+}
+
+#[test]
 fn certificates_are_read_from_files_and_from_properties() {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());

@@ -59,6 +59,7 @@ pub enum Command {
 pub struct Bootstrap {
     /// Brokers of the cluster, any of them; the first that answers is asked about the others
     #[arg(
+        id = "bootstrap",
         long = "bootstrap",
         value_name = "HOST:PORT,...",
         default_value = "127.0.0.1:9092",

@@ -17,6 +17,17 @@ fn nobody() -> String {
 }
 
 #[test]
+fn the_file_of_properties_names_the_broker() {
+    let (scratch, address) = (Scratch::new(), nobody());
+    let file = scratch.file("client.properties");
+    std::fs::write(&file, format!("bootstrap.servers={address}\n")).unwrap();
+    for command in ["produce", "consume", "e2e", "commits", "heartbeats", "handshakes"] {
+        let said = complaints(&load(&[command, "--command-config", &file])).concat();
+        assert!(said.contains(&format!("can't reach {address}")), "{command}: {said}");
+    }
+}
+
+#[test]
 fn a_broker_that_cant_be_reached() {
     let address = nobody();
     for command in ["produce", "consume", "e2e"] {
