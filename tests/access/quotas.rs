@@ -266,6 +266,32 @@ fn invalid_quotas_are_refused() {
     assert_eq!(node.must(&DescribeClientQuotasRequest::default()).entries, Some(Vec::new()));
 }
 
+/// Strimzi's operator names all four quotas of a user in each request.
+#[test]
+fn the_removal_of_request_percentage_does_nothing() {
+    let mut node = Node::start();
+    let with_removal = |entity, key, removed| {
+        let mut request = quota(entity, key, 10.0);
+        let removal = quota(entity, removed, 0.0).entries.remove(0).ops.remove(0);
+        request.entries[0].ops.push(removal.with_remove(true));
+        request
+    };
+    for request in [
+        with_removal("user=ann", PRODUCED, "no_such_rate"),
+        with_removal("ip", CONNECTIONS, "request_percentage"),
+    ] {
+        assert_eq!(errors(&node.ask_as("root", &request)), [INVALID_REQUEST]);
+    }
+    let mut request = with_removal("user=ann", PRODUCED, "request_percentage");
+    for _ in ["with a rate", "alone"] {
+        node.must(&request);
+        let entries = node.must(&DescribeClientQuotasRequest::default()).entries.unwrap();
+        let values = entries.iter().flat_map(|it| &it.values).map(|it| (it.key.as_str(), it.value));
+        assert_eq!(values.collect::<Vec<_>>(), [(PRODUCED, 10.0)]);
+        request.entries[0].ops.remove(0);
+    }
+}
+
 #[test]
 fn extreme_rates_do_not_stop_the_node() {
     let mut node = node_of(2);

@@ -1,7 +1,7 @@
 //! The requests DescribeClientQuotas and AlterClientQuotas (KIP-546), and the quota for partitions
 //! that are created or deleted (KIP-599).
 
-use kafka_protocol::messages::alter_client_quotas_request::EntryData;
+use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest,
     DescribeClientQuotasResponse, alter_client_quotas_response as altered,
@@ -28,6 +28,9 @@ use crate::shard::clients::connections::throttle_ms;
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY_NAME: i8 = 2;
+
+/// Kafka's quota for the time of its threads.
+const REQUEST_PERCENTAGE: &str = "request_percentage";
 
 impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeClientQuotas request.
@@ -168,7 +171,11 @@ fn command_of(entry: &EntryData) -> Result<Command, Refusal> {
     for part in &entry.entity {
         add_part(&mut entity, &part.entity_type, part.entity_name.as_deref())?;
     }
-    let rates = entry.ops.iter().map(|change| {
+    // Nobody has this quota, so there is nothing to remove. Strimzi asks that in each request.
+    let is_for_clients = entry.entity.iter().all(|part| part.entity_type.as_str() != "ip");
+    let is_void =
+        |it: &OpData| it.remove && is_for_clients && it.key.as_str() == REQUEST_PERCENTAGE;
+    let rates = entry.ops.iter().filter(|change| !is_void(change)).map(|change| {
         let key = QuotaKey::ALL.into_iter().find(|key| key.name() == change.key.as_str());
         let known = || QuotaKey::ALL.map(QuotaKey::name).join(", ");
         let key = key.ok_or_else(|| invalid(&format!("The only quotas are {}.", known())))?;
