@@ -6,7 +6,8 @@ use core::net::IpAddr;
 use std::fmt;
 
 use super::names::EVERYONE;
-use crate::limits::{ACL_NAME_BYTES_MAX, PRINCIPAL_BYTES_MAX};
+use crate::limits::{ACL_NAME_BYTES_MAX, HOST_BYTES_MAX, PRINCIPAL_BYTES_MAX};
+use crate::model::release::Level;
 
 /// The name of the only resource of the kind CLUSTER.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -16,6 +17,8 @@ pub const WILDCARD: &str = "*";
 pub const ANY: i8 = 1;
 /// In a filter, the pattern code for all ACLs that apply to a name.
 pub const MATCH: i8 = 2;
+/// The cluster level from which an ACL may have a host name, as in Kafka.
+const HOST_NAMES_FROM: Level = Level(3);
 
 macro_rules! coded {
     ($(#[$doc:meta])* $type:ident { $($variant:ident = $code:literal $name:literal,)* }) => {
@@ -117,29 +120,58 @@ pub struct Acl {
     pub kind: ResourceKind,
     pub pattern: Pattern,
     pub name: String,
-    /// `*`, an address, or a network such as `192.0.2.0/24`.
+    /// `*`, an address, or a network such as `192.0.2.0/24`. Any other text is a host name, which
+    /// matches no client.
     pub host: String,
     pub operation: Operation,
     pub permission: Permission,
 }
 
 impl Acl {
-    /// Whether the ACL can be stored.
+    /// Whether the ACL can be stored, and can match a client.
     ///
     /// # Errors
     /// A sentence that says what is wrong.
     pub fn check(&self) -> Result<(), &'static str> {
+        self.check_at(Level::NEWEST)?;
+        match self.has_host_name() {
+            true => Err("A host is *, an IP address or a network. Host names are never looked up."),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether a cluster at this level can store the ACL.
+    ///
+    /// # Errors
+    /// A sentence that says what is wrong.
+    pub fn check_at(&self, level: Level) -> Result<(), &'static str> {
         if !(1..=ACL_NAME_BYTES_MAX).contains(&self.name.len()) {
             Err("The name of a resource has 1 to 1,024 bytes.")
         } else if self.kind == ResourceKind::Cluster && self.name != CLUSTER_NAME {
             Err("The name of the cluster in an ACL is kafka-cluster.")
         } else if !is_principal(&self.principal) {
             Err("A principal has the form User:NAME, with a name of 1 to 1,024 bytes.")
-        } else if self.host != WILDCARD && network(&self.host).is_none() {
-            Err("A host is *, an IP address or a network. Host names are never looked up.")
+        } else if !(1..=HOST_BYTES_MAX).contains(&self.host.len()) {
+            Err("A host has 1 to 255 bytes: write * for every host.")
+        } else if self.has_host_name() && self.host.contains('/') {
+            Err("A network has the form 192.0.2.0/24 or 2001:db8::/32.")
+        } else if self.has_host_name() && level < HOST_NAMES_FROM {
+            Err(
+                "A host name matches no client: use an IP address, or store the name after 'hutong \
+                 cluster upgrade'.",
+            )
         } else {
             Ok(())
         }
+    }
+
+    /// Whether the ACL is about the clients at some addresses only.
+    pub fn names_addresses(&self) -> bool {
+        network(&self.host).is_some()
+    }
+
+    fn has_host_name(&self) -> bool {
+        self.host != WILDCARD && !self.names_addresses()
     }
 
     /// The size of its texts.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
+use super::acl::{Acl, Operation, Pattern, Permission, Question, ResourceKind, WILDCARD};
 use super::names::EVERYONE;
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ impl AclSet {
             acls.insert(at, acl.clone());
             self.counts.change(acl, |count| *count += 1);
             self.len += 1;
-            self.with_host += usize::from(acl.host != WILDCARD);
+            self.with_host += usize::from(acl.names_addresses());
             self.bytes += acl.bytes();
         });
     }
@@ -82,7 +82,7 @@ impl AclSet {
             acls.remove(at);
             self.counts.change(acl, |count| *count -= 1);
             self.len -= 1;
-            self.with_host -= usize::from(acl.host != WILDCARD);
+            self.with_host -= usize::from(acl.names_addresses());
             self.bytes -= acl.bytes();
         });
         if own.0.is_empty() {
@@ -105,6 +105,13 @@ impl AclSet {
             }
         }
         allowed & !denied
+    }
+
+    /// An ACL that denies what is asked.
+    pub fn denial<'a>(&'a self, asked: Question<'a>) -> Option<&'a Acl> {
+        self.deciding(asked.principal, asked.host, asked.kind, asked.name).find(|acl| {
+            acl.permission == Permission::Deny && acl.operations() & asked.operation.bit() != 0
+        })
     }
 
     /// Whether there is any topic name to which a principal may write.

@@ -87,6 +87,8 @@ fn an_invalid_acl_is_refused_and_its_neighbour_is_created() {
         good().with_principal(text("ann")),
         good().with_principal(text("")),
         good().with_host(text("192.0.2.0/99")),
+        good().with_host(text("")),
+        good().with_host(text(&"h".repeat(256))),
     ] {
         let results = node.ask_as("root", &create_acls(&[bad.clone(), good()])).results;
         assert_eq!(

@@ -1,6 +1,7 @@
 //! Users, ACLs and quotas on disk: after a crash, in a checkpoint, and at the first level.
 
 use hutong::model::release::Level;
+use hutong::shard::boundary::access::TlsPeer;
 use kafka_protocol::messages::DescribeClientQuotasRequest;
 
 use crate::code::*;
@@ -90,4 +91,39 @@ fn nothing_is_written_until_the_cluster_has_left_the_first_level() {
     assert_eq!(node.journal_writes, writes);
     node.must(&raise_to(2));
     assert_eq!(errors(&try_all(&mut node)), FINE);
+}
+
+/// A node of level 2 would refuse the command, and its ACLs would differ from the others'.
+#[test]
+fn an_acl_with_a_host_name_is_stored_from_level_3_and_matches_no_client() {
+    let mut node = Node::start_with(|config| {
+        (config.formed_level, config.marked_level) = (Level(2), Level(2));
+    });
+    node.enable_acls();
+    node.must(&create_topics(&["orders"], 1));
+    let acls = [
+        allow("ann", WRITE, Topic("orders")),
+        deny("ann", WRITE, Topic("orders")).with_host(text("localhost")),
+        allow("bob", WRITE, Topic("orders")).with_host(text("localhost")),
+    ];
+    let refusal = format!("{:?}", node.ask_as("root", &create_acls(&acls)));
+    assert!(refusal.contains("hutong cluster upgrade"), "{refusal}");
+    assert_eq!(node.count_acls(&all_acls()), 1);
+
+    node.must(&raise_to(3));
+    node.grant(&acls);
+    let named = all_acls().with_host_filter(Some(text("localhost")));
+    for is_clean in [false, true] {
+        if is_clean {
+            node.stop();
+        }
+        node.reopen();
+        assert_eq!(node.count_acls(&named), 2);
+        for (user, may) in [("ann", true), ("bob", false)] {
+            let client = node.open(0, SSL, "127.0.0.1", Some(TlsPeer::User(user.into())));
+            assert_eq!(errors(&node.ask(client, 9, &produce(&["orders"], 10))).is_empty(), may);
+        }
+    }
+    node.must(&delete_acl(&acls[1]));
+    assert_eq!(node.count_acls(&named), 1);
 }

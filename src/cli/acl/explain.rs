@@ -14,7 +14,7 @@ use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
 use crate::cli::cluster::Cluster;
 use crate::cli::output::{print, print_json, printable};
 use crate::security::acl::{
-    Acl, CLUSTER_NAME, Decision, Operation, Question, ResourceKind, WILDCARD, explain,
+    Acl, CLUSTER_NAME, Decision, Operation, Question, ResourceKind, explain,
 };
 use crate::security::names::EVERYONE;
 
@@ -129,7 +129,7 @@ fn judge<'a>(
 }
 
 fn counts_for_some_hosts(acl: &Acl, asked: Question<'_>) -> bool {
-    acl.host != WILDCARD
+    acl.names_addresses()
         && acl.is_on(asked.kind, asked.name)
         && (acl.principal == asked.principal || acl.principal == EVERYONE)
         && acl.operations() & asked.operation.bit() != 0

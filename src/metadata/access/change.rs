@@ -81,8 +81,8 @@ impl Access {
         }
         match change {
             AccessChange::User(user) => self.check_user(user),
-            AccessChange::CreateAcls(acls) => self.check_acls(acls, true),
-            AccessChange::DeleteAcls(acls) => self.check_acls(acls, false),
+            AccessChange::CreateAcls(acls) => self.check_acls(acls, true, level),
+            AccessChange::DeleteAcls(acls) => self.check_acls(acls, false, level),
             AccessChange::Quota { entity, rates } => {
                 if self.quotas.len() >= QUOTAS_MAX && !self.quotas.contains_key(entity) {
                     let why = format!("A cluster may have {QUOTAS_MAX} quotas: remove some.");
@@ -135,7 +135,7 @@ impl Access {
         }
     }
 
-    fn check_acls(&self, acls: &[Acl], are_new: bool) -> Result<(), CatalogError> {
+    fn check_acls(&self, acls: &[Acl], are_new: bool, level: Level) -> Result<(), CatalogError> {
         let bytes: usize = acls.iter().map(Acl::bytes).sum();
         if acls.len() > ACLS_PER_CHANGE_MAX || bytes > ACL_CHANGE_BYTES_MAX {
             let why = "The request changes too many ACLs: split it.";
@@ -146,7 +146,8 @@ impl Access {
             let why = "The cluster has no room for more ACLs: remove some, or use prefixes.";
             return refused(AccessFault::Full, why);
         }
-        acls.iter().try_for_each(Acl::check).or_else(|why| refused(AccessFault::Invalid, why))
+        let checked = acls.iter().try_for_each(|acl| acl.check_at(level));
+        checked.or_else(|why| refused(AccessFault::Invalid, why))
     }
 
     /// Makes a change that was checked.

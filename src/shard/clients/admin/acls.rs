@@ -21,6 +21,7 @@ use crate::kafka::header::RequestHeader;
 use crate::limits::{ACL_COMPARISONS_MAX, ACLS_PER_CHANGE_MAX};
 use crate::metadata::Command;
 use crate::metadata::access::AccessChange;
+use crate::model::release::Level;
 use crate::model::time::Time;
 use crate::security::acl::{Acl, AclFilter, Operation, Pattern, Permission, ResourceKind};
 use crate::shard::boundary::tickets::Ticket;
@@ -87,10 +88,10 @@ impl<P: Page> Admin<'_, P> {
         request: &CreateAclsRequest,
     ) {
         let allowed = self.may_use_acls();
-        let mut acls = Vec::new();
+        let (mut acls, level) = (Vec::new(), self.control.catalog.level());
         let results = request.creations.iter().map(|creation| {
             let mut result = AclCreationResult::default().with_error_code(PENDING);
-            match allowed.and_then(|()| acl_of(creation)) {
+            match allowed.and_then(|()| acl_of(creation, level)) {
                 Ok(acl) => acls.push(acl),
                 Err(refusal) => (result.error_code, result.error_message) = refused(refusal),
             }
@@ -165,7 +166,7 @@ fn refused((code, why): Refusal) -> (i16, Option<StrBytes>) {
     (code.code(), Some(StrBytes::from_static_str(why)))
 }
 
-fn acl_of(creation: &AclCreation) -> Result<Acl, Refusal> {
+fn acl_of(creation: &AclCreation, level: Level) -> Result<Acl, Refusal> {
     let acl = Acl {
         principal: creation.principal.to_string(),
         kind: ResourceKind::from_code(creation.resource_type).ok_or(UNKNOWN_CODE)?,
@@ -175,7 +176,7 @@ fn acl_of(creation: &AclCreation) -> Result<Acl, Refusal> {
         operation: Operation::from_code(creation.operation).ok_or(UNKNOWN_CODE)?,
         permission: Permission::from_code(creation.permission_type).ok_or(UNKNOWN_CODE)?,
     };
-    acl.check().map(|()| acl).map_err(|why| (ErrorCode::INVALID_REQUEST, why))
+    acl.check_at(level).map(|()| acl).map_err(|why| (ErrorCode::INVALID_REQUEST, why))
 }
 
 fn by_resource<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<DescribeAclsResource> {
