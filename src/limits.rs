@@ -391,6 +391,8 @@ pub const ACCESS_CHANGES_PER_REQUEST_MAX: usize = 1000;
 pub const DENIALS_PER_TURN_MAX: usize = 1024;
 /// For how many different failures a shard counts repetitions for the audit log.
 pub const AUDIT_FAILURES_REMEMBERED: usize = 1024;
+/// The longest reason in the audit log. A reason may quote a token or a certificate.
+pub const AUDIT_REASON_BYTES_MAX: usize = 4 << 10;
 /// The size of the table in which a shard counts failed logins by address.
 pub const FAILING_ADDRESSES_MAX: u64 = 4093;
 

@@ -236,6 +236,7 @@ impl Core for EchoCore {
             | Input::DenseRead { .. }
             | Input::JobDone(_)
             | Input::Secured { .. }
+            | Input::CertificateRefused { .. }
             | Input::LoginChecked { .. }
             | Input::Receiving { .. }
             | Input::FromShard { .. }

@@ -234,6 +234,9 @@ impl<P: Page> Shard<P> {
                 self.accept(connection, host, listener, now);
             }
             Input::Secured { connection, peer } => self.on_secured(connection, &peer, now),
+            Input::CertificateRefused { connection, why } => {
+                self.on_certificate_refused(connection, &why, now);
+            }
             Input::Frames { connection, frames } if self.peers.is_link(connection) => {
                 self.peers.on_frames(connection, frames, now.time);
             }

@@ -4,7 +4,7 @@ use hutong::security::audit::AuditEvent;
 
 use crate::manage::On::{Cluster, Topic};
 use crate::manage::*;
-use crate::node::{HOST, Node, frame};
+use crate::node::{HOST, Node, SASL_SSL, frame};
 use crate::requests::*;
 use crate::sasl::*;
 
@@ -56,6 +56,33 @@ fn equal_denials_are_counted_instead_of_repeated() {
     node.pass(11_000);
     let counts: Vec<u64> = events(&mut node, "denial").iter().map(|it| it.count).collect();
     assert_eq!(counts, [49]);
+}
+
+#[test]
+fn each_refusal_is_told_and_counted_with_its_own_reason() {
+    let mut node = Node::guarded();
+    let reasons = |node: &mut Node, kind| -> Vec<(String, u64)> {
+        let failures = events(node, kind).into_iter();
+        failures.filter_map(|it| Some((it.failure?, it.count))).collect()
+    };
+    // The same principal fails at the same action, first for one reason and then for another.
+    node.may_write("eve", "orders");
+    node.grant(&[deny("eve", ALL, Topic("*"))]);
+    (0..3).for_each(|_| _ = node.may_write("eve", "orders"));
+    node.pass(11_000);
+    let missing = "it lacks the right, because no ACL allows it";
+    let denied = "it lacks the right, because the ACL 'DENY User:eve ALL on LITERAL TOPIC * from \
+                  *' denies it";
+    let told = [(missing, 1), (denied, 1), (denied, 2)];
+    assert_eq!(reasons(&mut node, "denial"), told.map(|(why, count)| (why.to_owned(), count)));
+
+    node.session("GSSAPI", "ann", PASSWORD);
+    let early = node.connect(SASL_SSL);
+    node.send(early, &frame(12, &metadata(&["orders"])));
+    node.pass(11_000);
+    let told = reasons(&mut node, "login");
+    assert!(told.len() == 2 && told[0].0.contains("sasl.mechanism"), "{told:?}");
+    assert!(told[1].0.contains("before it logged in"), "{told:?}");
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::limits::STRANGERS_MAX;
 use crate::runtime::executor::sleep;
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::tls::client::is_tls_record;
-use crate::runtime::tls::mistakes::{is_mistake, mistake};
+use crate::runtime::tls::mistakes::{is_mistake, is_refused_certificate, mistake};
 use crate::runtime::tls::server::{HANDSHAKE_BYTE, NOT_TLS_ALERT, PLAIN_ON_TLS, TLS_ON_PLAIN};
 use crate::runtime::tls::session::Session;
 use crate::shard::boundary::access::TlsPeer;
@@ -117,6 +117,10 @@ impl Connection {
             }
             Err(error) => {
                 io.counters.tls_handshakes_failed.up();
+                if is_refused_certificate(&error) {
+                    let (connection, why) = (self.id, error.to_string());
+                    io.inbox.push(Input::CertificateRefused { connection, why });
+                }
                 if is_mistake(&error) {
                     self.complain(io, &error);
                     or(self.linger(io), sleep(LINGER_TIMEOUT)).await;

@@ -16,6 +16,16 @@ pub fn is_mistake(error: &io::Error) -> bool {
     error.kind() == ErrorKind::InvalidData
 }
 
+/// Why the other side's certificate is refused, or that it has shown none.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct RefusedCertificate(String);
+
+/// Whether this side has refused the other side's certificate.
+pub fn is_refused_certificate(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<RefusedCertificate>())
+}
+
 /// Whether the other side has closed the connection. That is how plain text answers a handshake.
 pub fn is_hang_up(error: &io::Error) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
@@ -32,7 +42,12 @@ pub(super) fn date(seconds: i64) -> String {
 
 /// An error of rustls as a mistake with a sentence.
 pub(super) fn explained(error: Error) -> io::Error {
-    mistake(explain(&error))
+    match error {
+        Error::InvalidCertificate(_) | Error::NoCertificatesPresented => {
+            io::Error::new(ErrorKind::InvalidData, RefusedCertificate(explain(&error)))
+        }
+        error => mistake(explain(&error)),
+    }
 }
 
 /// The sentence for an error. Names from certificates can't break its line.
@@ -92,14 +107,19 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::InvalidPurposeContext { required, .. } => {
             format!("isn't made for {required}: add that to its extended key usage")
         }
+        CertificateError::InvalidPurpose => {
+            "isn't made for its role: add clientAuth or serverAuth to its extended key usage".into()
+        }
         // The types of these errors belong to a crate below rustls.
         CertificateError::Other(other) => match other.to_string() {
             why if why == "CaUsedAsEndEntity" => {
-                "is that of a CA: use one that the CA has signed, as 'hutong cert' makes them"
+                "is that of a CA, and isn't in the trust file itself: add it there, or use one \
+                 that a CA has signed"
                     .into()
             }
             why if why == "UnsupportedCertVersion" => {
-                "has X.509 version 1: sign it again with an extension, such as subjectAltName"
+                "has X.509 version 1: sign it again with an extension, such as a subjectAltName in \
+                 'openssl x509 -req -extfile FILE'"
                     .into()
             }
             why => format!("is refused: {why}"),

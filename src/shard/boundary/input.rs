@@ -20,6 +20,9 @@ pub enum Input<P> {
     ConnectionOpened { connection: ConnectionId, host: String, listener: ListenerId },
     /// The TLS handshake of an accepted connection is done. This comes before its first frames.
     Secured { connection: ConnectionId, peer: TlsPeer },
+    /// The TLS handshake of an accepted connection has failed, because its certificate is missing
+    /// or isn't valid. The runtime logs that, and closes the connection.
+    CertificateRefused { connection: ConnectionId, why: String },
     /// `Output::CheckLogin` is done. The connection may be closed by now.
     LoginChecked { connection: ConnectionId, verdict: Verdict },
     /// One or more complete Kafka frames from a connection, each with its length in front, in the

@@ -87,7 +87,7 @@ pub enum PeerEvent {
     /// This node has lost its data directory, and must stop.
     Lost { reason: String },
     /// A connection was closed because it lacks the right for this action.
-    Denied { connection: ConnectionId, action: String },
+    Denied { connection: ConnectionId, action: String, why: String },
     /// A line for the log.
     Note(String),
 }

@@ -65,13 +65,15 @@ impl<P> Peers<P> {
         };
         match request {
             Request::Hello(_) => {
-                let refusal = Err(Refusal { speaks: self.hello.version, ..why.into() });
+                let refusal = Err(Refusal { speaks: self.hello.version, ..why.clone().into() });
                 self.answer(reply, |out| hello::put_hello_answer(&refusal, out));
             }
-            Request::Visit(_) => self.answer(reply, |out| visit::put_answer(&Err(why), out)),
+            Request::Visit(_) => {
+                self.answer(reply, |out| visit::put_answer(&Err(why.clone()), out))
+            }
             _ => {}
         }
-        self.events.push(PeerEvent::Denied { connection, action });
+        self.events.push(PeerEvent::Denied { connection, action, why });
         self.close(connection, now);
         true
     }

@@ -16,6 +16,7 @@ use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::access::Client;
+use crate::shard::clients::access::audit::BY_CERTIFICATE;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::peers::wire;
 use crate::shard::{Shard, State};
@@ -55,7 +56,14 @@ impl<P: Page> Shard<P> {
         }
         let client = self.sessions.client(connection).filter(|it| it.principal != ANONYMOUS);
         if let Some(client) = client.cloned() {
-            self.login(now).audit.logged_in(&client, "certificate");
+            self.login(now).audit.logged_in(&client, BY_CERTIFICATE);
+        }
+    }
+
+    /// Reports a TLS handshake that has failed for the client's certificate.
+    pub(crate) fn on_certificate_refused(&mut self, connection: ConnectionId, why: &str, now: Now) {
+        if let Some(client) = self.sessions.client(connection).cloned() {
+            self.login(now).audit.certificate_refused(&client, why);
         }
     }
 
@@ -132,9 +140,15 @@ impl<P: Page> Shard<P> {
     }
 
     /// Reports that the client of a connection lacks a right.
-    pub(crate) fn report_denial(&mut self, connection: ConnectionId, action: &str, now: Now) {
+    pub(crate) fn report_denial(
+        &mut self,
+        connection: ConnectionId,
+        action: &str,
+        why: &str,
+        now: Now,
+    ) {
         if let Some(client) = self.sessions.client(connection).cloned() {
-            self.login(now).audit.denied(&client, action);
+            self.login(now).audit.denied(&client, action, why);
         }
     }
 
@@ -171,7 +185,7 @@ impl<P: Page> Shard<P> {
             self.peers.dismiss(connection, now.time);
         }
         for denial in self.sessions.take_denials() {
-            self.login(now).audit.denied(&denial.client, &denial.action);
+            self.login(now).audit.denied(&denial.client, &denial.action, &denial.why);
         }
         let is_due = |at: Time| at <= now.time || self.state == State::Stopping;
         if self.reported.next_deadline().is_some_and(is_due) {

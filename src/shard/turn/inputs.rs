@@ -65,6 +65,7 @@ impl<P: Page> Shard<P> {
             // `handle` has given these to their connections.
             Input::ConnectionOpened { .. }
             | Input::Secured { .. }
+            | Input::CertificateRefused { .. }
             | Input::Frames { .. }
             | Input::Receiving { .. }
             | Input::Sent { .. }

@@ -160,8 +160,8 @@ impl<P: Page> Shard<P> {
             PeerEvent::AsksLayout { reply } => self.tell_layout(reply),
             PeerEvent::Layout(layout) => self.on_layout(*layout),
             PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now),
-            PeerEvent::Denied { connection, action } => {
-                self.report_denial(connection, &action, now)
+            PeerEvent::Denied { connection, action, why } => {
+                self.report_denial(connection, &action, &why, now)
             }
             PeerEvent::AsksMark { level, reply } => self.on_mark(level, reply),
             PeerEvent::Marked { from, marked } => self.on_marked(from, marked),

@@ -7,12 +7,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::Client;
-use crate::limits::AUDIT_FAILURES_REMEMBERED;
+use crate::limits::{AUDIT_FAILURES_REMEMBERED, AUDIT_REASON_BYTES_MAX};
 use crate::model::time::{Now, Time};
 use crate::security::audit::AuditEvent;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::counters::AccessMetrics;
+
+/// The action of a login with a certificate.
+pub const BY_CERTIFICATE: &str = "certificate";
 
 /// For how long the repetitions of a failure are only counted.
 const REPETITIONS_TIME: Duration = Duration::from_secs(10);
@@ -22,8 +25,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The failures that were reported lately.
 #[derive(Debug, Default)]
 pub struct Reported {
-    /// By principal, host and action. Each event counts the repetitions since its line.
-    failures: BTreeMap<[String; 3], AuditEvent>,
+    /// By principal, host, listener, action and reason. Each event counts the repetitions since its
+    /// line.
+    failures: BTreeMap<[String; 5], AuditEvent>,
     flush_at: Option<Time>,
     next_line: BTreeMap<&'static str, Time>,
 }
@@ -73,10 +77,16 @@ impl<P> Audit<'_, P> {
         self.failed(self.event("login", client, mechanism), "can't log in by", why);
     }
 
+    /// Reports a refused certificate. The node's log has its line from the runtime.
+    pub fn certificate_refused(&mut self, client: &Client, why: &str) {
+        self.metrics.logins_failed += 1;
+        self.record(self.event("login", client, BY_CERTIFICATE), why);
+    }
+
     /// Reports that a client lacks a right.
-    pub fn denied(&mut self, client: &Client, action: &str) {
+    pub fn denied(&mut self, client: &Client, action: &str, why: &str) {
         self.metrics.denials += 1;
-        self.failed(self.event("denial", client, action), "is denied", "it lacks the right");
+        self.failed(self.event("denial", client, action), "is denied", why);
     }
 
     /// Reports that a client's address is over a limit for connections.
@@ -85,7 +95,7 @@ impl<P> Audit<'_, P> {
         self.failed(self.event("denial", client, "CONNECT"), "is denied", why);
     }
 
-    fn failed(&mut self, mut event: AuditEvent, verb: &str, why: &str) {
+    fn failed(&mut self, event: AuditEvent, verb: &str, why: &str) {
         let AuditEvent { kind, principal, host, listener, action, .. } = &event;
         let next_line = self.reported.next_line.entry(kind).or_default();
         if *next_line <= self.now.time {
@@ -95,17 +105,24 @@ impl<P> Audit<'_, P> {
                 format!("{principal:?} at {host} on listener {listener} {verb} {action:?}: {why}");
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
         }
+        self.record(event, why);
+    }
+
+    /// Writes a failure to the audit log, or counts it as a repetition.
+    fn record(&mut self, mut event: AuditEvent, why: &str) {
         if !self.config.access.audit {
             return;
         }
         let failures = &mut self.reported.failures;
-        let mut key = [principal.clone(), host.clone(), action.clone()];
-        event.failure = Some(why.to_owned());
+        let why = &why[..why.floor_char_boundary(AUDIT_REASON_BYTES_MAX)];
+        let AuditEvent { principal, host, listener, action, .. } = &event;
+        let mut key = [principal, host, listener, action, why].map(str::to_owned);
         if failures.len() >= AUDIT_FAILURES_REMEMBERED && !failures.contains_key(&key) {
-            key = ["*", "*", event.kind].map(str::to_owned);
-            [event.principal, event.host, event.action] = key.clone();
-            event.failure = Some("there are too many different failures to list them".into());
+            let why = "there are too many different failures to list them";
+            key = ["*", "*", "*", event.kind, why].map(str::to_owned);
+            [event.principal, event.host, event.listener, event.action, _] = key.clone();
         }
+        event.failure = Some(key[4].clone());
         failures.entry(key).and_modify(|repeated| repeated.count += 1).or_insert_with(|| {
             self.outputs.push_back(Output::Audit(Box::new(event.clone())));
             AuditEvent { count: 0, ..event }

@@ -13,7 +13,7 @@ use crate::kafka::error_code::ErrorCode;
 use crate::limits::{ACL_NAME_BYTES_MAX, DENIALS_PER_TURN_MAX};
 use crate::metadata::access::Access;
 use crate::model::ids::ConnectionId;
-use crate::security::acl::{CLUSTER_NAME, Operation, ResourceKind, WILDCARD};
+use crate::security::acl::{CLUSTER_NAME, Operation, Question, ResourceKind, WILDCARD};
 
 /// A client, and the API of its request.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +27,7 @@ pub struct Asker {
 pub struct Denial {
     pub client: Rc<Client>,
     pub action: String,
+    pub why: String,
 }
 
 /// `Ok`, or Kafka's code for the denial.
@@ -181,9 +182,20 @@ impl<'a> Rights<'a> {
         if let (Some(client), Some(operation)) = (self.client(), self.operation_on(kind))
             && denials.len() < DENIALS_PER_TURN_MAX
         {
+            let Client { principal, host, .. } = &**client;
+            let why = match self.access.acls.denial(Question {
+                principal,
+                host,
+                operation,
+                kind,
+                name,
+            }) {
+                Some(acl) => format!("it lacks the right, because the ACL '{acl}' denies it"),
+                None => "it lacks the right, because no ACL allows it".to_owned(),
+            };
             let name = &name[..name.floor_char_boundary(ACL_NAME_BYTES_MAX)];
             let action = format!("{operation} on {kind} {name}");
-            denials.push(Denial { client: client.clone(), action });
+            denials.push(Denial { client: client.clone(), action, why });
         }
         self.sessions.denials.set(denials);
         Err(match kind {
