@@ -1,6 +1,7 @@
 //! Tests listeners with TLS: traffic, wrong certificates on both sides, reloads, and strangers.
 
 mod certificates;
+mod from_guides;
 
 use std::fs;
 use std::io::{Read, Write};

@@ -5,18 +5,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use rustls::ServerConfig;
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::UnixTime;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::client::{ClientSettings, ClientTls};
+use super::facts::Facts;
 use super::mistakes::date;
-use super::pem::Pem;
-use super::verifiers::{Demand, Stricter};
+use super::pem::{Identity, Pem};
+use super::verifiers::{Clients, Demand, Servers};
 use super::{NODE_ALPN, provider};
 use crate::config::security::{ClientAuth, ListenerTls, PeerFiles, Security};
 use crate::security::mapping::MappingRules;
@@ -90,7 +91,7 @@ impl Certificates {
             if let (Some(ca), Some(peer)) = (ca, &settings.peer_files) {
                 check_apart(ca, &files[&peer.ca])?;
             }
-            let chains = ca.map(|ca| verifier(ca, tls.client_auth)).transpose()?;
+            let chains = ca.map(|ca| Clients::new(ca.trusted()?, tls.client_auth)).transpose()?;
             of_clients.extend(chains.clone());
             listeners.push(Some(for_clients(tls, listener.protocol.has_sasl(), chains, &files)?));
         }
@@ -101,9 +102,9 @@ impl Certificates {
 
     /// Checks that each certificate that replaces one in `before` is valid now.
     pub fn check_times(&self, settings: &Security, before: &Files) -> Result<()> {
-        for (path, ..) in paths(settings) {
+        for (path, key, _) in paths(settings) {
             let chain = &self.files[path];
-            let Facts { not_before, not_after, .. } = facts(chain)?[0];
+            let Facts { not_before, not_after, .. } = chain.with_key(&self.files[key])?.own;
             ensure!(
                 before.get(path) == Some(chain) || (not_before..=not_after).contains(&now()),
                 "the certificate in {} is only valid from {} to {}: renew it, or check the clock",
@@ -119,14 +120,6 @@ impl Certificates {
 /// The time in Unix seconds.
 pub fn now() -> i64 {
     UnixTime::now().as_secs() as i64
-}
-
-fn verifier(ca: &Pem, auth: ClientAuth) -> Result<Verifier> {
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(ca.roots()?), provider());
-    Ok(match auth {
-        ClientAuth::Required => builder.build()?,
-        ClientAuth::Requested | ClientAuth::None => builder.allow_unauthenticated().build()?,
-    })
 }
 
 /// A configuration that resumes no sessions.
@@ -147,41 +140,36 @@ fn server_config(identity: Arc<CertifiedKey>, verifier: Verifier) -> Result<Serv
 fn for_clients(
     tls: &ListenerTls,
     has_sasl: bool,
-    chains: Option<Verifier>,
+    chains: Option<Clients>,
     files: &Files,
 ) -> Result<ForClients> {
-    let identity = files[&tls.certificate].with_key(&files[&tls.key])?;
+    let identity = files[&tls.certificate].with_key(&files[&tls.key])?.signs;
     let asks_for_certificates = chains.is_some();
     // With SASL, the certificate only lets the client in. The login says who it is.
     let mapping = (asks_for_certificates && !has_sasl).then(|| Arc::new(tls.mapping.clone()));
-    let chains = chains.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
-    let verifier: Verifier = match mapping.clone() {
-        Some(rules) => Arc::new(Stricter { chains, demand: Demand::Name(rules) }),
-        None => chains,
+    let verifier: Verifier = match chains {
+        Some(chains) => Arc::new(chains.demanding(mapping.clone().map(Demand::Name))),
+        None => WebPkiClientVerifier::no_client_auth(),
     };
     let config = Arc::new(server_config(identity, verifier)?);
     Ok(ForClients { config, mapping, asks_for_certificates })
 }
 
-fn for_nodes(peer: &PeerFiles, of_clients: Vec<Verifier>, files: &Files) -> Result<ForNodes> {
+fn for_nodes(peer: &PeerFiles, of_clients: Vec<Clients>, files: &Files) -> Result<ForNodes> {
     let (chain, key, ca) = (&files[&peer.certificate], &files[&peer.key], &files[&peer.ca]);
-    let identity = chain.with_key(key)?;
-    let chains = verifier(ca, ClientAuth::Required)?;
-    let verifier = Stricter { chains, demand: Demand::NoClient(of_clients) };
-    // Other nodes will check this certificate in both roles. Its own times are left out here.
-    let Facts { not_before, not_after, .. } = facts(chain)?[0];
-    let seconds = now().max(not_before).min(not_after).unsigned_abs();
+    let Identity { own, signs } = chain.with_key(key)?;
+    let verifier = Clients::new(ca.trusted()?, ClientAuth::Required)?;
+    let verifier = verifier.demanding(Some(Demand::NoClient(of_clients)));
+    // Other nodes will check this certificate in both roles. Its times and hosts are left out here.
+    let seconds = now().max(own.not_before).min(own.not_after).unsigned_abs();
     let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-    let (own, rest, roots) = (&identity.cert[0], &identity.cert[1..], ca.roots()?);
-    let algorithms = provider().signature_verification_algorithms.all;
+    let (servers, any_host) = (Servers::new(ca.trusted()?, true)?, ServerName::try_from("node")?);
+    let (own, rest) = (&signs.cert[0], &signs.cert[1..]);
     verifier
         .verify_client_cert(own, rest, at)
-        .and_then(|_| ParsedCertificate::try_from(own))
-        .and_then(|own| {
-            verify_server_cert_signed_by_trust_anchor(&own, &roots, rest, at, algorithms)
-        })
+        .and_then(|_| servers.verify_server_cert(own, rest, &any_host, &[], at))
         .map_err(|error| chain.refused(&error))?;
-    let mut accepts = server_config(identity, Arc::new(verifier))?;
+    let mut accepts = server_config(signs, Arc::new(verifier))?;
     accepts.alpn_protocols = vec![NODE_ALPN.to_vec()];
     let (ca, identity) = (Some(ca.clone()), Some((chain.clone(), key.clone())));
     let dials = ClientTls::new(&ClientSettings { ca, identity, ..ClientSettings::default() })?;
@@ -190,8 +178,8 @@ fn for_nodes(peer: &PeerFiles, of_clients: Vec<Verifier>, files: &Files) -> Resu
 
 /// Checks that no CA of clients is a CA of nodes, or was signed by one.
 fn check_apart(of_clients: &Pem, of_nodes: &Pem) -> Result<()> {
-    let nodes = facts(of_nodes)?;
-    for ca in facts(of_clients)? {
+    let nodes = of_nodes.facts()?;
+    for ca in of_clients.facts()? {
         let is_below = |node: &Facts| ca.issuer != ca.subject && ca.issuer == node.subject;
         ensure!(
             !nodes.iter().any(|node| node.key == ca.key || is_below(node)),
@@ -205,7 +193,7 @@ fn check_apart(of_clients: &Pem, of_nodes: &Pem) -> Result<()> {
 }
 
 fn expiries(settings: &Security, files: &Files) -> Result<Vec<Expiry>> {
-    let ends = |path| anyhow::Ok(facts(&files[path])?.into_iter().map(|it| it.not_after));
+    let ends = |path| anyhow::Ok(files[path].facts()?.into_iter().map(|it| it.not_after));
     let mut all = BTreeMap::new();
     for (chain, _, ca) in paths(settings) {
         all.insert(chain, ends(chain)?.min());
@@ -217,29 +205,4 @@ fn expiries(settings: &Security, files: &Files) -> Result<Vec<Expiry>> {
         Some(Expiry { file: path.display().to_string(), not_after: end? })
     };
     Ok(all.into_iter().filter_map(expiry).collect())
-}
-
-/// The fields of a certificate that rustls doesn't show.
-struct Facts {
-    subject: Vec<u8>,
-    issuer: Vec<u8>,
-    key: Vec<u8>,
-    not_before: i64,
-    not_after: i64,
-}
-
-/// The facts of each certificate in a file. There is at least one.
-fn facts(pem: &Pem) -> Result<Vec<Facts>> {
-    let of = |der: &Vec<u8>| {
-        let (_, certificate) = x509_parser::parse_x509_certificate(der)
-            .map_err(|_| anyhow!("{} has a damaged certificate: copy it again", pem.origin))?;
-        Ok(Facts {
-            subject: certificate.subject().as_raw().to_vec(),
-            issuer: certificate.issuer().as_raw().to_vec(),
-            key: certificate.public_key().subject_public_key.data.to_vec(),
-            not_before: certificate.validity().not_before.timestamp(),
-            not_after: certificate.validity().not_after.timestamp(),
-        })
-    };
-    pem.certificates_der()?.iter().map(of).collect()
 }

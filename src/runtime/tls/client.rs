@@ -18,6 +18,7 @@ use super::pem::Pem;
 use super::records::RECORD_BYTES_MAX;
 use super::server::Handshake;
 use super::session::Session;
+use super::trusted::Trusted;
 use super::verifiers::Servers;
 use super::{NODE_ALPN, provider};
 use crate::runtime::socket::Sender;
@@ -48,8 +49,8 @@ impl ClientTls {
     /// # Errors
     /// A sentence that names the file with the mistake.
     pub fn new(settings: &ClientSettings) -> Result<ClientTls> {
-        let roots = settings.ca.as_ref().map_or_else(system_roots, Pem::roots)?;
-        let servers = Servers::new(roots, settings.skips_host_check)?;
+        let trusted = settings.ca.as_ref().map_or_else(system_roots, Pem::trusted)?;
+        let servers = Servers::new(trusted, settings.skips_host_check)?;
         ClientTls::trusting(servers, settings.identity.as_ref(), settings.resumes)
     }
 
@@ -62,8 +63,10 @@ impl ClientTls {
         let builder = builder(provider(), servers.clone())?;
         let mut config = match identity {
             Some((chain, key)) => {
-                let identity = SingleCertAndKey::from(chain.with_key(key)?);
-                builder.with_client_cert_resolver(Arc::new(identity))
+                let signs = chain.with_key(key)?.signs;
+                // A node refuses X.509 version 1 with an alert, which can't name the cure.
+                signs.keys_match().map_err(|error| chain.refused(&error))?;
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(signs)))
             }
             None => builder.with_no_client_auth(),
         };
@@ -122,11 +125,11 @@ fn builder(
     Ok(builder.dangerous().with_custom_certificate_verifier(servers))
 }
 
-fn system_roots() -> Result<RootCertStore> {
+fn system_roots() -> Result<Trusted> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     ensure!(!roots.is_empty(), "this system trusts no CA: name the broker's CA with --ssl-ca");
-    Ok(roots)
+    Ok(Trusted { roots, listed: Vec::new() })
 }
 
 /// Whether these first bytes of a connection are a TLS handshake or alert. As the length of a

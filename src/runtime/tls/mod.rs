@@ -8,6 +8,7 @@ mod aead;
 mod certificates;
 pub mod client;
 mod control;
+mod facts;
 pub mod https;
 mod keys;
 pub mod mistakes;
@@ -21,6 +22,7 @@ pub mod server;
 pub mod session;
 #[cfg(test)]
 mod tests;
+mod trusted;
 mod verifiers;
 
 use std::sync::Arc;

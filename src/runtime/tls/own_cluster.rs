@@ -19,12 +19,12 @@ impl NodeTls {
     pub fn client_of(&self, tls: &ListenerTls, peers: Option<&PeerFiles>) -> Result<ClientTls> {
         let files = &self.current().files;
         let chain = &files[&tls.certificate];
-        let mut roots = chain.roots()?;
+        let mut trusted = chain.trusted()?;
         if let Some(peers) = peers {
-            roots.extend(files[&peers.ca].roots()?.roots);
+            trusted.roots.extend(files[&peers.ca].trusted()?.roots.roots);
         }
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let own = chain.certificates_der()?.swap_remove(0);
-        ClientTls::trusting(Servers::new(roots, false)?.and_exactly(own), None, true)
+        trusted.roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let own = chain.with_key(&files[&tls.key])?.own.der;
+        ClientTls::trusting(Servers::new(trusted, false)?.and_exactly(own), None, true)
     }
 }

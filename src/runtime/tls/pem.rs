@@ -9,11 +9,13 @@ use anyhow::{Error, Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rustls::RootCertStore;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
 
+use super::facts::Facts;
 use super::mistakes::explain;
 use super::provider;
+use super::trusted::Trusted;
 use crate::config::text_file;
 
 /// A text with certificates, a key, or both.
@@ -22,6 +24,13 @@ pub struct Pem {
     /// The file or setting that it comes from.
     pub(super) origin: String,
     text: String,
+}
+
+/// A key with its chain of certificates.
+pub(super) struct Identity {
+    /// The certificate of the key itself.
+    pub own: Facts,
+    pub signs: Arc<CertifiedKey>,
 }
 
 impl Pem {
@@ -96,29 +105,46 @@ impl Pem {
         Ok(all)
     }
 
-    /// The certificates, as CAs to trust.
-    pub(super) fn roots(&self) -> Result<RootCertStore> {
+    /// The fields of all certificates. There is at least one.
+    pub(super) fn facts(&self) -> Result<Vec<Facts>> {
+        let damaged = || anyhow!("{} has a damaged certificate: copy it again", self.origin);
+        self.certificates_der()?.into_iter().map(|der| Facts::of(der).ok_or_else(damaged)).collect()
+    }
+
+    /// The certificates, as those to trust.
+    pub(super) fn trusted(&self) -> Result<Trusted> {
         let mut roots = RootCertStore::empty();
         for der in self.certificates_der()? {
             roots.add(der.into()).map_err(|error| self.refused(&error))?;
         }
-        Ok(roots)
+        let listed = self.certificates_der()?.into_iter().filter_map(Facts::of).collect();
+        Ok(Trusted { roots, listed })
     }
 
-    /// The certificates, as the chain that belongs to the key in `key`.
-    pub(super) fn with_key(&self, key: &Pem) -> Result<Arc<CertifiedKey>> {
-        let chain = self.certificates_der()?.into_iter().map(CertificateDer::from).collect();
-        match CertifiedKey::from_der(chain, key.key()?, &provider()) {
-            Ok(identity) => Ok(Arc::new(identity)),
-            Err(rustls::Error::InconsistentKeys(_)) => bail!(
-                "the key in {} doesn't fit the first certificate in {}: name the key that the \
-                 certificate was made for, and put the certificates of CAs last",
+    /// The certificates, as the chain that belongs to the key in `key`. The file may have them in
+    /// any order, as a converted Java keystore does.
+    ///
+    /// Only the other side judges a chain, so X.509 version 1 will do here.
+    pub(super) fn with_key(&self, key: &Pem) -> Result<Identity> {
+        let mut rest = self.facts()?;
+        let signer = provider().key_provider.load_private_key(key.key()?);
+        let signer = signer.map_err(|_| key.unusable_key())?;
+        let public = signer.public_key().ok_or_else(|| key.unusable_key())?;
+        let Some(own) = rest.iter().find(|it| it.key_info == public.as_ref()).cloned() else {
+            bail!(
+                "the key in {} doesn't fit any certificate in {}: name the key that the \
+                 certificate was made for",
                 key.origin,
                 self.origin
-            ),
-            Err(error @ rustls::Error::InvalidCertificate(_)) => Err(self.refused(&error)),
-            Err(_) => Err(key.unusable_key()),
+            );
+        };
+        let (mut chain, mut next) = (Vec::new(), Some(own.clone()));
+        while let Some(last) = next {
+            rest.retain(|it| it.der != last.der);
+            next = rest.iter().find(|it| it.subject == last.issuer).or(rest.first()).cloned();
+            chain.push(last.der.into());
         }
+        Ok(Identity { own, signs: Arc::new(CertifiedKey::new(chain, signer)) })
     }
 
     fn key(&self) -> Result<PrivateKeyDer<'static>> {

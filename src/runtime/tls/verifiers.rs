@@ -5,14 +5,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
 
+use super::facts::Facts;
 use super::provider;
+use super::trusted::{self, Trusted};
+use crate::config::security::ClientAuth;
 use crate::security::mapping::MappingRules;
 use crate::security::subject::subject_of;
 
@@ -21,6 +25,7 @@ use crate::security::subject::subject_of;
 #[derive(Debug)]
 pub struct Servers {
     chains: Arc<WebPkiServerVerifier>,
+    listed: Vec<Facts>,
     skips_host_check: bool,
     known: Option<Vec<u8>>,
     last_passed: Mutex<Option<Shown>>,
@@ -31,10 +36,11 @@ type Shown = (Vec<Vec<u8>>, ServerName<'static>, UnixTime);
 
 impl Servers {
     /// With `skips_host_check`, a certificate for another host will do.
-    pub fn new(roots: RootCertStore, skips_host_check: bool) -> anyhow::Result<Servers> {
+    pub fn new(trusted: Trusted, skips_host_check: bool) -> anyhow::Result<Servers> {
+        let Trusted { roots, listed } = trusted;
         let chains =
             WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build()?;
-        Ok(Servers { chains, skips_host_check, known: None, last_passed: Mutex::default() })
+        Ok(Servers { chains, listed, skips_host_check, known: None, last_passed: Mutex::default() })
     }
 
     /// Also trusts this very certificate, whoever has signed it and whichever host it is for.
@@ -56,13 +62,18 @@ impl ServerCertVerifier for Servers {
         let shown = Some((whole_chain.collect(), host.to_owned(), now));
         let last_passed = || self.last_passed.lock().unwrap_or_else(PoisonError::into_inner);
         if self.known.as_deref() != Some(&certificate[..]) && *last_passed() != shown {
-            match self.chains.verify_server_cert(certificate, chain, host, ocsp, now) {
+            let chained = self.chains.verify_server_cert(certificate, chain, host, ocsp, now);
+            let checked = match (chained, trusted::find(&self.listed, certificate)) {
+                (Err(_), Some(listed)) => trusted::check_server(listed, host, now),
+                (chained, _) => chained.map(drop),
+            };
+            match checked {
                 // rustls looks at the host last, so everything else was right.
                 Err(Error::InvalidCertificate(
                     CertificateError::NotValidForName
                     | CertificateError::NotValidForNameContext { .. },
                 )) if self.skips_host_check => {}
-                result => _ = result?,
+                result => result?,
             }
             *last_passed() = shown;
         }
@@ -84,7 +95,13 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signed)
+        let Some(listed) = trusted::find(&self.listed, certificate) else {
+            return self.chains.verify_tls13_signature(message, certificate, signed);
+        };
+        // rustls can't take the key out of a certificate of X.509 version 1.
+        let (key, algorithms) =
+            (&listed.key_info[..], provider().signature_verification_algorithms);
+        verify_tls13_signature_with_raw_key(message, &key.into(), signed, &algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -92,22 +109,40 @@ impl ServerCertVerifier for Servers {
     }
 }
 
-/// Asks more of a client's certificate than a valid chain. That happens within the handshake, so a
-/// refused client gets an alert.
-#[derive(Debug)]
-pub struct Stricter {
-    pub chains: Arc<dyn ClientCertVerifier>,
-    pub demand: Demand,
+/// Checks a client's certificate, and may ask more of it than a valid chain. That happens within
+/// the handshake, so a refused client gets an alert.
+#[derive(Clone, Debug)]
+pub struct Clients {
+    chains: Arc<dyn ClientCertVerifier>,
+    listed: Vec<Facts>,
+    demand: Option<Demand>,
 }
 
-/// What [`Stricter`] asks.
-#[derive(Debug)]
+impl Clients {
+    /// Takes every valid certificate.
+    pub fn new(trusted: Trusted, auth: ClientAuth) -> anyhow::Result<Clients> {
+        let builder = WebPkiClientVerifier::builder_with_provider(trusted.roots.into(), provider());
+        let chains = match auth {
+            ClientAuth::Required => builder.build()?,
+            ClientAuth::Requested | ClientAuth::None => builder.allow_unauthenticated().build()?,
+        };
+        Ok(Clients { chains, listed: trusted.listed, demand: None })
+    }
+
+    /// Also asks this of a certificate.
+    pub fn demanding(self, demand: Option<Demand>) -> Clients {
+        Clients { demand, ..self }
+    }
+}
+
+/// What [`Clients`] may ask.
+#[derive(Clone, Debug)]
 pub enum Demand {
     /// These rules must make a user's name of the subject.
     Name(Arc<MappingRules>),
     /// No listener may take the certificate as that of a client. The clients' CA may stand anywhere
     /// below the nodes' CA, which their files alone don't show.
-    NoClient(Vec<Arc<dyn ClientCertVerifier>>),
+    NoClient(Vec<Clients>),
 }
 
 /// The name of the user that a certificate stands for.
@@ -115,22 +150,25 @@ pub fn user_of(certificate: &[u8], rules: &MappingRules) -> Result<String, Strin
     rules.user_of(&subject_of(certificate)?)
 }
 
-impl ClientCertVerifier for Stricter {
+impl ClientCertVerifier for Clients {
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.chains.verify_client_cert(certificate, chain, now)?;
+        if let Err(error) = self.chains.verify_client_cert(certificate, chain, now) {
+            trusted::check_client(trusted::find(&self.listed, certificate).ok_or(error)?, now)?;
+        }
         let refusal = match &self.demand {
-            Demand::Name(rules) => user_of(certificate, rules).err(),
-            Demand::NoClient(listeners) => listeners
+            None => None,
+            Some(Demand::Name(rules)) => user_of(certificate, rules).err(),
+            Some(Demand::NoClient(listeners)) => listeners
                 .iter()
                 .any(|it| it.verify_client_cert(certificate, chain, now).is_ok())
                 .then(|| "it is valid for a client, too; give the nodes a CA of their own".into()),
         };
-        let Some(why) = refusal else { return Ok(verified) };
+        let Some(why) = refusal else { return Ok(ClientCertVerified::assertion()) };
         Err(CertificateError::Other(OtherError(Arc::new(io::Error::other(why)))).into())
     }
 
@@ -169,6 +207,8 @@ impl ClientCertVerifier for Stricter {
 mod tests {
     use std::time::Duration;
 
+    use rustls::RootCertStore;
+
     use super::*;
 
     #[test]
@@ -176,7 +216,7 @@ mod tests {
         let make = || rcgen::generate_simple_self_signed(["here".into()]).unwrap().cert;
         let (trusted, foreign, mut roots) = (make(), make(), RootCertStore::empty());
         roots.add(trusted.der().clone()).unwrap();
-        let servers = Servers::new(roots, false).unwrap();
+        let servers = Servers::new(Trusted { roots, listed: Vec::new() }, false).unwrap();
         let passes = |(certificate, host, at): (&rcgen::Certificate, &str, UnixTime)| {
             let host = host.try_into().unwrap();
             servers.verify_server_cert(certificate.der(), &[], &host, &[], at).is_ok()
