@@ -7,6 +7,15 @@ hutong=${HUTONG_BIN:-$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)/target/
 broker_shards=2
 broker_pid=
 
+# skip WHAT WHY: says that a test is left out. Fails if HUTONG_NO_SKIPS forbids that.
+skip() {
+    if [[ -n ${HUTONG_NO_SKIPS:-} ]]; then
+        echo "FAIL $1: $2, and HUTONG_NO_SKIPS forbids to skip it"
+        return 1
+    fi
+    echo "SKIP $1: $2"
+}
+
 # newest_installed NAME: prints the directory into which tests/interop/run last installed NAME.
 newest_installed() {
     local cache=${HUTONG_INTEROP_CACHE:-$HOME/.cache/hutong-interop} found

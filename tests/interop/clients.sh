@@ -150,20 +150,15 @@ run_client() {
 # check_clients NAME...: calls the script's own check_client with each name, stops the broker, and
 # prints a summary. $log is the broker's log, if the script has started a broker.
 check_clients() {
-    local passed=0 failed=0 skipped=0 client missing tool started status summary
+    local passed=0 failed=0 skipped=0 client why tool started status summary
     for client in "$@"; do
-        if [[ $client == failover-* && -z $broker_pid ]]; then
-            echo "SKIP $client: it kills nodes, so it takes none but its own"
-            skipped=$((skipped + 1))
-            continue
-        fi
-        missing=
+        why=
         for tool in $(needs "$client"); do
-            command -v "$tool" >/dev/null || missing+=" $tool"
+            command -v "$tool" >/dev/null || why="${why:-not installed here:} $tool"
         done
-        if [[ -n $missing ]]; then
-            echo "SKIP $client: not installed here:$missing"
-            skipped=$((skipped + 1))
+        [[ $client != failover-* || -n $broker_pid ]] || why="it kills nodes, so it takes none but its own"
+        if [[ -n $why ]]; then
+            if skip "$client" "$why"; then skipped=$((skipped + 1)); else failed=$((failed + 1)); fi
             continue
         fi
         started=$SECONDS

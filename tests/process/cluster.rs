@@ -26,9 +26,6 @@ const SEGMENT_BYTES: u64 = 32 << 20;
 /// Starts the nodes. If the system permits it, they get a network that the test can cut.
 fn start_nodes() -> (Vec<Broker>, Option<Network>) {
     let network = Network::new(NODES);
-    let network =
-        network.inspect_err(|why| println!("{why}: nodes are on the loopback, not cut off"));
-    let network = network.ok();
     let host = |node| match network {
         Some(_) => Network::address(node),
         None => Ipv4Addr::LOCALHOST,

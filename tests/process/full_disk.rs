@@ -1,5 +1,5 @@
 //! Tests a disk that fills up and then has room again. This needs root and a loop device; without
-//! them the test prints that it is skipped.
+//! them the test is skipped.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -15,6 +15,7 @@ use kafka_protocol::messages::delete_records_request::{
 use crate::broker::{Broker, Scratch, wait_until};
 use crate::raw::{RawClient, batch_of, topic_name};
 use crate::scrape::{self, Scrape};
+use crate::skip::or_skip;
 
 const DISK_BYTES: u64 = 300 << 20;
 const BALLAST_BYTES: usize = 120 << 20;
@@ -27,8 +28,13 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Makes and mounts it, or says why that isn't possible.
-    pub fn mount() -> Result<SmallDisk, String> {
+    /// Makes and mounts it, or skips the test.
+    #[track_caller]
+    pub fn mount() -> Option<SmallDisk> {
+        or_skip("a full disk", SmallDisk::try_mount())
+    }
+
+    fn try_mount() -> Result<SmallDisk, String> {
         let (image, mounted) = (Scratch::new(), Scratch::new());
         let file = image.path.join("image");
         File::create(&file).unwrap().set_len(DISK_BYTES).unwrap();
@@ -70,13 +76,7 @@ fn value(number: i64) -> Vec<u8> {
 
 #[test]
 fn a_full_disk_refuses_records_serves_readers_and_takes_records_when_there_is_room() {
-    let disk = match SmallDisk::mount() {
-        Ok(disk) => disk,
-        Err(why) => {
-            println!("SKIPPED: the full disk can't be tested here: {why}");
-            return;
-        }
-    };
+    let Some(disk) = SmallDisk::mount() else { return };
     let ballast = disk.mounted.path.join("ballast");
     let file = File::create(&ballast).unwrap();
     for at in (0..BALLAST_BYTES).step_by(1 << 20) {
@@ -125,10 +125,7 @@ fn a_full_disk_refuses_records_serves_readers_and_takes_records_when_there_is_ro
 
 #[test]
 fn a_full_disk_gets_emptier_although_each_segment_has_a_record_that_stays() {
-    let disk = match SmallDisk::mount() {
-        Ok(disk) => disk,
-        Err(why) => return println!("SKIPPED: the full disk can't be tested here: {why}"),
-    };
+    let Some(disk) = SmallDisk::mount() else { return };
     let flags = ["--no-pin", "--segment-bytes", "32MiB"];
     let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
     let mut client = RawClient::connect(&broker.address());

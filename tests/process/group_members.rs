@@ -135,7 +135,7 @@ impl MemberProcess {
         let mut command = Command::new(std::env::current_exe().unwrap());
         let protocol = if protocol == Protocol::Classic { "classic" } else { "consumer" };
         command
-            .args(["--exact", "group_members::process", "--nocapture"])
+            .args(["--exact", "group_members::process", "--ignored", "--nocapture"])
             .envs(ENVIRONMENT.into_iter().zip([bootstrap, protocol]))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -169,9 +169,9 @@ impl Drop for MemberProcess {
     }
 }
 
-/// What a [`MemberProcess`] runs. In an ordinary test run the variables aren't set, and it does
-/// nothing.
+/// The program of a [`MemberProcess`]. Without its variables, it does nothing.
 #[test]
+#[ignore = "other tests run it as a process"]
 fn process() {
     let [Ok(bootstrap), Ok(protocol)] = ENVIRONMENT.map(std::env::var) else { return };
     let protocol = if protocol == "classic" { Protocol::Classic } else { Protocol::Consumer };

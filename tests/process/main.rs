@@ -14,6 +14,8 @@ mod progress;
 mod raw;
 mod records;
 mod scrape;
+#[path = "../common/skip.rs"]
+mod skip;
 
 mod amplifiers;
 mod backup;

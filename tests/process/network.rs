@@ -18,6 +18,7 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::broker::wait_until;
+use crate::skip::or_skip;
 
 /// The network lies in addresses that are reserved for documentation (RFC 5737). Each wire has four
 /// of them: the network's own, the test's end, the node's end, and broadcast.
@@ -68,10 +69,14 @@ impl Network {
     /// threads and processes that it starts from now on. These are the clients, and reach all
     /// nodes.
     ///
-    /// # Errors
-    /// Namespaces aren't permitted here, or something that they need is missing: the message says
-    /// what. The thread is back in its old namespace then.
-    pub fn new(nodes: usize) -> Result<Network, String> {
+    /// `None` is a skip: namespaces aren't permitted here, or something that they need is missing.
+    /// The thread is back in its old namespace then.
+    #[track_caller]
+    pub fn new(nodes: usize) -> Option<Network> {
+        or_skip("nodes in networks of their own", Network::try_new(nodes))
+    }
+
+    fn try_new(nodes: usize) -> Result<Network, String> {
         let home = File::open("/proc/thread-self/ns/net").map_err(|error| error.to_string())?;
         unshare(CloneFlags::CLONE_NEWNET)
             .map_err(|error| format!("no network namespace can be made: {error}"))?;
@@ -165,12 +170,7 @@ fn ip(line: &str) -> Result<(), String> {
 fn what_is_cut_lets_nothing_through_in_that_direction_and_nothing_else_is_cut() {
     // `Network::new` moves its thread into another network namespace. Other tests may run on this
     // thread later, so the test gets one of its own.
-    std::thread::spawn(|| match Network::new(3) {
-        Ok(network) => cut_and_mend(network),
-        Err(why) => println!("{why}: nothing to be tested"),
-    })
-    .join()
-    .unwrap();
+    std::thread::spawn(|| Network::new(3).map(cut_and_mend)).join().unwrap();
 }
 
 fn cut_and_mend(mut network: Network) {

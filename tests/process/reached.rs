@@ -11,6 +11,7 @@ use nix::sys::resource::{Resource, setrlimit};
 
 use crate::broker::{PORT_TRIES, Scratch, free_ports, kill_with_test, serve, wait_until};
 use crate::raw::{RawClient, one_record};
+use crate::skip::or_skip;
 
 const METADATA: i16 = 12;
 
@@ -56,8 +57,7 @@ fn both_loopback_addresses_lead_to_it_and_clients_are_told_what_is_advertised() 
         command
     });
     let mut addresses = vec![format!("127.0.0.1:{port}")];
-    // Only if this machine has IPv6.
-    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+    if or_skip("IPv6", TcpListener::bind((Ipv6Addr::LOCALHOST, 0))).is_some() {
         addresses.push(format!("[::1]:{port}"));
     }
     for address in addresses {

@@ -1,6 +1,8 @@
 //! Tests the executor through its tasks, on io_uring and on epoll.
 
 mod disk;
+#[path = "../../../tests/common/skip.rs"]
+mod skip;
 mod waits;
 
 use std::cell::Cell;
@@ -9,6 +11,7 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -19,7 +22,10 @@ use crate::runtime::socket::Stream;
 
 /// Both backends, unless this machine refuses io_uring.
 fn backends() -> Vec<Io> {
-    try_io_uring().map(|()| Io::IoUring).into_iter().chain([Io::Epoll]).collect()
+    static RING: OnceLock<Option<()>> = OnceLock::new();
+    let ring =
+        RING.get_or_init(|| skip::or_skip("io_uring", try_io_uring().map_err(|it| it.cause)));
+    ring.map(|()| Io::IoUring).into_iter().chain([Io::Epoll]).collect()
 }
 
 /// Runs `main` on each backend.

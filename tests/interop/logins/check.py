@@ -165,7 +165,7 @@ def main() -> None:
     trials = []
     for mechanism in args.mechanisms:
         if (client, mechanism) in LACKING:
-            print(f"SKIP {client} {mechanism}: the client lacks it")
+            print(f"     {client} has no {mechanism}")
         else:
             trials.append(Trial(broker, client, args.pipe, mechanism, make_account(broker, f"{client}-{mechanism}".lower(), mechanism)))
     before = sessions(broker)

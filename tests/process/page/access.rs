@@ -125,10 +125,7 @@ fn one_node_shows_all_nodes_of_a_secured_cluster() {
 #[test]
 fn a_visitor_from_another_machine_gets_no_further_than_a_client() {
     // `Network::new` moves its thread into another network namespace.
-    let test = || match Network::new(1) {
-        Ok(network) => visit_from_afar(&network),
-        Err(why) => println!("{why}: nothing to be tested"),
-    };
+    let test = || Network::new(1).as_ref().map(visit_from_afar);
     std::thread::spawn(test).join().unwrap();
 }
 

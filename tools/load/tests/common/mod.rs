@@ -1,5 +1,8 @@
 //! Processes that tests start and stop.
 
+#[path = "../../../../tests/common/skip.rs"]
+mod skip;
+
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -93,11 +96,8 @@ impl Drop for Server {
 /// The broker's binary, if it exists. Cargo only builds it for tests of the whole workspace.
 pub fn broker_binary() -> Option<PathBuf> {
     let binary = Path::new(LOAD).with_file_name("hutong");
-    if !binary.exists() {
-        eprintln!("{} is not built: not tested", binary.display());
-        return None;
-    }
-    Some(binary)
+    let why = format!("{} isn't built: run 'cargo test --workspace'", binary.display());
+    skip::or_skip("load on a broker", binary.exists().then_some(binary).ok_or(why))
 }
 
 /// Runs the load generator until it ends.
