@@ -62,15 +62,27 @@ pub(in crate::cli) fn code_of(error: &anyhow::Error) -> Option<ErrorCode> {
     error.downcast_ref::<ServerError>().map(|error| ErrorCode(error.code))
 }
 
+/// Whether a code says that the user lacks a right.
+pub(in crate::cli) fn is_denial(code: ErrorCode) -> bool {
+    denied_resource(code).is_some()
+}
+
+/// The option of `hutong acl` for the resource on which a right is missing.
+fn denied_resource(code: ErrorCode) -> Option<&'static str> {
+    match code {
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => Some("--topic NAME"),
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => Some("--group NAME"),
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => Some("--transactional-id ID"),
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Some("--cluster"),
+        _ => None,
+    }
+}
+
 fn cure(code: i16) -> Option<String> {
-    let resource = match ResponseError::try_from_code(code)? {
-        ResponseError::TopicAuthorizationFailed => "--topic NAME",
-        ResponseError::GroupAuthorizationFailed => "--group NAME",
-        ResponseError::TransactionalIdAuthorizationFailed => "--transactional-id ID",
-        ResponseError::ClusterAuthorizationFailed => "--cluster",
-        ResponseError::SecurityDisabled => return Some("'hutong acl enable' turns ACLs on".into()),
-        _ => return None,
-    };
+    if ErrorCode(code) == ErrorCode::SECURITY_DISABLED {
+        return Some("'hutong acl enable' turns ACLs on".into());
+    }
+    let resource = denied_resource(ErrorCode(code))?;
     Some(format!(
         "the user lacks a right, which an administrator gives with 'hutong acl allow USER \
          OPERATION {resource}'"

@@ -22,7 +22,7 @@ use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Message, Request, StrBytes, VersionRange,
 };
 
-pub(super) use codes::{check, code_of};
+pub(super) use codes::{check, code_of, is_denial};
 pub use codes::{error_name, explained, server_error};
 
 use super::login::Login;

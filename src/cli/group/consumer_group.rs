@@ -7,7 +7,7 @@ use kafka_protocol::messages::consumer_group_describe_response as modern;
 use kafka_protocol::messages::describe_groups_response as classic;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, TopicName};
 
-use super::super::client::explained;
+use super::super::client::check;
 use super::super::cluster::Cluster;
 use super::coordinator::{Subject, group_id};
 use super::member_data::assigned;
@@ -80,7 +80,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
             0 => return Ok(of_modern(group)),
             // It may be a classic group. One with an empty id has no members, but may have offsets.
             GROUP_ID_NOT_FOUND | INVALID_GROUP_ID => {}
-            code => bail!("{}", explained(code)),
+            code => check(code, None)?,
         }
     }
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
@@ -91,9 +91,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
     if group.group_state.as_str() == DEAD || group.error_code == GROUP_ID_NOT_FOUND {
         bail!("there is no such group");
     }
-    if group.error_code != 0 {
-        bail!("{}", explained(group.error_code));
-    }
+    check(group.error_code, None)?;
     Ok(of_classic(group))
 }
 

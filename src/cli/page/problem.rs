@@ -1,6 +1,6 @@
 //! Why a request has no answer, as a status of HTTP and a sentence for the visitor.
 
-use crate::cli::client::ClientError;
+use crate::cli::client::{ClientError, code_of, is_denial};
 use crate::runtime::metrics::http::Response;
 
 /// The result of everything that answers a browser.
@@ -21,7 +21,10 @@ pub enum Problem {
 
 impl From<anyhow::Error> for Problem {
     fn from(error: anyhow::Error) -> Problem {
-        Problem::Unavailable(format!("{error:#}"))
+        match code_of(&error) {
+            Some(code) if is_denial(code) => Problem::Forbidden(format!("{error:#}")),
+            _ => Problem::Unavailable(format!("{error:#}")),
+        }
     }
 }
 

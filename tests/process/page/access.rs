@@ -58,7 +58,13 @@ fn acls_decide_what_a_visitor_sees() {
     assert_eq!(column(topics, "name"), json!(["listed", "open"]));
     assert_eq!(column(topics, "bytes"), json!([null, null]));
     assert_eq!(bob.get("groups")["rows"], json!([]));
-    assert!(bob.send("GET", "group?group=hidden", "").1.contains("GROUP_AUTHORIZATION_FAILED"));
+    for group in ["hidden", "absent"] {
+        let (status, why) = bob.send("GET", &format!("group?group={group}"), "");
+        assert!(status == 403 && why.contains("GROUP_AUTHORIZATION_FAILED"), "{status} {why}");
+    }
+    for path in ["partitions", "settings", "ranges"] {
+        assert_eq!(bob.status(&format!("{path}?topic=secret")), 403, "{path}");
+    }
     let node = &bob.get("nodes?disks=true")["rows"][0];
     assert!(node["up"] == true && node["pulse"].is_null() && node["disk"].is_null(), "{node}");
     assert_eq!(bob.status("settings?topic=open"), 403);
