@@ -20,8 +20,12 @@ pub const PRODUCE_KEY: i16 = 0;
 /// The lowest version that is accepted. Versions 0 to 2 are advertised but refused. Old librdkafka
 /// only compresses if a broker advertises version 0, and no client sends them.
 pub const PRODUCE_VERSION_MIN: i16 = 3;
-/// The highest version that is accepted. It is the last one that names topics.
-pub const PRODUCE_VERSION_MAX: i16 = 12;
+/// The highest version that is accepted.
+pub const PRODUCE_VERSION_MAX: i16 = 13;
+/// The first version that has the ids of topics in place of their names (KIP-516).
+pub const PRODUCE_TOPIC_IDS_FROM: i16 = 13;
+/// The size of such an id.
+pub(super) const TOPIC_ID_BYTES: usize = 16;
 /// The first version in the flexible encoding.
 pub(super) const PRODUCE_FLEXIBLE_FROM: i16 = 9;
 
@@ -38,6 +42,8 @@ pub struct ProduceRequest<'a> {
     pub transactional_id: Option<&'a [u8]>,
     /// How many topics the client has announced. The size of the remaining frame limits it.
     pub topic_count: usize,
+    /// Whether it has the ids of its topics in place of their names.
+    pub by_id: bool,
     topics: KafkaFields<'a>,
     flexible: bool,
 }
@@ -45,7 +51,7 @@ pub struct ProduceRequest<'a> {
 /// One partition's part of a Produce request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducePartition<'a> {
-    /// The topic's name as raw bytes. Looking it up is check enough.
+    /// The topic's name as raw bytes, or the 16 bytes of its id. Looking it up is check enough.
     pub topic: &'a [u8],
     /// The partition's number, as it was sent. It may be negative.
     pub partition: i32,
@@ -83,6 +89,7 @@ impl<'a> ProduceRequest<'a> {
             transactional: transactional_id.is_some(),
             transactional_id,
             topic_count,
+            by_id: version >= PRODUCE_TOPIC_IDS_FROM,
             topics: reader,
             flexible,
         })
@@ -94,6 +101,7 @@ impl<'a> ProduceRequest<'a> {
         ProducePartitions {
             reader: self.topics,
             flexible: self.flexible,
+            by_id: self.by_id,
             topics_left: self.topic_count,
             partitions_left: 0,
             topic: &[],
@@ -128,6 +136,7 @@ const fn partition_bytes_min(flexible: bool) -> usize {
 pub struct ProducePartitions<'a> {
     reader: KafkaFields<'a>,
     flexible: bool,
+    by_id: bool,
     topics_left: usize,
     partitions_left: usize,
     topic: &'a [u8],
@@ -191,8 +200,12 @@ impl<'a> ProducePartitions<'a> {
     #[inline(always)]
     fn begin_topic(&mut self) -> Result<(), DecodeError> {
         self.topics_left -= 1;
-        let name = self.reader.nullable_string(self.flexible)?;
-        self.topic = name.ok_or(DecodeError::Malformed("a topic's name is null"))?;
+        self.topic = if self.by_id {
+            self.reader.take(TOPIC_ID_BYTES)?
+        } else {
+            let name = self.reader.nullable_string(self.flexible)?;
+            name.ok_or(DecodeError::Malformed("a topic's name is null"))?
+        };
         self.partitions_left =
             self.reader.array(self.flexible, partition_bytes_min(self.flexible))?;
         self.state = State::InTopic;

@@ -2,7 +2,7 @@
 
 use super::error_code::ErrorCode;
 use super::leader_hint::{NodeEndpoint, put_current_leader, put_endpoints};
-use super::produce::PRODUCE_FLEXIBLE_FROM;
+use super::produce::{PRODUCE_FLEXIBLE_FROM, PRODUCE_TOPIC_IDS_FROM, TOPIC_ID_BYTES};
 use super::record_check::BadRecords;
 use super::wire::{begin_frame, end_frame, put_count, put_nullable_string, put_string};
 
@@ -46,7 +46,7 @@ impl PartitionOutcome<'static> {
 /// The results for a topic.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicOutcomes<'a> {
-    /// The topic's name, as in the request.
+    /// The topic's name or id, as in the request.
     pub topic: &'a [u8],
     /// The numbers of the partitions, with their results.
     pub partitions: &'a [(i32, PartitionOutcome<'a>)],
@@ -66,7 +66,7 @@ pub struct ProduceResponseEncoder<'a> {
 }
 
 impl<'a> ProduceResponseEncoder<'a> {
-    /// Begins a frame at the end of `out`. Versions 3 to 12.
+    /// Begins a frame at the end of `out`.
     #[inline]
     pub fn begin(
         out: &'a mut Vec<u8>,
@@ -92,16 +92,21 @@ impl<'a> ProduceResponseEncoder<'a> {
         self.version >= PRODUCE_FLEXIBLE_FROM
     }
 
-    /// Begins a topic.
+    /// Begins a topic, which has its name or its id as in the request.
     ///
     /// # Panics
-    /// If the number of calls doesn't match the announced one.
+    /// If the number of calls doesn't match the announced one, or an id has the wrong size.
     #[inline]
-    pub fn topic(&mut self, name: &[u8], partition_count: usize) {
+    pub fn topic(&mut self, topic: &[u8], partition_count: usize) {
         assert!(self.partitions_left == 0 && self.topics_left > 0, "topics as announced");
         self.topics_left -= 1;
         self.partitions_left = partition_count;
-        put_string(self.out, self.flexible(), name);
+        if self.version >= PRODUCE_TOPIC_IDS_FROM {
+            assert!(topic.len() == TOPIC_ID_BYTES, "this version has ids");
+            self.out.extend_from_slice(topic);
+        } else {
+            put_string(self.out, self.flexible(), topic);
+        }
         put_count(self.out, self.flexible(), partition_count);
         if partition_count == 0 {
             self.end_topic();
@@ -218,7 +223,7 @@ pub struct ResponseTemplate {
 }
 
 impl ResponseTemplate {
-    /// A template for requests of this version and topic. Versions 3 to 11.
+    /// A template for requests of this version and topic.
     pub fn new(version: i16, topic: &[u8]) -> ResponseTemplate {
         let mut frame = Vec::new();
         let mut encoder = ProduceResponseEncoder::begin(&mut frame, version, 0, 1);
@@ -257,7 +262,7 @@ impl ResponseTemplate {
     }
 }
 
-/// Appends the response for one partition of one topic, as a whole frame. Versions 3 to 11.
+/// Appends the response for one partition of one topic, as a whole frame.
 #[inline]
 pub fn encode_single_response(
     out: &mut Vec<u8>,
@@ -276,7 +281,7 @@ pub fn encode_single_response(
     encoder.finish(endpoints);
 }
 
-/// Appends the response for any number of topics, as a whole frame. Versions 3 to 11.
+/// Appends the response for any number of topics, as a whole frame.
 pub fn encode_response(
     out: &mut Vec<u8>,
     version: i16,

@@ -119,7 +119,8 @@ impl Catalog {
         let partitions = self.give_keys(groups);
         let keys = partitions.iter().map(|partition| partition.key).collect();
         let (name, replication_factor) = (Rc::from(name), copies as i16);
-        self.insert(Topic { name, id, partitions, config, replication_factor });
+        let id_bytes = Rc::from(id.0);
+        self.insert(Topic { name, id, id_bytes, partitions, config, replication_factor });
         Applied::TopicCreated { id, keys }
     }
 

@@ -28,6 +28,8 @@ pub struct Topic {
     pub name: Rc<str>,
     /// Its unique id, which is never zero.
     pub id: TopicId,
+    /// The same id in the form of a name. A response that waits can hold either.
+    pub id_bytes: Rc<[u8]>,
     /// The places of its partitions, beginning with partition 0. The list is never empty, and never
     /// shrinks.
     pub partitions: Vec<PartitionPlacement>,
@@ -120,6 +122,19 @@ impl Catalog {
     /// Finds a topic by its id, with one hash and no allocation.
     pub fn topic_by_id(&self, id: &TopicId) -> Option<&Topic> {
         self.slot(*self.by_id.get(id)?)
+    }
+
+    /// Like [`Catalog::topic_again`], for the bytes of an id.
+    #[inline(always)]
+    pub fn topic_by_id_again(&self, id: &[u8], last: &mut u32) -> Option<&Topic> {
+        let id = TopicId(id.try_into().ok()?);
+        if let Some(topic) = self.slot(*last)
+            && topic.id == id
+        {
+            return Some(topic);
+        }
+        *last = *self.by_id.get(&id)?;
+        self.slot(*last)
     }
 
     /// All topics, in the order of their names.

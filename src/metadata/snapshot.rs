@@ -177,7 +177,7 @@ fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, D
         let (key, group) = (PartitionKey(reader.u32()?), GroupId(reader.u32()?));
         partitions.push(PartitionPlacement { key, group });
     }
-    Ok(Topic { name, id, partitions, config, replication_factor })
+    Ok(Topic { name, id, id_bytes: Rc::from(id.0), partitions, config, replication_factor })
 }
 
 fn inconsistent<T>(sentence: String) -> Result<T, DecodeError> {

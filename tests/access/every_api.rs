@@ -89,7 +89,7 @@ fn swap(bytes: &[u8], old: &[u8], new: &[u8]) -> Option<Vec<u8>> {
 fn topic_cases(api: &str, v: i16, id: Uuid) -> Option<Vec<Case>> {
     let on = Topic(T);
     Some(match api {
-        "Produce" => vec![case(v, &[(WRITE, on)], produce(&[T], 10))],
+        "Produce" => vec![case(v, &[(WRITE, on)], with_ids(produce(&[T], 10), &[id]))],
         "Fetch" => {
             let request = if v >= 13 { fetch_by_id(id) } else { fetch(&[T]) };
             let mut follower = request.clone();
@@ -166,7 +166,7 @@ fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
 }
 
 /// The requests that name a transactional id, or ask about transactions.
-fn transaction_cases(api: &str, v: i16, open: Transactor) -> Vec<Case> {
+fn transaction_cases(api: &str, v: i16, id: Uuid, open: Transactor) -> Vec<Case> {
     let (write, describe) = ((WRITE, Transaction(REFUND)), (DESCRIBE, Transaction(REFUND)));
     let (write_topic, read_topic, read_group) =
         ((WRITE, Topic(T)), (READ, Topic(T)), (READ, Group(G)));
@@ -175,7 +175,7 @@ fn transaction_cases(api: &str, v: i16, open: Transactor) -> Vec<Case> {
             case(v, &[describe], find_coordinator(v, REFUND).with_key_type(1))
         }
         "InitProducerId" => case(v, &[write], Transactor::init(REFUND)),
-        "Produce" => case(v, &[write, write_topic], open.produce(T, 1)),
+        "Produce" => case(v, &[write, write_topic], with_ids(open.produce(T, 1), &[id])),
         "AddPartitionsToTxn" => case(v, &[write, write_topic], open.add_partitions(&[T])),
         "AddOffsetsToTxn" => case(v, &[write, read_group], open.add_offsets(G)),
         "TxnOffsetCommit" => case(v, &[write, read_group, read_topic], open.stage(G, &[T])),
@@ -347,7 +347,7 @@ fn each_version_of_each_api_needs_exactly_its_rights() {
     for api in APIS {
         for version in api.accepted_min..=api.max {
             let plain = cases(api.name, version, id).into_iter().map(|case| (case, false));
-            let others = transaction_cases(api.name, version, open).into_iter();
+            let others = transaction_cases(api.name, version, id, open).into_iter();
             let all: Vec<_> = plain.chain(others.map(|case| (case, true))).collect();
             assert!(!all.is_empty(), "this table doesn't say which rights {} needs", api.name);
             for (case, in_transaction) in all {

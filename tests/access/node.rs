@@ -12,6 +12,7 @@ use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::GroupFiles;
 use hutong::kafka::api::api;
 use hutong::kafka::frame::next_frame;
+use hutong::kafka::produce::{PRODUCE_KEY, PRODUCE_TOPIC_IDS_FROM};
 use hutong::model::ids::{ConnectionId, GroupId, ListenerId, ShardId};
 use hutong::model::time::{Now, Time, Wallclock};
 use hutong::security::audit::AuditEvent;
@@ -347,11 +348,16 @@ impl Node {
         response
     }
 
-    /// Asks on a new connection, in the newest version that the broker and the codec know.
+    /// Asks on a new connection, in the newest version that the broker and the codec know. For
+    /// Produce it is the newest one that has the names of topics.
     #[track_caller]
     pub fn ask_as<R: Request>(&mut self, user: &str, request: &R) -> R::Response {
         let connection = self.client(user);
-        let response = self.ask(connection, api(R::KEY).unwrap().max.min(R::VERSIONS.max), request);
+        let newest = match R::KEY {
+            PRODUCE_KEY => PRODUCE_TOPIC_IDS_FROM - 1,
+            key => api(key).unwrap().max.min(R::VERSIONS.max),
+        };
+        let response = self.ask(connection, newest, request);
         self.hang_up(connection);
         response
     }

@@ -23,6 +23,12 @@ pub fn produce(topics: &[&str], bytes: usize) -> ProduceRequest {
     ProduceRequest::default().with_acks(-1).with_timeout_ms(1000).with_topic_data(topics)
 }
 
+/// The same request for version 13, with these ids for its topics.
+pub fn with_ids(mut request: ProduceRequest, ids: &[Uuid]) -> ProduceRequest {
+    request.topic_data.iter_mut().zip(ids).for_each(|(topic, id)| topic.topic_id = *id);
+    request
+}
+
 /// For versions up to 12.
 pub fn fetch(topics: &[&str]) -> FetchRequest {
     use fetch_request::*;

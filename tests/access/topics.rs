@@ -102,6 +102,26 @@ fn an_id_does_not_give_away_the_name_of_its_topic() {
 }
 
 #[test]
+fn records_for_an_id_need_the_right_on_the_name_of_its_topic() {
+    let mut node = Node::guarded();
+    node.grant(&[allow("ann", WRITE, Topic("orders"))]);
+    let ids = [node.topic_id("orders"), node.topic_id("hidden"), Uuid::from_u128(7)];
+    let before = ["orders", "hidden"].map(|topic| end_of(&mut node, topic));
+    let ann = node.client("ann");
+    // The second time, the session remembers where it may write.
+    for _ in 0..2 {
+        let answer = node.ask(ann, 13, &with_ids(produce(&[""; 3], 10), &ids));
+        let codes: Vec<_> = answer.responses.iter().map(|it| (it.topic_id, errors(it))).collect();
+        let expected = [vec![], vec![TOPIC_DENIED], vec![UNKNOWN_TOPIC_ID]];
+        assert_eq!(codes, ids.into_iter().zip(expected).collect::<Vec<_>>());
+    }
+    let after = ["orders", "hidden"].map(|topic| end_of(&mut node, topic));
+    assert_eq!(after, [before[0] + 2, before[1]]);
+    let foreign = with_ids(produce(&[""], 10), &ids[2..]).with_transactional_id(Some(text("x")));
+    assert_eq!(errors(&node.ask(ann, 13, &foreign)), [TRANSACTION_DENIED]);
+}
+
+#[test]
 fn an_allowed_name_does_not_open_a_forbidden_id() {
     let mut node = Node::guarded();
     node.grant(&[allow("ann", ALL, Topic("orders"))]);

@@ -1,6 +1,7 @@
 //! Tests the answers to clients after a leader or a topic is gone, and to unusual requests.
 
 use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::Producer;
 use hutong::shard::{Endpoint, Endpoints};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -10,12 +11,13 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DescribeQuorumRequest, FetchRequest, FetchResponse,
     FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest, MetadataResponse,
+    ProduceRequest, ProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, topic_name};
+use crate::rig::clients::{Outcome, produce_request, topic_name};
 
 /// How many milliseconds an answer may take that only depends on the node itself.
 const AT_ONCE: u64 = 5;
@@ -167,6 +169,66 @@ fn a_topic_is_found_by_its_id_whatever_name_stands_beside_it() {
         .with_topic_id(id)
         .with_error_code(ErrorCode::UNKNOWN_TOPIC_ID.code());
     assert_eq!(metadata(&mut cluster, 0, by_id(id, &names[1])).topics, [unknown]);
+}
+
+/// Sends a record to each of these topics and partitions, in version 13.
+fn produce_by_id(cluster: &mut Cluster, node: usize, to: &[(Uuid, i32)]) -> ProduceResponse {
+    let mut request = produce_request(Producer::NONE, b"x", "", -1);
+    let topic = request.topic_data.remove(0);
+    for (id, partition) in to {
+        let mut topic = topic.clone().with_topic_id(*id);
+        topic.partition_data[0].index = *partition;
+        request.topic_data.push(topic);
+    }
+    let asked = cluster.send(node, 13, &request);
+    let answer = cluster.answer::<ProduceRequest>(node, asked, 13, 1000).expect("an answer");
+    assert!(answer.responses.iter().map(|it| it.topic_id).eq(to.iter().map(|(id, _)| *id)));
+    answer
+}
+
+#[test]
+fn records_for_the_id_of_a_deleted_topic_never_reach_a_new_one_of_that_name() {
+    let cluster = &mut Cluster::start(1);
+    let outcomes = |cluster: &mut Cluster, to: &[(Uuid, i32)]| -> Vec<_> {
+        let topics = produce_by_id(cluster, 0, to).responses;
+        let parts = topics.iter().flat_map(|topic| &topic.partition_responses);
+        parts.map(|part| (ErrorCode(part.error_code), part.base_offset)).collect()
+    };
+    let (at, unknown) = (|offset| (ErrorCode::NONE, offset), (ErrorCode::UNKNOWN_TOPIC_ID, -1));
+    cluster.create_topic("t", 1);
+    let old = metadata(cluster, 0, by_name("t")).topics[0].topic_id;
+    assert_eq!(outcomes(cluster, &[(old, 0)]), [at(0)]);
+    assert_eq!(cluster.produce(0, "t", -1), Outcome::At(1));
+    assert_eq!(outcomes(cluster, &[(old, 0)]), [at(2)]);
+    let topics = vec![DeleteTopicState::default().with_topic_id(old)];
+    let asked = cluster.send(0, 6, &DeleteTopicsRequest::default().with_topics(topics));
+    cluster.answer::<DeleteTopicsRequest>(0, asked, 6, 1000).expect("an answer");
+    cluster.run_ms(100);
+    assert_eq!(outcomes(cluster, &[(old, 0)]), [unknown]);
+    cluster.create_topic("t", 1);
+    let new = metadata(cluster, 0, by_name("t")).topics[0].topic_id;
+    assert_eq!(outcomes(cluster, &[(old, 0)]), [unknown]);
+    assert_eq!(outcomes(cluster, &[(new, 0)]), [at(0)]);
+    assert_eq!(
+        outcomes(cluster, &[(old, 0), (new, 0), (Uuid::nil(), 0), (new, 1)]),
+        [unknown, at(1), unknown, (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, -1)]
+    );
+}
+
+#[test]
+fn a_follower_names_the_leader_for_a_topic_s_id() {
+    let cluster = &mut Cluster::start(3);
+    cluster.create_topic("t", 1);
+    let leader = cluster.leader();
+    let id = metadata(cluster, leader, by_name("t")).topics[0].topic_id;
+    cluster.run_ms(100);
+    for to in [&[(id, 0)][..], &[(id, 0); 2]] {
+        let answer = produce_by_id(cluster, (leader + 1) % 3, to);
+        let part = &answer.responses[0].partition_responses[0];
+        assert_eq!(ErrorCode(part.error_code), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        let named = (part.current_leader.leader_id.0, answer.node_endpoints[0].node_id.0);
+        assert_eq!(named, (leader as i32 * 1000, leader as i32 * 1000));
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
     ProduceRequest, ProduceResponse, TxnOffsetCommitRequest,
 };
 use kafka_protocol::protocol::Request;
+use uuid::Uuid;
 
 use crate::calls::{Call, text, unless};
 use crate::layouts::{NEAR, Partition};
@@ -38,7 +39,7 @@ impl Protocol {
     /// The version of a request that Java 3.7 sends, or Java 4.
     pub fn version<R: Request>(self) -> i16 {
         let versions = match R::KEY {
-            ProduceRequest::KEY => [10, 12],
+            ProduceRequest::KEY => [10, 13],
             InitProducerIdRequest::KEY => [4, 5],
             EndTxnRequest::KEY | TxnOffsetCommitRequest::KEY => [3, 5],
             _ => [3, 3],
@@ -268,8 +269,10 @@ impl Producer {
             PartitionProduceData::default().with_index(to.1).with_records(Some(batch.into()))
         };
         let topics = partitions.chunk_by(|one, next| one.0 == next.0).map(|topic| {
+            let id = cluster.catalog().topic(topic[0].0.as_bytes()).map(|topic| topic.id.0);
             TopicProduceData::default()
                 .with_name(text(topic[0].0))
+                .with_topic_id(Uuid::from_bytes(id.unwrap_or_default()))
                 .with_partition_data(topic.iter().map(data).collect())
         });
         ProduceRequest::default()

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
     ProduceRequest as CrateRequest, ProduceResponse, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
+use uuid::Uuid;
 
 use super::super::api::{DecodeError, encode_response as encode_by_crate};
 use super::super::error_code::ErrorCode;
@@ -19,7 +20,17 @@ use super::super::produce::{
 };
 use super::frame;
 
-type Parts<'a> = Vec<(&'a [u8], i32, Option<&'a [u8]>)>;
+type Parts<'a> = Vec<(Vec<u8>, i32, Option<&'a [u8]>)>;
+
+/// An id for a topic. The crate sends the name or the id, whichever the version has.
+fn id_of(name: &[u8]) -> Uuid {
+    Uuid::from_bytes(std::array::from_fn(|at| name.get(at).copied().unwrap_or(0xf0 + at as u8)))
+}
+
+/// The bytes that stand for a topic in this version.
+fn label(version: i16, name: &[u8]) -> Vec<u8> {
+    if version >= 13 { id_of(name).as_bytes().to_vec() } else { name.to_vec() }
+}
 
 fn crate_request(topics: &[(&str, &[Option<&'static [u8]>])], transactional: bool) -> CrateRequest {
     let topics = topics.iter().map(|(name, partitions)| {
@@ -30,6 +41,7 @@ fn crate_request(topics: &[(&str, &[Option<&'static [u8]>])], transactional: boo
         });
         TopicProduceData::default()
             .with_name(TopicName(StrBytes::from_string((*name).to_owned())))
+            .with_topic_id(id_of(name.as_bytes()))
             .with_partition_data(partitions.collect())
     });
     let id = transactional.then(|| TransactionalId(StrBytes::from_static_str("transfer")));
@@ -50,7 +62,8 @@ fn decode(frame: &[u8]) -> Result<Parts<'_>, DecodeError> {
     let request = ProduceRequest::decode(&RequestHeader::decode(frame)?, frame)?;
     let parts = request.partitions().map(|partition| {
         let partition = partition?;
-        Ok((partition.topic, partition.partition, partition.records.map(|range| &frame[range])))
+        let records = partition.records.map(|range| &frame[range]);
+        Ok((partition.topic.to_vec(), partition.partition, records))
     });
     let parts: Result<Parts<'_>, DecodeError> = parts.collect();
     assert_eq!(request.check().is_ok(), parts.is_ok());
@@ -65,7 +78,7 @@ fn requests_of_all_versions_are_walked() {
         ("empty", &[]),
         (&long, &[Some(&[9; 500])]),
     ];
-    for version in 3..=12 {
+    for version in 3..=13 {
         for count in 0..=topics.len() {
             let request = crate_request(&topics[..count], version % 2 == 0);
             let frame = frame(0, version, &body(&request, version));
@@ -76,7 +89,7 @@ fn requests_of_all_versions_are_walked() {
             let mut expected: Parts<'_> = Vec::new();
             for (name, partitions) in &topics[..count] {
                 for (index, records) in partitions.iter().enumerate() {
-                    expected.push((name.as_bytes(), index as i32 - 1, *records));
+                    expected.push((label(version, name.as_bytes()), index as i32 - 1, *records));
                 }
             }
             assert_eq!(read.check(), Ok(expected.len()));
@@ -88,7 +101,7 @@ fn requests_of_all_versions_are_walked() {
 #[test]
 fn truncations_and_leftovers_are_refused() {
     let request = crate_request(&[("a", &[Some(b"abc"), None]), ("b", &[Some(b"")])], true);
-    for version in 3..=12 {
+    for version in 3..=13 {
         let body = body(&request, version);
         let whole = frame(0, version, &body);
         for length in 0..whole.len() {
@@ -110,7 +123,7 @@ fn the_twelve_bytes_that_abort_others_are_refused() {
 
 #[test]
 fn advertised_versions_that_are_not_taken_are_refused() {
-    for version in [-1, 0, 1, 2, 13] {
+    for version in [-1, 0, 1, 2, 14] {
         let refused = decode(&frame(0, version, &[0; 40])).map(drop);
         let error = DecodeError::UnsupportedVersion { api_key: 0, api_version: version };
         assert_eq!(refused, Err(error));
@@ -180,6 +193,7 @@ fn by_crate(version: i16, topics: &[TopicOutcomes<'_>], endpoints: bool) -> Vec<
         let partitions = topic.partitions.iter();
         TopicProduceResponse::default()
             .with_name(TopicName(StrBytes::from_string(name)))
+            .with_topic_id(id_of(topic.topic))
             .with_partition_responses(
                 partitions
                     .map(|(index, outcome)| crate_partition(version, *index, outcome))
@@ -198,10 +212,11 @@ fn by_crate(version: i16, topics: &[TopicOutcomes<'_>], endpoints: bool) -> Vec<
 
 #[test]
 fn single_responses_equal_the_crates() {
-    for version in 3..=12 {
+    for version in 3..=13 {
         for outcome in outcomes() {
             let mut out = b"before".to_vec();
-            encode_single_response(&mut out, version, 77, b"orders", 5, &outcome, ENDPOINTS);
+            let orders = label(version, b"orders");
+            encode_single_response(&mut out, version, 77, &orders, 5, &outcome, ENDPOINTS);
             let partitions = [(5, outcome)];
             let topic = TopicOutcomes { topic: b"orders", partitions: &partitions };
             let hinted = version >= 10 && outcome.current_leader.is_some();
@@ -220,10 +235,14 @@ fn responses_for_many_partitions_equal_the_crates() {
         TopicOutcomes { topic: b"none", partitions: &[] },
         TopicOutcomes { topic: name.as_bytes(), partitions: &partitions[..2] },
     ];
-    for version in 3..=12 {
+    for version in 3..=13 {
         for count in 0..=topics.len() {
             let mut out = b"before".to_vec();
-            encode_response(&mut out, version, 77, &topics[..count], ENDPOINTS);
+            let labels: Vec<_> = topics.iter().map(|it| label(version, it.topic)).collect();
+            let labelled = topics.iter().zip(&labels).take(count);
+            let labelled: Vec<_> =
+                labelled.map(|(it, topic)| TopicOutcomes { topic, ..*it }).collect();
+            encode_response(&mut out, version, 77, &labelled, ENDPOINTS);
             let hinted = version >= 10 && count > 0;
             assert_eq!(out, by_crate(version, &topics[..count], hinted), "v{version}");
         }
@@ -232,9 +251,10 @@ fn responses_for_many_partitions_equal_the_crates() {
 
 #[test]
 fn a_template_says_what_the_encoder_says() {
-    for version in 3..=12 {
+    for version in 3..=13 {
         for topic in ["t", "orders", &"t".repeat(200)] {
-            let template = ResponseTemplate::new(version, topic.as_bytes());
+            let topic = label(version, topic.as_bytes());
+            let template = ResponseTemplate::new(version, &topic);
             let outcome = PartitionOutcome {
                 error: ErrorCode::NONE,
                 base_offset: 0x0102_0304_0506_0708,
@@ -246,7 +266,7 @@ fn a_template_says_what_the_encoder_says() {
             let (mut put, mut encoded) = (vec![9], vec![9]);
             template.put(&mut put, 0x3132_3334, 0x4142_4344, &outcome);
             let (correlation, partition) = (0x3132_3334, 0x4142_4344);
-            let name = topic.as_bytes();
+            let name = &topic;
             encode_single_response(
                 &mut encoded,
                 version,

@@ -76,7 +76,8 @@ pub struct SingleProduce {
     pub ticket: Ticket,
     pub correlation_id: i32,
     pub version: i16,
-    pub topic: Rc<str>,
+    /// The topic's name or id, as in the request.
+    pub topic: Rc<[u8]>,
     pub partition: i32,
 }
 

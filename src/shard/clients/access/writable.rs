@@ -55,7 +55,7 @@ impl Sessions {
     }
 
     /// Asks the ACLs whether the entered session may write to a topic. `slot` is `None` if the
-    /// topic doesn't exist.
+    /// topic doesn't exist. `topic` is `None` for an unknown id, which no ACL can be about.
     ///
     /// # Errors
     /// Kafka's code for the denial.
@@ -64,7 +64,7 @@ impl Sessions {
         &mut self,
         catalog: &Catalog,
         transactional_id: Option<&[u8]>,
-        topic: &[u8],
+        topic: Option<&[u8]>,
         slot: Option<u32>,
     ) -> Result<(), ErrorCode> {
         let session = self.slots.get(self.entered).ok_or(ErrorCode::TOPIC_AUTHORIZATION_FAILED)?;
@@ -73,7 +73,9 @@ impl Sessions {
         if let Some(id) = transactional_id {
             rights.transactional_id(&String::from_utf8_lossy(id))?;
         }
-        rights.topic(&String::from_utf8_lossy(topic))?;
+        if let Some(topic) = topic {
+            rights.topic(&String::from_utf8_lossy(topic))?;
+        }
         if let Some(slot) = slot.filter(|slot| *slot < WRITABLE_TOPICS_REMEMBERED) {
             self.slots[self.entered].writable.insert(slot);
         }

@@ -20,20 +20,20 @@ use crate::shard::log::request_queue::SingleProduce;
 /// version often follow each other. If they don't, a new template costs little more than encoding a
 /// response.
 #[derive(Debug, Default)]
-pub struct LastTemplate(Option<(Rc<str>, i16, ResponseTemplate)>);
+pub struct LastTemplate(Option<(Rc<[u8]>, i16, ResponseTemplate)>);
 
 impl LastTemplate {
     #[inline]
-    fn get(&mut self, topic: &Rc<str>, version: i16) -> &ResponseTemplate {
+    fn get(&mut self, topic: &Rc<[u8]>, version: i16) -> &ResponseTemplate {
         let fits = self.0.as_ref().is_some_and(|(last_topic, last_version, _)| {
             Rc::ptr_eq(last_topic, topic) && *last_version == version
         });
         if !fits {
             self.0 = None;
         }
-        let (_, _, template) = self.0.get_or_insert_with(|| {
-            (topic.clone(), version, ResponseTemplate::new(version, topic.as_bytes()))
-        });
+        let (_, _, template) = self
+            .0
+            .get_or_insert_with(|| (topic.clone(), version, ResponseTemplate::new(version, topic)));
         template
     }
 }
@@ -76,7 +76,7 @@ pub fn encode_outcome(
         out,
         single.version,
         single.correlation_id,
-        single.topic.as_bytes(),
+        &single.topic,
         single.partition,
         &wire,
         cluster.hint(wire.current_leader, listener).as_slice(),
@@ -101,7 +101,7 @@ pub fn encode_refusal(
     encoder.finish(cluster.hint(wire.current_leader, listener).as_slice());
 }
 
-/// Encodes the response to a request with several batches. The names are read from the request's
+/// Encodes the response to a request with several batches. The topics are read from the request's
 /// frame again, which was already decoded without an error.
 pub fn encode_multi(
     out: &mut Vec<u8>,
@@ -111,8 +111,8 @@ pub fn encode_multi(
 ) {
     let request = ProduceRequest::decode(&multi.header, &multi.frame).expect("decoded before");
     let parts: Vec<ProducePartition<'_>> = request.partitions().flatten().collect();
-    // Partitions of the same topic follow each other in the frame, and their names are the same
-    // slice.
+    // Partitions of the same topic follow each other in the frame, and have the same slice as
+    // their topic.
     let topics: Vec<&[ProducePartition<'_>]> =
         parts.chunk_by(|a, b| std::ptr::eq(a.topic, b.topic)).collect();
     let version = multi.header.api_version;

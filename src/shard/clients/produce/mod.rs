@@ -3,6 +3,7 @@
 //! The steps of a request are inlined by force. Otherwise their large results go through memory.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use slab::Slab;
@@ -12,7 +13,10 @@ use crate::kafka::api::PRODUCE_INDEX;
 use crate::kafka::decode_error::DecodeError;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
-use crate::kafka::produce::{ProducePartition, ProduceRequest, set_throttle_time};
+use crate::kafka::produce::{
+    PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProducePartition, ProduceRequest,
+    set_throttle_time,
+};
 use crate::kafka::record_batch::{self, BatchError, BatchHeader, CODEC_NONE, Timestamps};
 use crate::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use crate::metadata::{Catalog, Topic, TopicConfig};
@@ -70,7 +74,7 @@ pub enum Taken {
 pub struct MultiProduce {
     ticket: Ticket,
     pub(crate) header: RequestHeader,
-    /// The request's frame, which still has the topics' names.
+    /// The request's frame, which still has the topics' names or ids.
     pub(crate) frame: Bytes,
     pub(crate) outcomes: Vec<ProduceOutcome>,
     missing: usize,
@@ -100,6 +104,9 @@ struct Checked {
 /// The first version of Produce whose clients know zstd (KIP-110).
 const ZSTD_FROM: i16 = 7;
 
+const UNKNOWN_ID: ProduceOutcome =
+    ProduceOutcome::Refused(ErrorCode::UNKNOWN_TOPIC_ID, "no topic has this id");
+
 impl<'a, P: Page> Produce<'a, P> {
     /// Handles a request. Valid batches are queued, and errors are answered at once.
     ///
@@ -114,16 +121,49 @@ impl<'a, P: Page> Produce<'a, P> {
         read: &Bytes,
         frame_at: Range<usize>,
     ) -> Result<Taken, DecodeError> {
+        // The decoder has to compare the version anyway. For these versions, the compiler removes
+        // that comparison, and those for ids.
+        if (PRODUCE_VERSION_MIN..PRODUCE_TOPIC_IDS_FROM).contains(&header.api_version) {
+            self.begin::<false>(now, ticket, header, read, frame_at)
+        } else {
+            self.begin_by_id(now, ticket, header, read, frame_at)
+        }
+    }
+
+    /// The decoder refuses the versions that have neither names nor ids.
+    #[inline(never)]
+    fn begin_by_id(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        read: &Bytes,
+        frame_at: Range<usize>,
+    ) -> Result<Taken, DecodeError> {
+        self.begin::<true>(now, ticket, header, read, frame_at)
+    }
+
+    #[inline(always)]
+    fn begin<const BY_ID: bool>(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        read: &Bytes,
+        frame_at: Range<usize>,
+    ) -> Result<Taken, DecodeError> {
         let request = ProduceRequest::decode(&header, &read[frame_at.clone()])?;
         if request.transactional {
             return Ok(Taken::Transactional);
         }
-        self.take::<false>(now, ticket, header, &request, read, frame_at).map(|()| Taken::Done)
+        self.take::<false, BY_ID>(now, ticket, header, &request, read, frame_at)?;
+        Ok(Taken::Done)
     }
 
-    /// This is compiled twice, so that other requests don't pay for those of transactions.
+    /// This is compiled for each kind of request, so that none pays for transactions or for topic
+    /// ids that it doesn't have.
     #[inline(always)]
-    fn take<const TRANSACTIONAL: bool>(
+    fn take<const TRANSACTIONAL: bool, const BY_ID: bool>(
         &mut self,
         now: Now,
         ticket: Ticket,
@@ -138,7 +178,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let second = if partitions.is_over() { None } else { partitions.next() };
         let (Some(Ok(only)), None) = (first, second) else {
             request.check()?;
-            return self.multi::<TRANSACTIONAL>(
+            return self.multi::<TRANSACTIONAL, BY_ID>(
                 now,
                 ticket,
                 header,
@@ -149,13 +189,20 @@ impl<'a, P: Page> Produce<'a, P> {
         let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let clock = now.wallclock;
-        let checked =
-            self.check::<TRANSACTIONAL>(clock, &header, request, frame, &only, &mut bytes_left);
+        let checked = self.check::<TRANSACTIONAL, BY_ID>(
+            clock,
+            &header,
+            request,
+            frame,
+            &only,
+            &mut bytes_left,
+        );
         *self.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
         match checked {
             Ok((topic, checked)) => {
                 let (partition, records) = (only.partition, only.records.unwrap_or_default());
-                let answer = self.single_answer(ticket, &header, topic, partition, checked.qos);
+                let answer =
+                    self.single_answer::<BY_ID>(ticket, &header, topic, partition, checked.qos);
                 let records = frame_at.start + records.start..frame_at.start + records.end;
                 self.enqueue(now.time, wanted, read, records, checked, answer);
             }
@@ -178,7 +225,7 @@ impl<'a, P: Page> Produce<'a, P> {
     /// Who gets the outcome of a request's only batch. With `acks=0` nobody does, so the request is
     /// already finished.
     #[inline(always)]
-    fn single_answer(
+    fn single_answer<const BY_ID: bool>(
         &mut self,
         ticket: Ticket,
         header: &RequestHeader,
@@ -194,13 +241,13 @@ impl<'a, P: Page> Produce<'a, P> {
             ticket,
             correlation_id: header.correlation_id,
             version: header.api_version,
-            topic: topic.name.clone(),
+            topic: if BY_ID { topic.id_bytes.clone() } else { Rc::from(topic.name.clone()) },
             partition,
         })
     }
 
     #[inline(never)]
-    fn multi<const TRANSACTIONAL: bool>(
+    fn multi<const TRANSACTIONAL: bool, const BY_ID: bool>(
         &mut self,
         now: Now,
         ticket: Ticket,
@@ -226,7 +273,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         for (part, partition) in request.partitions().flatten().enumerate() {
             let clock = now.wallclock;
-            match self.check::<TRANSACTIONAL>(
+            match self.check::<TRANSACTIONAL, BY_ID>(
                 clock,
                 &header,
                 request,
@@ -271,7 +318,7 @@ impl<'a, P: Page> Produce<'a, P> {
     }
 
     #[inline(always)]
-    fn check<const TRANSACTIONAL: bool>(
+    fn check<const TRANSACTIONAL: bool, const BY_ID: bool>(
         &mut self,
         clock: Wallclock,
         header: &RequestHeader,
@@ -282,16 +329,21 @@ impl<'a, P: Page> Produce<'a, P> {
     ) -> Result<(&'a Topic, Checked), ProduceOutcome> {
         let catalog = self.catalog;
         let refused = |code, why| ProduceOutcome::Refused(code, why);
-        let topic = catalog.topic_again(partition.topic, self.last_topic);
+        let topic = find_topic(catalog, BY_ID, partition, self.last_topic);
         if self.sessions.checks_writes {
             let slot = topic.map(|_| *self.last_topic);
             if TRANSACTIONAL || !slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
                 let id = request.transactional_id;
-                let allowed = self.sessions.may_write(catalog, id, partition.topic, slot);
+                let name = match BY_ID {
+                    true => topic.map(|topic| topic.name.as_bytes()),
+                    false => Some(partition.topic),
+                };
+                let allowed = self.sessions.may_write(catalog, id, name, slot);
                 allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
             }
         }
-        let topic = topic.ok_or(ProduceOutcome::UnknownPartition)?;
+        let topic =
+            topic.ok_or(if BY_ID { UNKNOWN_ID } else { ProduceOutcome::UnknownPartition })?;
         let number = usize::try_from(partition.partition);
         let placement = number.ok().and_then(|number| topic.partitions.get(number));
         let placement = placement.ok_or(ProduceOutcome::UnknownPartition)?;
@@ -430,6 +482,20 @@ impl<'a, P: Page> Produce<'a, P> {
                 set_throttle_time(out, multi.header.api_version, throttle_ms);
             }
         });
+    }
+}
+
+/// The topic of a request's partition. `last` is as for [`Catalog::topic_again`].
+#[inline(always)]
+pub fn find_topic<'c>(
+    catalog: &'c Catalog,
+    by_id: bool,
+    partition: &ProducePartition<'_>,
+    last: &mut u32,
+) -> Option<&'c Topic> {
+    match by_id {
+        true => catalog.topic_by_id_again(partition.topic, last),
+        false => catalog.topic_again(partition.topic, last),
     }
 }
 

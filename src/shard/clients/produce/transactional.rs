@@ -36,7 +36,10 @@ impl<P: Page> Produce<'_, P> {
         frame: &Bytes,
     ) -> Result<(), DecodeError> {
         let request = ProduceRequest::decode(&header, frame)?;
-        self.take::<true>(now, ticket, header, &request, frame, 0..frame.len())
+        match request.by_id {
+            true => self.take::<true, true>(now, ticket, header, &request, frame, 0..frame.len()),
+            false => self.take::<true, false>(now, ticket, header, &request, frame, 0..frame.len()),
+        }
     }
 
     /// Checks that a batch belongs to a transaction that is open in its group.

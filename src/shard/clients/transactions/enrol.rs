@@ -19,6 +19,7 @@ use crate::model::time::Time;
 use crate::security::acl::ResourceKind;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::access::rights::Asker;
+use crate::shard::clients::produce::find_topic;
 use crate::shard::log::Log;
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
 
@@ -60,7 +61,7 @@ impl<P: Page> Transacting<'_, P> {
         };
         let (mut producer, mut parts, mut last_topic) = (None, Parts::new(), 0);
         let found = request.partitions().map_while(Result::ok).filter_map(|partition| {
-            let topic = self.catalog.topic_again(partition.topic, &mut last_topic)?;
+            let topic = find_topic(self.catalog, request.by_id, &partition, &mut last_topic)?;
             let placement = topic.partitions.get(usize::try_from(partition.partition).ok()?)?;
             let batch = BatchHeader::read(&frame[partition.records?])?;
             let counts = batch.is_transactional() && rights.has(ResourceKind::Topic, &topic.name);

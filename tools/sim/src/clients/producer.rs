@@ -10,6 +10,7 @@ use hutong::limits::PRODUCER_BATCHES_REMEMBERED;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProducerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
 use crate::connection::{PartitionId, Reply, SentBatch, What};
 use crate::host::Place;
@@ -78,7 +79,7 @@ impl Producer {
             number,
             acks,
             timeout_ms: random.pick(&[20, 300, 2000, 10_000]),
-            version: random.between(3, 11) as i16,
+            version: random.between(3, 13) as i16,
             idempotent,
             producer_id: None,
             asked_id: false,
@@ -251,6 +252,7 @@ impl Producer {
         });
         let topic = TopicProduceData::default()
             .with_name(TopicName(StrBytes::from_string(target.topic.clone())))
+            .with_topic_id(Uuid::from_bytes(target.partitions[0].0))
             .with_partition_data(partitions.collect());
         let request = ProduceRequest::default()
             .with_acks(lie::acks(world.lie, self.acks))
