@@ -22,7 +22,8 @@ pub fn group_records(data: &[u8]) {
         assert!(said.topics.len() * 2 <= data.len());
     }
     if let Some(given) = embedded::assignment(data) {
-        let partitions: usize = given.iter().map(|(_, partitions)| partitions.len()).sum();
+        let partitions: usize =
+            given.partitions.iter().map(|(_, partitions)| partitions.len()).sum();
         assert!(partitions * 4 <= data.len());
     }
 }

@@ -41,7 +41,7 @@ impl Coordinator {
         // assignment.
         let stored = context.store.group(id).and_then(|stored| stored.classic());
         let stored = stored.filter(|_| live.state != State::Stable);
-        let classic = to_switch(live, stored, env).ok_or_else(refused)?;
+        let classic = to_switch(live, stored, env).map_err(|why| not_found(id, why))?;
         let Outcome { mut records, answer: mut group } =
             ConsumerGroup::from_classic(&classic, env)?;
         let joined = group.heartbeat(request, env);
@@ -96,29 +96,38 @@ fn can_be_read(records: &[ModernRecord]) -> bool {
     decode_batch(&bytes).is_ok()
 }
 
-/// A classic group in the form that the new protocol takes over. `None` if a member's metadata
-/// can't be read.
+const UNREADABLE: &str = "is not a consumer group";
+const CUSTOM_ASSIGNOR: &str = "is a classic group whose assignor adds data of its own to \
+     assignments, which the consumer protocol would lose: give its members one of the client's \
+     standard assignors first, or stop them all";
+
+/// A classic group in the form that the new protocol takes over. The error says what the group is
+/// if it has no such form.
 fn to_switch(
     group: &classic::ClassicGroup,
     stored: Option<&ClassicState>,
     env: &Env<'_>,
-) -> Option<SwitchedGroup> {
+) -> Result<SwitchedGroup, &'static str> {
     let protocol = group.protocol.clone().or_else(|| group.elect_protocol());
     // A member that doesn't know its id yet will join again without it.
     let members = group.members().iter().filter(|(_, member)| !member.is_new);
     let mut names_unknown = false;
     let members = members.map(|(id, member)| {
         let metadata = member.metadata(protocol.as_deref());
-        let said = embedded::subscription(&metadata)?;
+        let said = embedded::subscription(&metadata).ok_or(UNREADABLE)?;
         let before = stored.map(|stored| stored.members.iter().find(|stored| stored.id == *id));
         let assignment = match before {
             None => &member.assignment[..],
             Some(stored) => stored.map_or(&[][..], |stored| &stored.assignment[..]),
         };
-        let assigned = embedded::known(&embedded::assignment(assignment)?, env.topics);
+        let given = embedded::assignment(assignment).ok_or(UNREADABLE)?;
+        if given.has_user_data {
+            return Err(CUSTOM_ASSIGNOR);
+        }
+        let assigned = embedded::known(&given.partitions, env.topics);
         let claimed = embedded::known(&said.owned, env.topics);
         names_unknown |= assigned.lacks_some || claimed.lacks_some;
-        Some(SwitchedMember {
+        Ok(SwitchedMember {
             member_id: Rc::from(id.as_str()),
             instance_id: member.instance_id.as_deref().map(Rc::from),
             client_id: Rc::from(member.client_id.as_str()),
@@ -132,8 +141,8 @@ fn to_switch(
             claimed: claimed.partitions,
         })
     });
-    let members = members.collect::<Option<Vec<_>>>()?;
-    Some(SwitchedGroup { generation: group.generation, protocol, members, names_unknown })
+    let members = members.collect::<Result<Vec<_>, _>>()?;
+    Ok(SwitchedGroup { generation: group.generation, protocol, members, names_unknown })
 }
 
 /// A group of the new protocol in the form that the classic one takes over. It is stable, and each

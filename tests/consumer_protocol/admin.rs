@@ -127,3 +127,49 @@ fn members_of_a_deleted_group_are_strangers() {
         ",
     );
 }
+
+#[test]
+fn a_new_default_assignor_is_applied_to_groups_that_ask_for_none() {
+    check(
+        "
+        > topic a 1
+        > topic b 1
+        > join one a,b
+        one: epoch 1, a:0 b:0
+        > join two a,b
+        two: epoch 2, nothing
+        > settle one two
+        one: epoch 2, a:0
+        two: epoch 2, b:0
+        > set group.consumer.assignors=range,uniform
+        > settle one two
+        one: epoch 3, a:0 b:0
+        two: epoch 3, nothing
+        ",
+    );
+}
+
+#[test]
+fn a_description_shows_partitions_until_their_member_has_released_them() {
+    check(
+        "
+        > topic a 2
+        > join one a
+        one: epoch 1, a:0-1
+        > join two a
+        two: epoch 2, nothing
+        > beat one
+        one: epoch 1, a:0
+        > describe
+        describe: Reconciling epoch 2 assignment 2 uniform
+        - one consumer epoch 1: a:0-1, to have a:0
+        - two consumer epoch 2: nothing, to have a:1
+        > beat one
+        one: epoch 2
+        > describe
+        describe: Reconciling epoch 2 assignment 2 uniform
+        - one consumer epoch 2: a:0, to have a:0
+        - two consumer epoch 2: nothing, to have a:1
+        ",
+    );
+}

@@ -153,7 +153,7 @@ fn a_group_of_both_goes_on_elsewhere_and_back() {
         > describe
         describe: Reconciling epoch 2 assignment 2 uniform
         - one classic epoch 2: a:0,2, to have a:0,2
-        - two classic epoch 1: a:1, to have a:1
+        - two classic epoch 1: a:1,3, to have a:1
         - new consumer epoch 2: nothing, to have a:3
         > restart
         > leave new

@@ -15,6 +15,7 @@
 //! away M                         leaves for a while, as static members can
 //! die M                          stops without telling the coordinator
 //! old-join M... T                classic members join together, and their leader assigns
+//! user-data [TEXT]               classic leaders add this to assignments from now on
 //! old-ask M T                    a classic member asks to join, and doesn't wait for the answer
 //! old-hear M                     the answer to old-ask
 //! old-sync M... | old-beat M... | old-leave M...   the other requests of classic members
@@ -102,6 +103,8 @@ pub struct Run {
     pub members: BTreeMap<String, Member>,
     ids: BTreeMap<Uuid, String>,
     killed: Option<usize>,
+    /// The data that classic leaders add to assignments.
+    user_data: String,
     /// Classic members that have asked to join, each with the node and connection of its request.
     waiting: BTreeMap<String, (usize, ConnectionId)>,
     /// The commands and answers so far.
@@ -155,6 +158,7 @@ impl Run {
             members: BTreeMap::new(),
             ids: BTreeMap::new(),
             killed: None,
+            user_data: String::new(),
             waiting: BTreeMap::new(),
             said: Vec::new(),
         }
@@ -189,6 +193,7 @@ impl Run {
             "leave" => self.leave(args[0], -1),
             "away" => self.leave(args[0], -2),
             "settle" => self.settle(args),
+            "user-data" => self.user_data = args.concat(),
             "old-join" => self.old_join(args),
             "old-ask" => self.old_ask(args[0], args[1]),
             "old-hear" => {
@@ -468,7 +473,9 @@ impl Run {
             let topics =
                 vec![Given::default().with_topic(topic(name)).with_partitions(own.collect())];
             let mut bytes = vec![0, 1];
-            let assignment = ConsumerProtocolAssignment::default().with_assigned_partitions(topics);
+            let assignment = ConsumerProtocolAssignment::default()
+                .with_assigned_partitions(topics)
+                .with_user_data(Some(self.user_data.clone().into()));
             assignment.encode(&mut bytes, 1).expect("version 1");
             SyncGroupRequestAssignment::default()
                 .with_member_id(id.clone())

@@ -69,3 +69,43 @@ fn a_name_that_is_in_use_is_refused() {
         ",
     );
 }
+
+#[test]
+fn members_that_return_with_another_assignor_get_its_assignment() {
+    check(
+        "
+        > topic a 1
+        > topic b 1
+        > join one a,b static=i assignor=uniform
+        one: epoch 1, a:0 b:0
+        > join two a,b static=j assignor=uniform
+        two: epoch 2, nothing
+        > settle one two
+        one: epoch 2, a:0
+        two: epoch 2, b:0
+        > away one
+        one: epoch -2
+        > join one a,b static=i assignor=range
+        one: epoch 2, a:0
+        > away two
+        two: epoch -2
+        > join two a,b static=j assignor=range
+        two: epoch 3, nothing
+        > settle one two
+        one: epoch 3, a:0 b:0
+        two: epoch 3, nothing
+        > reboot
+        > away one
+        one: epoch -2
+        > join one a,b static=i
+        one: epoch 3, a:0 b:0
+        > away two
+        two: epoch -2
+        > join two a,b static=j
+        two: epoch 4, nothing
+        > settle one two
+        one: epoch 4, a:0
+        two: epoch 4, b:0
+        ",
+    );
+}

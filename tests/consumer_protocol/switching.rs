@@ -45,7 +45,7 @@ fn consumers_are_restarted_one_by_one() {
         > describe
         describe: Reconciling epoch 2 assignment 2 uniform
         - one classic epoch 2: a:0,2, to have a:0,2
-        - two classic epoch 1: a:1, to have a:1
+        - two classic epoch 1: a:1,3, to have a:1
         - new consumer epoch 2: nothing, to have a:3
         > old-leave one
         one: left ok
@@ -318,6 +318,37 @@ fn who_was_removed_is_a_stranger_if_it_claims_partitions() {
         > old-join one a
         one: generation 4
         one: nothing
+        ",
+    );
+}
+
+#[test]
+fn a_group_stays_classic_while_its_assignor_adds_data_to_assignments() {
+    check(
+        "
+        > topic a 2
+        > user-data state
+        > old-join one two a
+        one: generation 1
+        two: generation 1
+        one: a:0
+        two: a:1
+        > join new a
+        new: GROUP_ID_NOT_FOUND
+        > old-beat one
+        one: ok
+        > old-leave two
+        two: left ok
+        > join new a
+        new: GROUP_ID_NOT_FOUND
+        > list
+        list: g PreparingRebalance classic consumer
+        > user-data
+        > old-join one a
+        one: generation 2
+        one: a:0-1
+        > join new a
+        new: epoch 3, nothing
         ",
     );
 }

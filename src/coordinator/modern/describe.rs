@@ -42,7 +42,7 @@ pub struct DescribedMember {
     pub client_host: Rc<str>,
     /// The member's subscription.
     pub subscription: Rc<Subscription>,
-    /// The partitions that it may use now.
+    /// The partitions that it holds, including those that it must still release.
     pub assignment: Partitions,
     /// The partitions that it will have in the end.
     pub target: Partitions,
@@ -62,7 +62,7 @@ impl ModernState {
             client_id: member.profile.client_id.clone(),
             client_host: member.profile.client_host.clone(),
             subscription: member.profile.subscription.clone(),
-            assignment: member.current.assigned.clone(),
+            assignment: member.current.assigned.plus(&member.current.pending),
             target: self.target(id).clone(),
             member_type: if member.is_classic() { 0 } else { 1 },
         });

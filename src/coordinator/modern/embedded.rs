@@ -45,15 +45,24 @@ pub fn subscription(metadata: &[u8]) -> Option<Said<'_>> {
     Some(said)
 }
 
-/// Reads the partitions of an assignment. Empty bytes mean no partitions. `None` if the bytes
-/// aren't an assignment.
-pub fn assignment(bytes: &[u8]) -> Option<Vec<(&str, Vec<i32>)>> {
+/// The assignment that a classic leader has made for a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Given<'a> {
+    /// The partitions, by the names of their topics.
+    pub partitions: Vec<(&'a str, Vec<i32>)>,
+    /// Whether the assignor has added data of its own.
+    pub has_user_data: bool,
+}
+
+/// Reads an assignment. Empty bytes mean no partitions. `None` if the bytes aren't an assignment.
+pub fn assignment(bytes: &[u8]) -> Option<Given<'_>> {
     let mut reader = Reader(bytes);
     if bytes.is_empty() {
-        return Some(Vec::new());
+        return Some(Given::default());
     }
     reader.i16().filter(|version| *version >= 0)?;
-    reader.list(6, Reader::partitions)
+    let partitions = reader.list(6, Reader::partitions)?;
+    Some(Given { partitions, has_user_data: reader.i32().is_some_and(|bytes| bytes > 0) })
 }
 
 /// The result of looking up partitions by the names of their topics.
@@ -186,8 +195,13 @@ mod tests {
     #[test]
     fn assignments_are_read() {
         let bytes = b"\0\x01\0\0\0\x01\0\x01a\0\0\0\x02\0\0\0\0\0\0\0\x02\xff\xff\xff\xff";
-        assert_eq!(assignment(bytes), Some(vec![("a", vec![0, 2])]));
-        assert_eq!(assignment(b""), Some(vec![]));
+        let ends: [(&[u8], bool); 4] =
+            [(&bytes[21..], false), (b"", false), (b"\0\0\0\0", false), (b"\0\0\0\x01u", true)];
+        for (end, has_user_data) in ends {
+            let given = Given { partitions: vec![("a", vec![0, 2])], has_user_data };
+            assert_eq!(assignment(&[&bytes[..21], end].concat()), Some(given));
+        }
+        assert_eq!(assignment(b""), Some(Given::default()));
         for end in 1..21 {
             assert_eq!(assignment(&bytes[..end]), None, "{end}");
         }

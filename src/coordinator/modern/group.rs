@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::assignor::{Plan, PlanMember};
+use super::assignor::{Assignor, Plan, PlanMember};
 use super::member::{Current, Member, MemberState, Profile, Subscription};
 use super::pace::Pace;
 use super::partitions::Partitions;
@@ -112,9 +112,19 @@ impl ConsumerGroup {
             self.timers.remove(id);
             self.emit(records, ModernRecord::MemberGone { id: id.clone() });
         }
-        let topics_hash = self.resolution.refresh(&self.state, env.now, env.topics);
+        let topics_hash = self.refresh(env);
         let epoch = self.state.epoch() + 1;
         self.emit(records, ModernRecord::Group { epoch, topics_hash });
+    }
+
+    /// Looks the topics up again. Returns a hash of them and of the assignor, because targets must
+    /// be computed again if either differs. So a new leader notices a new default assignor, too.
+    fn refresh(&mut self, env: &Env<'_>) -> u64 {
+        let topics = self.resolution.refresh(&self.state, env.now, env.topics);
+        match self.state.assignor(env.settings.default_assignor()) {
+            Assignor::Uniform => topics,
+            Assignor::Range => topics.rotate_left(1),
+        }
     }
 
     /// Checks that there is room for `id`. There is if it is a member already or replaces one.
@@ -168,8 +178,9 @@ impl ConsumerGroup {
     }
 
     /// Updates what a member has stated about itself. Begins a new epoch if this, or a change of
-    /// the catalog, gives the group other members or topics. Then computes the targets of that
-    /// epoch. If targets were computed a moment ago, this is left to [`ConsumerGroup::expire`].
+    /// the catalog, gives the group other members, other topics or another assignor. Then computes
+    /// the targets of that epoch. If targets were computed a moment ago, this is left to
+    /// [`ConsumerGroup::expire`].
     pub(super) fn update(
         &mut self,
         id: &Rc<str>,
@@ -180,11 +191,12 @@ impl ConsumerGroup {
     ) {
         let old = self.state.members().get(id).map(|member| &member.profile);
         let resubscribed = is_new || old.is_none_or(|old| old.subscription != profile.subscription);
+        let revoted = old.is_some_and(|old| old.server_assignor != profile.server_assignor);
         if old != Some(&profile) {
             self.emit(records, ModernRecord::Member { id: id.clone(), profile });
         }
-        if resubscribed || self.resolution.is_stale(env.now, env.topics) {
-            let topics_hash = self.resolution.refresh(&self.state, env.now, env.topics);
+        if resubscribed || revoted || self.resolution.is_stale(env.now, env.topics) {
+            let topics_hash = self.refresh(env);
             if resubscribed || topics_hash != self.state.topics_hash() {
                 let epoch = self.state.epoch() + 1;
                 self.emit(records, ModernRecord::Group { epoch, topics_hash });

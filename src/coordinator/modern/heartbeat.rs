@@ -289,6 +289,9 @@ fn updated_profile(old: Option<&Profile>, request: &Heartbeat<'_>) -> Profile {
         let cut = cut(text);
         old.filter(|old| ***old == *cut).cloned().unwrap_or_else(|| Rc::from(cut))
     };
+    // A request to join states everything. Without an assignor it asks for the default, even if
+    // the static member that it replaces has asked for another one.
+    let voter = old.filter(|_| request.member_epoch != JOIN_EPOCH);
     Profile {
         instance_id: text(request.instance_id, old.and_then(|old| old.instance_id.as_ref())),
         rack_id: text(request.rack_id, old.and_then(|old| old.rack_id.as_ref())),
@@ -297,7 +300,7 @@ fn updated_profile(old: Option<&Profile>, request: &Heartbeat<'_>) -> Profile {
         subscription: updated_subscription(old.map(|old| &old.subscription), request),
         server_assignor: text(
             request.server_assignor,
-            old.and_then(|old| old.server_assignor.as_ref()),
+            voter.and_then(|old| old.server_assignor.as_ref()),
         ),
         rebalance_timeout_ms: request
             .rebalance_timeout_ms

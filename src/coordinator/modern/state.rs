@@ -89,7 +89,7 @@ impl ModernState {
         self.assignment_epoch
     }
 
-    /// The hash of the topics of [`ModernState::epoch`].
+    /// The hash of the topics and the assignor of [`ModernState::epoch`].
     pub fn topics_hash(&self) -> u64 {
         self.topics_hash
     }

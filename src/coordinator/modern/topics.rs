@@ -12,7 +12,7 @@ use crate::model::time::Time;
 
 /// The existing topics, as far as groups need them. The owner of the catalog implements this.
 pub trait Topics {
-    /// A number that changes with every change of topics or partitions.
+    /// A number that changes with every change of topics, partitions or settings.
     fn version(&self) -> u64;
     /// How many partitions all topics have together.
     fn partitions(&self) -> usize;
