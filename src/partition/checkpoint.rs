@@ -6,7 +6,7 @@ use crate::model::codec::{DecodeError, Reader};
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position, Term};
 use crate::partition::index::{Index, Landmark, Stored};
-use crate::partition::producers::{Producer, Producers, Remembered};
+use crate::partition::producers::{NO_MARKER, Producer, Producers, Remembered};
 use crate::partition::{EpochStart, Partition};
 
 /// The size of a landmark, which is written as four numbers.
@@ -130,7 +130,8 @@ fn decode_producers(reader: &mut Reader<'_>) -> Result<Producers, DecodeError> {
                 base_offset: Offset(reader.u64()? as i64),
             })
         })?;
-        producers.insert(id, Producer { epoch, batches: VecDeque::from(batches) });
+        let batches = VecDeque::from(batches);
+        producers.insert(id, Producer { epoch, coordinator_epoch: NO_MARKER, batches });
     }
     Ok(producers)
 }

@@ -53,10 +53,15 @@ pub struct Producers {
     silent: VecDeque<(Option<Offset>, i64)>,
 }
 
+/// The coordinator's epoch of a producer without a marker, as Kafka has it.
+pub const NO_MARKER: i32 = -1;
+
 /// The epoch of a producer and its last batches, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: i16,
+    /// The coordinator's epoch in its last marker, or [`NO_MARKER`].
+    pub coordinator_epoch: i32,
     pub batches: VecDeque<Remembered>,
 }
 
@@ -118,10 +123,11 @@ impl Producers {
         if !self.by_id.contains_key(&sequence.producer_id) {
             self.make_room(open);
         }
-        let producer = self
-            .by_id
-            .entry(sequence.producer_id)
-            .or_insert_with(|| Producer { epoch: sequence.epoch, batches: VecDeque::new() });
+        let producer = self.by_id.entry(sequence.producer_id).or_insert_with(|| Producer {
+            epoch: sequence.epoch,
+            coordinator_epoch: NO_MARKER,
+            batches: VecDeque::new(),
+        });
         if producer.epoch != sequence.epoch {
             producer.epoch = sequence.epoch;
             producer.batches.clear();
@@ -134,6 +140,13 @@ impl Producers {
             last: sequence.last(),
             base_offset,
         });
+    }
+
+    /// Notes a marker of an entry that is applied.
+    pub fn marked(&mut self, producer_id: i64, coordinator_epoch: i32) {
+        if let Some(producer) = self.by_id.get_mut(&producer_id) {
+            producer.coordinator_epoch = coordinator_epoch;
+        }
     }
 
     /// Forgets the batches from `end` on. A producer never has more unanswered batches than are

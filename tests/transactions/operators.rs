@@ -154,6 +154,26 @@ fn a_partition_tells_where_the_open_transaction_of_each_producer_begins() {
     });
 }
 
+/// Java's `abortTransaction` needs this epoch.
+#[test]
+fn a_producer_has_the_coordinator_s_epoch_from_its_first_marker_on() {
+    in_each(&[Layout::Nodes], |cluster, mut producer| {
+        let epochs = |cluster: &mut Cluster| {
+            cluster.run_ms(500);
+            let told =
+                (0..cluster.node_count()).filter_map(|node| cluster.producers(node, FAR).ok());
+            told.map(|states| states[0].coordinator_epoch).collect::<Vec<_>>()
+        };
+        producer.send(cluster, FAR, "a");
+        assert_eq!(epochs(cluster), [-1; 3]);
+        producer.commit(cluster);
+        let marked = epochs(cluster);
+        assert!(marked[0] > 0 && marked == [marked[0]; 3], "{marked:?}");
+        producer.send(cluster, FAR, "b");
+        assert_eq!(epochs(cluster), marked);
+    });
+}
+
 #[test]
 fn an_operators_marker_aborts_the_whole_transaction() {
     in_each(&LAYOUTS, |cluster, mut producer| {

@@ -106,9 +106,9 @@ fn records(
     let bytes = entry.data(data.clone());
     for (at, batch) in record_batch::batches(bytes) {
         if batch.is_transactional() {
-            let commit = Marker::read(&bytes[at]).map(|marker| marker.commit);
+            let end = Marker::read(&bytes[at]).map(|it| (it.commit, it.coordinator_epoch));
             let (producer_id, offset) = (batch.producer_id, Offset(batch.base_offset));
-            edges.push(Edge { partition: run.partition, producer_id, offset, commit });
+            edges.push(Edge { partition: run.partition, producer_id, offset, end });
         }
         // A marker has no sequence number.
         if batch.producer_id >= 0 && !batch.is_control() {

@@ -33,8 +33,8 @@ pub struct Edge {
     pub partition: PartitionKey,
     pub producer_id: i64,
     pub offset: Offset,
-    /// For a marker: whether it commits.
-    pub commit: Option<bool>,
+    /// For a marker: whether it commits, and the coordinator's epoch.
+    pub end: Option<(bool, i32)>,
 }
 
 impl GroupTransactions {
@@ -101,9 +101,12 @@ impl<P: Page> Log<P> {
 pub fn apply_edges(edges: &[Edge], partitions: &mut Partitions) {
     for edge in edges {
         let Some(partition) = partitions.by_key_mut(edge.partition) else { continue };
-        match edge.commit {
+        match edge.end {
             None => partition.begin_transaction(edge.producer_id, edge.offset),
-            Some(commit) => partition.end_transaction(edge.producer_id, edge.offset, commit),
+            Some((commit, coordinator_epoch)) => {
+                partition.end_transaction(edge.producer_id, edge.offset, commit);
+                partition.producers.marked(edge.producer_id, coordinator_epoch);
+            }
         }
     }
 }

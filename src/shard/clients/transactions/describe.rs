@@ -20,6 +20,7 @@ use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
 use crate::metadata::Catalog;
 use crate::model::ids::PartitionKey;
+use crate::partition::producers::NO_MARKER;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::access::rights::{Asker, Rights};
 use crate::transactions::{Part, Phase, StoredId};
@@ -201,11 +202,14 @@ impl<P: Page> Transacting<'_, P> {
         let group = self.groups.get(group).ok_or(elsewhere)?;
         let partition = group.partitions.by_key(key).ok_or(elsewhere)?;
         let unknown = |id| {
-            ProducerState::default().with_producer_id(ProducerId(id)).with_coordinator_epoch(-1)
+            ProducerState::default()
+                .with_producer_id(ProducerId(id))
+                .with_coordinator_epoch(NO_MARKER)
         };
         let known = partition.producers.sorted().into_iter().map(|(id, producer)| {
             let last = producer.batches.back().map_or(-1, |batch| batch.last);
-            (id, unknown(id).with_producer_epoch(producer.epoch.into()).with_last_sequence(last))
+            let state = unknown(id).with_coordinator_epoch(producer.coordinator_epoch);
+            (id, state.with_producer_epoch(producer.epoch.into()).with_last_sequence(last))
         });
         let mut states: BTreeMap<i64, ProducerState> = known.collect();
         for (id, first) in partition.open_transactions() {

@@ -80,7 +80,8 @@ fn place_ending(
         let (partition, offset) = (partition.key, line.last_offset);
         set_base_offset_and_epoch(&mut bytes, offset.0, term.0 as i32);
         workspace.markers.push((*run, bytes));
-        workspace.edges.push(Edge { partition, producer_id, offset, commit: Some(commit) });
+        let end = Some((commit, coordinator_epoch));
+        workspace.edges.push(Edge { partition, producer_id, offset, end });
     }
 }
 
@@ -111,7 +112,7 @@ pub(super) fn place_batch(
     if let Fate::Append { base_offset: offset, .. } = fate
         && leader.wrote(producer_id, key)
     {
-        workspace.edges.push(Edge { partition: key, producer_id, offset, commit: None });
+        workspace.edges.push(Edge { partition: key, producer_id, offset, end: None });
     }
     fate
 }
