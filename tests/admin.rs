@@ -225,6 +225,87 @@ fn settings_that_mean_nothing_here_are_in_nobodys_way() {
     }
 }
 
+/// A node that only supports level 2 would refuse a command with one of these settings.
+#[test]
+fn settings_without_effect_are_checked_at_every_level_and_shown_from_the_third_on() {
+    let settings = [
+        ((TOPIC, "t"), "max.decompressed.message.bytes", "1048576", "0"),
+        ((TOPIC, "t"), "remote.copy.lag.ms", "-1", "-2"),
+        ((TOPIC, "t"), "remote.copy.lag.bytes", "0", "-2"),
+        ((TOPIC, "t"), "errors.deadletterqueue.group.enable", "true", "yes"),
+        ((BROKER, ""), "log.remote.copy.lag.ms", "5", "-2"),
+        ((BROKER, ""), "num.io.threads", "16", "0"),
+        ((BROKER, ""), "compression.type", "zstd", "lzma"),
+        ((BROKER, "0"), "leader.replication.throttled.rate", "1000", "fast"),
+    ];
+    for level in [Level::FIRST, Level(2), Level(3)] {
+        let broker = &mut Broker::start_at(level);
+        create(broker, vec![new_topic("t", 1)]);
+        for (of, name, value, wrong) in settings {
+            let before = describe(broker, of.0, of.1);
+            assert_eq!(before.configs.iter().any(|it| it.name == *name), of.0 == TOPIC, "{name}");
+            assert_eq!(change(broker, of, SET, name, wrong), ErrorCode::INVALID_CONFIG, "{name}");
+            assert_eq!(change(broker, of, SET, name, value), ErrorCode::NONE, "{name}");
+            let after = describe(broker, of.0, of.1);
+            if level < Level(3) {
+                assert_eq!(after, before);
+            } else if of.0 == TOPIC {
+                assert_eq!(synonyms(&after, name)[0], (1, value.to_owned()));
+            } else {
+                assert_eq!(synonyms(&after, name), [(3, value.to_owned())]);
+            }
+            assert_eq!(change(broker, of, DELETE, name, ""), ErrorCode::NONE, "{name}");
+            assert_eq!(describe(broker, of.0, of.1), before);
+        }
+        // This one has an effect from level 2 on, and a row without effect for level 1.
+        assert_eq!(change(broker, (BROKER, ""), SET, "log.roll.ms", "7"), ErrorCode::NONE);
+        let told = describe(broker, BROKER, "").configs;
+        let rolls = told.iter().filter(|it| it.name == *"log.roll.ms").count();
+        assert_eq!(rolls, usize::from(level > Level::FIRST));
+    }
+}
+
+#[test]
+fn a_setting_whose_value_is_null_is_refused() {
+    let broker = &mut Broker::start();
+    let null = CreatableTopicConfig::default().with_name(text("retention.ms")).with_value(None);
+    let created =
+        create(broker, vec![new_topic("null", 1).with_configs(vec![null]), new_topic("t", 1)]);
+    let codes: Vec<_> = created.iter().map(|it| ErrorCode(it.error_code)).collect();
+    assert_eq!(codes, [ErrorCode::INVALID_CONFIG, ErrorCode::NONE]);
+    assert!(created[0].error_message.as_ref().unwrap().contains("retention.ms"));
+    let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code();
+    assert_eq!(describe(broker, TOPIC, "null").error_code, unknown);
+
+    assert_eq!(change(broker, (TOPIC, "t"), SET, "retention.ms", "-1"), ErrorCode::NONE);
+    let null = AlterableConfig::default().with_name(text("retention.ms")).with_value(None);
+    let resource = alter::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("t"))
+        .with_configs(vec![null]);
+    let request = AlterConfigsRequest::default().with_resources(vec![resource]);
+    let code = ask(broker, 2, &request).responses[0].error_code;
+    assert_eq!(ErrorCode(code), ErrorCode::INVALID_REQUEST);
+    assert_eq!(synonyms(&describe(broker, TOPIC, "t"), "retention.ms")[0].1, "-1");
+}
+
+#[test]
+fn no_client_creates_a_topic_with_the_name_of_an_internal_one() {
+    let broker = &mut Broker::start();
+    let reserved =
+        ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
+    for name in reserved {
+        let created = create(broker, vec![new_topic(name, 1)]);
+        assert_eq!(ErrorCode(created[0].error_code), ErrorCode::INVALID_REQUEST, "{name}");
+        let wanted = MetadataRequestTopic::default().with_name(Some(topic(name)));
+        let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
+        let told = ask(broker, 12, &request.with_allow_auto_topic_creation(true));
+        assert_eq!(ErrorCode(told.topics[0].error_code), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    }
+    assert_eq!(create(broker, vec![new_topic("__debezium-heartbeat", 1)])[0].error_code, 0);
+    assert_eq!(ask(broker, 12, &MetadataRequest::default().with_topics(None)).topics.len(), 1);
+}
+
 #[test]
 fn what_is_set_for_all_topics_counts_for_those_that_set_nothing() {
     let mut broker = Broker::start_at(Level::FIRST);

@@ -3,7 +3,7 @@
 //! A change applies to the whole cluster. A setting that was never changed has the value with which
 //! the broker was started. The shard passes that in.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::ConfigChange;
 use super::setting::{
@@ -15,6 +15,7 @@ use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS_DEFAULT, stands_for};
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
+use super::without_effect::{ALL_KEPT_FROM, OF_BROKERS};
 use crate::limits::{CONSUMER_GROUP_MEMBERS_MAX, RECORD_BATCH_BYTES_DEFAULT, TOPIC_PARTITIONS_MAX};
 use crate::model::release::Level;
 
@@ -52,7 +53,8 @@ const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 pub(super) fn at(level: Level) -> Tables<'static> {
     match level {
         Level::FIRST => &[BROKER_SETTINGS],
-        _ => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
+        _ if level < ALL_KEPT_FROM => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
+        _ => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS, OF_BROKERS],
     }
 }
 
@@ -304,16 +306,22 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// All settings of a broker, with their values.
+    /// All settings of a broker, with their values. Those without effect only come if they are set.
     pub fn describe(&self, facts: &BrokerFacts, level: Level) -> Vec<DescribedConfig> {
         let settings = BROKER_SETTINGS.iter().map(|setting| setting.name);
         let more = at(level).iter().copied().flatten().map(|setting| setting.name);
-        let more = more.filter(|name| !BROKER_SETTINGS.iter().any(|it| it.name == *name));
+        let mut seen = BTreeSet::new();
         settings
             .chain(more)
+            .filter(|name| seen.insert(*name))
             .filter_map(|name| find(at(level), name).ok())
+            .filter(|setting| setting.has_effect() || self.raw.contains_key(setting.name))
             .map(|setting| {
                 let mut described = setting.describe(self.raw.get(setting.name));
+                if !setting.has_effect() {
+                    // Nothing applies in its place.
+                    described.below.clear();
+                }
                 let started_with = facts.value(setting.name);
                 let Some(value) = started_with.filter(|value| *value != setting.default_text())
                 else {

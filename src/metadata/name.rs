@@ -44,6 +44,15 @@ pub fn validate(name: &str) -> Result<(), NameError> {
     Ok(())
 }
 
+/// Whether Kafka keeps its own state under this name, so that clients can't create such a topic.
+/// The catalog doesn't check this: stored commands and topics may have these names.
+pub fn is_reserved(name: &str) -> bool {
+    matches!(
+        name,
+        "__cluster_metadata" | "__consumer_offsets" | "__share_group_state" | "__transaction_state"
+    )
+}
+
 /// Names with equal collision forms must not exist together, because `a.b` and `a_b` are the same
 /// in metric names. `None` for a name with neither '.' nor '_', which can't collide with another
 /// one.

@@ -17,7 +17,7 @@ use super::topic_settings::{
     TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS,
     TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
-use super::without_effect::{HIDDEN, KEPT_WITHOUT_EFFECT};
+use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::limits::RECORD_BATCH_BYTES_DEFAULT;
 use crate::model::qos::Qos;
 use crate::model::release::Level;
@@ -208,7 +208,7 @@ impl TopicConfig {
     /// All settings of a topic, with their values.
     pub fn describe(&self, all: ForAllTopics<'_>) -> Vec<DescribedConfig> {
         let known = |setting: &&Setting| TOPIC_SETTINGS.iter().any(|it| it.name == setting.name);
-        let more = KEPT_WITHOUT_EFFECT.iter().filter(|setting| !known(setting));
+        let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|it| it.name != HIDDEN);
         let at_level = topic_settings::at(all.level);
         let settings = settings.map(|setting| find(at_level, setting.name).unwrap_or(setting));

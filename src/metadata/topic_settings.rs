@@ -5,7 +5,7 @@
 
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables};
 use super::topic_config::Compaction;
-use super::without_effect::KEPT_WITHOUT_EFFECT;
+use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use crate::model::release::Level;
 
@@ -47,7 +47,8 @@ const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 pub(super) fn at(level: Level) -> Tables<'static> {
     match level {
         Level::FIRST => &[TOPIC_SETTINGS],
-        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
+        _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
+        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, KEPT_LATER, TOPIC_SETTINGS],
     }
 }
 

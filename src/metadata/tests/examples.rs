@@ -256,3 +256,31 @@ fn snapshots_that_contradict_themselves_are_refused() {
     let longer = [good.as_slice(), &[0]].concat();
     assert_eq!(Catalog::decode(&longer), Err(DecodeError::LeftOver(1)));
 }
+
+/// Journals and checkpoints may have such a topic, though no client can create one.
+#[test]
+fn a_topic_with_a_reserved_name_is_replayed_and_decoded() {
+    let mut catalog = Catalog::new(1, &[NodeId(0)], Level::NEWEST);
+    apply(&mut catalog, &create("__consumer_offsets", 1, 1)).unwrap();
+    assert!(Catalog::decode(&bytes(&catalog)).unwrap().topic(b"__consumer_offsets").is_some());
+}
+
+#[test]
+fn the_last_settings_without_effect_are_only_stored_from_the_third_level_on() {
+    let set = |name: &str| vec![(name.to_owned(), ConfigChange::Set("5".to_owned()))];
+    let mut catalog = Catalog::new(1, &[NodeId(0)], Level(2));
+    apply(&mut catalog, &create("orders", 1, 1)).unwrap();
+    let replace_all = false;
+    let commands = [
+        Command::AlterTopicConfig { id: id(1), changes: set("remote.copy.lag.ms"), replace_all },
+        Command::AlterBrokerConfig { changes: set("num.io.threads"), replace_all },
+    ];
+    for command in &commands {
+        assert!(matches!(refusal(&mut catalog, command), CatalogError::InvalidConfig(_)));
+    }
+    let raise = Command::RaiseLevel { to: Level(3), epoch: catalog.layout().epoch };
+    for command in [raise].iter().chain(&commands) {
+        apply(&mut catalog, command).unwrap();
+    }
+    assert_eq!(Catalog::decode(&bytes(&catalog)), Ok(catalog));
+}

@@ -19,6 +19,7 @@ use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
 use crate::metadata::access::{ACCESS_LEVEL, AccessChange, settings};
+use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
     Asked, BrokerFacts, Command, ConfigChange, ConfigError, ConfigKind, ConfigSource,
     DescribedConfig, Topic, TopicConfig, default_of_all,
@@ -34,6 +35,9 @@ use crate::shard::clients::admin::{
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
+
+/// Kafka's number for the operation that sets a value.
+const SET: i8 = 0;
 
 impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeConfigs request.
@@ -149,10 +153,7 @@ impl<P: Page> Admin<'_, P> {
         });
         for (resource, again) in resources {
             let changes = resource.configs.iter().map(|config| {
-                let change = match &config.value {
-                    Some(value) => ConfigChange::Set(value.to_string()),
-                    None => ConfigChange::Delete,
-                };
+                let change = config_change(SET, &config.name, config.value.as_deref())?;
                 Ok((config.name.to_string(), change))
             });
             let name = &resource.resource_name;
@@ -193,8 +194,8 @@ impl<P: Page> Admin<'_, P> {
         });
         for (resource, again) in resources {
             let changes = resource.configs.iter().map(|config| {
-                let value = config.value.as_ref().map(|value| value.to_string());
-                let change = config_change(config.config_operation, value)?;
+                let value = config.value.as_deref();
+                let change = config_change(config.config_operation, &config.name, value)?;
                 Ok((config.name.to_string(), change))
             });
             let name = &resource.resource_name;
@@ -320,10 +321,17 @@ fn check_group(name: &str) -> Result<(), Refusal> {
     }
 }
 
-fn config_change(operation: i8, value: Option<String>) -> Result<ConfigChange, Refusal> {
-    let missing = || (ErrorCode::INVALID_REQUEST, "a setting came without a value".to_string());
+/// The message for a setting whose value is null.
+pub(super) fn no_value(name: &str) -> String {
+    let name: String = name.chars().take(SETTING_NAME_BYTES_MAX).collect();
+    format!("Null value not supported for configuration {name:?}: give it a value or leave it out")
+}
+
+fn config_change(operation: i8, name: &str, value: Option<&str>) -> Result<ConfigChange, Refusal> {
+    let missing = || (ErrorCode::INVALID_REQUEST, no_value(name));
+    let value = value.map(str::to_owned);
     match operation {
-        0 => value.map(ConfigChange::Set).ok_or_else(missing),
+        SET => value.map(ConfigChange::Set).ok_or_else(missing),
         1 => Ok(ConfigChange::Delete),
         2 => value.map(ConfigChange::Append).ok_or_else(missing),
         3 => value.map(ConfigChange::Subtract).ok_or_else(missing),

@@ -22,6 +22,7 @@ use crate::kafka::api::{add_transaction_version, api_versions_response, is_valid
 use crate::kafka::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
+use crate::metadata::name::is_reserved;
 use crate::metadata::{CatalogError, PartitionPlacement, Topic};
 use crate::model::ids::{ConnectionId, ListenerId, TopicId};
 use crate::model::time::Time;
@@ -167,6 +168,7 @@ impl<P: Page> Admin<'_, P> {
         let command = self.auto_create(name);
         let error = match self.control.catalog.check(&command) {
             Err(error @ CatalogError::InvalidName(_)) => error_code(&error),
+            Ok(()) if is_reserved(name) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             Ok(()) if create && allowed.unwrap_or(self.config.auto_create_topics) => {
                 if let Err(code) = self.rights().for_api(ApiKey::CreateTopics).topic(name) {
                     return missing.with_error_code(code.code());

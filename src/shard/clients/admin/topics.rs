@@ -18,13 +18,14 @@ use uuid::Uuid;
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
+use crate::metadata::name::is_reserved;
 use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
 use crate::model::ids::TopicId;
 use crate::model::time::Time;
 use crate::security::acl::ResourceKind;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::tickets::Ticket;
-use crate::shard::clients::admin::configs::source_number;
+use crate::shard::clients::admin::configs::{no_value, source_number};
 use crate::shard::clients::admin::{
     Admin, Refusal, Response, deadline_after, each_once, named_twice, outcome, text,
 };
@@ -88,11 +89,18 @@ impl<P: Page> Admin<'_, P> {
 
     fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
         self.allowed(self.rights().topic(&topic.name))?;
-        let config = topic.configs.iter().filter_map(|config| {
-            Some((config.name.to_string(), config.value.as_ref()?.to_string()))
+        if is_reserved(&topic.name) && self.control.catalog.topic(topic.name.as_bytes()).is_none() {
+            let why = "Kafka's clients take this name for an internal topic: choose another one";
+            return Err((ErrorCode::INVALID_REQUEST, why.to_owned()));
+        }
+        let config = topic.configs.iter().map(|config| {
+            let value = config.value.as_ref();
+            let value = value.ok_or_else(|| (ErrorCode::INVALID_CONFIG, no_value(&config.name)))?;
+            Ok((config.name.to_string(), value.to_string()))
         });
+        let config = config.collect::<Result<_, Refusal>>()?;
         let (config, without_effect) =
-            Asked::of_new_topic(config.collect(), self.control.catalog.for_all_topics())
+            Asked::of_new_topic(config, self.control.catalog.for_all_topics())
                 .map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
         self.log_without_effect(&without_effect);
         let mut partitions = topic.num_partitions;
