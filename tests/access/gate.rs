@@ -87,6 +87,8 @@ fn a_stranger_is_only_heard_on_the_first_listener_of_an_open_node() {
             let other_node = node.open(0, PLAINTEXT, HOST, Some(TlsPeer::Node));
             assert!(takes(&mut node, other_node, 0, &request));
         }
+        let denial = node.audit.iter().find(|event| event.kind == "denial").unwrap();
+        assert!(denial.failure.as_ref().unwrap().contains("a node's certificate"), "{denial:?}");
     }
 }
 
