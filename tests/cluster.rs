@@ -37,6 +37,8 @@ mod settled;
 mod snapshots;
 #[path = "cluster/strangers.rs"]
 mod strangers;
+#[path = "cluster/timers.rs"]
+mod timers;
 #[path = "cluster/young_journals.rs"]
 mod young_journals;
 

@@ -393,7 +393,11 @@ impl<'a, P: Page> Produce<'a, P> {
         checked: Checked,
         answer: ProduceAnswer,
     ) {
-        let timeout_ms = u32::try_from(wanted.timeout_ms).unwrap_or(0);
+        let deadline = match checked.qos {
+            // No response could tell the producer of a timeout.
+            Qos::OneWay => Time::NEVER,
+            _ => now.after_ms(u32::try_from(wanted.timeout_ms).unwrap_or(0)),
+        };
         let queue = &mut self.groups.at_mut(checked.group).log.queue;
         let place = match checked.max_timestamp {
             None => queue.place(read, records),
@@ -415,7 +419,7 @@ impl<'a, P: Page> Produce<'a, P> {
             pass: checked.pass,
             qos: checked.qos,
             queued_at: now,
-            deadline: now.after_ms(timeout_ms),
+            deadline,
             answer,
         });
     }
