@@ -39,6 +39,8 @@ mod snapshots;
 mod strangers;
 #[path = "cluster/timers.rs"]
 mod timers;
+#[path = "cluster/undecodable.rs"]
+mod undecodable;
 #[path = "cluster/young_journals.rs"]
 mod young_journals;
 

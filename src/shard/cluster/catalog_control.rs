@@ -161,6 +161,13 @@ impl CatalogControl {
         self.next_request += 1;
         self.waiting.insert(request, waiter);
         self.changes.proposed(request, || self.catalog.in_words(&command));
+        // In the journal, a command beyond the decoder's limits would stop group 0.
+        let mut bytes = Vec::new();
+        command.encode(&mut bytes);
+        if let Err(why) = Command::decode(&bytes) {
+            let too_large = CatalogError::InvalidConfig(format!("It can't be stored: {why}."));
+            return self.finish(request, self.catalog.check(&command).and(Err(too_large)));
+        }
         match groups.get_mut(CATALOG_GROUP) {
             Some(group) => {
                 let ticket = CommandTicket::Shard { from: cluster.shard(), request };
@@ -518,4 +525,25 @@ fn adopt<P: Page>(catalog: &Catalog, groups: &mut Groups<P>) -> Vec<PartitionKey
         }
     }
     gone
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::page::MemoryPage;
+    use crate::metadata::ConfigChange;
+    use crate::shard::boundary::config::tests::config;
+
+    #[test]
+    fn a_command_that_no_node_could_decode_is_not_proposed() {
+        let config = config();
+        let mut control = CatalogControl::new(Catalog::new(1, &config.formed, Level::NEWEST));
+        let mut groups = Groups::<MemoryPage>::new(config.shard, config.shards, Vec::new());
+        let changes = vec![("n".repeat(10_000), ConfigChange::Delete)];
+        let command = Command::AlterBrokerConfig { changes, replace_all: false };
+        let (cluster, outputs) = (Cluster::new(&config), &mut VecDeque::new());
+        control.propose(command, CommandWaiter::ProducerIds, &cluster, &mut groups, outputs);
+        let done = control.poll_done().expect("it is refused at once");
+        assert!(matches!(done.result, Err(CatalogError::InvalidConfig(_))), "{:?}", done.result);
+    }
 }

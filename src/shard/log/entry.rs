@@ -51,6 +51,16 @@ pub struct AppendedEntry {
     /// Where transactions begin and end in them.
     pub edges: Vec<Edge>,
     pub control: Vec<ControlItem>,
+    /// Why the entry must not be applied, if a part of it can't be decoded.
+    pub undecodable: Option<String>,
+}
+
+/// A committed entry that this program can't decode. No later entry can be applied either.
+#[derive(Debug, thiserror::Error)]
+#[error("entry {index} can't be decoded: {why}")]
+pub struct Undecodable {
+    pub index: LogIndex,
+    pub why: String,
 }
 
 /// The end of a partition after an entry.

@@ -26,7 +26,7 @@ use crate::shard::boundary::output::Output;
 use crate::shard::counters::GroupMetrics;
 use crate::shard::log::checkpoint::CheckpointState;
 use crate::shard::log::disk_space::DiskSpace;
-use crate::shard::log::entry::{AppendedEntry, ControlItem, LogEvent, bytes_grown};
+use crate::shard::log::entry::{AppendedEntry, ControlItem, LogEvent, Undecodable, bytes_grown};
 use crate::shard::log::outcome::PendingProduce;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::pending_responses::{PendingResponses, Progress};
@@ -75,6 +75,8 @@ pub struct Log<P> {
     /// Entries that were appended but not applied yet, oldest first.
     entries: VecDeque<AppendedEntry>,
     applied: Chain,
+    /// Whether the entry behind `applied` is committed and can't be decoded.
+    is_stuck: bool,
     progress: Progress,
     /// Whether the disk has room for more.
     pub space: DiskSpace,
@@ -138,6 +140,7 @@ impl<P: Page> Log<P> {
             serves: false,
             entries: parts.entries,
             applied: parts.applied,
+            is_stuck: false,
             space: DiskSpace::default(),
             votes: Votes::default(),
         }
@@ -197,6 +200,7 @@ impl<P: Page> Log<P> {
             grown: Vec::new(),
             edges: Vec::new(),
             control: Vec::new(),
+            undecodable: None,
         };
         let descriptor = Descriptor { position: appended.position, bytes, crc: appended.crc };
         self.replica.placed(index, descriptor);
@@ -374,7 +378,10 @@ impl<P: Page> Log<P> {
 
     /// Advances the commit position and applies the entries before it. A node that is alone is its
     /// own majority.
-    pub fn apply(&mut self, now: Time, mut event: impl FnMut(LogEvent)) {
+    ///
+    /// # Errors
+    /// Once, if a committed entry can't be decoded. Nothing is applied from then on.
+    pub fn apply(&mut self, now: Time, mut event: impl FnMut(LogEvent)) -> Result<(), Undecodable> {
         let (index, commit) = self.replica.committed();
         // Raft may know of a commit before the entry has found room in the journal.
         self.progress.commit = commit.min(self.progress.append).max(self.progress.commit);
@@ -382,16 +389,35 @@ impl<P: Page> Log<P> {
         self.progress.received = received.max(self.progress.commit).min(self.progress.append);
         // An entry may be applied before it is on this node's disk. A majority has it, and a client
         // that knows that its record is durable may read it.
-        while self.entries.front().is_some_and(|entry| entry.index <= index) {
+        while self.entries.front().is_some_and(|entry| entry.index <= index) && !self.is_stuck {
             let entry = self.entries.pop_front().expect("it was just seen");
-            self.apply_entry(entry, now, &mut event);
+            let index = entry.index;
+            if let Err(why) = self.apply_entry(entry, now, &mut event) {
+                (self.is_stuck, self.serves) = (true, false);
+                return Err(Undecodable { index, why });
+            }
         }
         assert!(self.progress.commit <= self.progress.append);
         assert!(self.progress.flush <= self.progress.append);
         self.serves = self.replica.is_leader() && self.applied.term == self.replica.term();
+        Ok(())
     }
 
-    fn apply_entry(&mut self, entry: AppendedEntry, now: Time, event: &mut impl FnMut(LogEvent)) {
+    /// Whether an entry couldn't be decoded. A part of it may be applied, so the group's state must
+    /// not go into a checkpoint.
+    pub fn is_stuck(&self) -> bool {
+        self.is_stuck
+    }
+
+    fn apply_entry(
+        &mut self,
+        entry: AppendedEntry,
+        now: Time,
+        event: &mut impl FnMut(LogEvent),
+    ) -> Result<(), String> {
+        if let Some(why) = entry.undecodable {
+            return Err(why);
+        }
         let flushed_at = entry.flushed_at.unwrap_or(now);
         self.metrics.commit_stage(now.since(flushed_at), entry.requests);
         transactions::apply_edges(&entry.edges, &mut self.partitions);
@@ -415,14 +441,14 @@ impl<P: Page> Log<P> {
                 }
                 ControlItem::Coordinator { data, batch } => {
                     let store = &self.transactions.store;
-                    transactions::apply_group_records(&data, store, &mut self.consumer_groups);
+                    transactions::apply_group_records(&data, store, &mut self.consumer_groups)?;
                     if let Some(batch) = batch {
                         event(LogEvent::Coordinator { batch });
                     }
                 }
                 ControlItem::Transactions(batch) => {
                     let GroupTransactions { store, leader, .. } = &mut self.transactions;
-                    transactions::apply_records(&batch.records, store, &mut self.consumer_groups);
+                    transactions::apply_records(&batch.records, store, &mut self.consumer_groups)?;
                     if let Some(leader) = leader.as_mut().filter(|it| it.term() == entry.term) {
                         leader.applied(batch.number);
                     }
@@ -436,6 +462,7 @@ impl<P: Page> Log<P> {
         }
         self.applied =
             Chain { index: entry.index, term: entry.term, crc: entry.crc, end: entry.end };
+        Ok(())
     }
 
     /// Gives out the writes and segment changes that the journal asks for.

@@ -46,8 +46,22 @@ pub fn replay(
         grown: Vec::new(),
         edges: Vec::new(),
         control: Vec::new(),
+        undecodable: None,
     };
+    appended.undecodable = runs(entry, partitions, is_deleted, &mut appended).err();
+    appended
+}
+
+/// Ends at the first run that can't be decoded, and says why.
+fn runs(
+    entry: &Entry<'_>,
+    partitions: &mut Partitions,
+    is_deleted: impl Fn(PartitionKey) -> bool,
+    appended: &mut AppendedEntry,
+) -> Result<(), String> {
+    let mut count = 0;
     for (run, data) in entry.runs() {
+        count += 1;
         match run.kind {
             RunKind::Records if is_deleted(run.partition) => partitions.remove(run.partition),
             // The run doesn't begin at offset 0, but the partition is missing, or is empty because
@@ -59,14 +73,12 @@ pub fn replay(
                         .by_key(run.partition)
                         .is_none_or(|partition| partition.log_end() == Offset(0)) => {}
             RunKind::Records => {
-                appended.grown.push(records(entry, &run, data, partitions, &mut appended.edges));
+                appended.grown.push(records(entry, &run, data, partitions, &mut appended.edges)?);
             }
             RunKind::Command => {
-                // The command was checked when it was proposed. Since then the entry's checksum
-                // guards it.
-                if let Ok(command) = Command::decode(entry.data(data)) {
-                    appended.control.push(ControlItem::Command { command, ticket: None });
-                }
+                let command = Command::decode(entry.data(data));
+                let command = command.map_err(|why| format!("in a command, {why}"))?;
+                appended.control.push(ControlItem::Command { command, ticket: None });
             }
             RunKind::LogStart => appended.control.push(ControlItem::LogStart {
                 partition: run.partition,
@@ -81,13 +93,16 @@ pub fn replay(
                 appended.control.push(ControlItem::Transactions(batch));
             }
             RunKind::Members => {
-                if let Ok(members) = Members::decode(&mut entry.data(data)) {
-                    appended.control.push(ControlItem::Members(members));
-                }
+                let members = Members::decode(&mut entry.data(data));
+                let members = members.map_err(|why| format!("in a list of members, {why}"))?;
+                appended.control.push(ControlItem::Members(members));
             }
         }
     }
-    appended
+    if count < entry.header.run_count {
+        return Err(format!("run {count} has an unknown kind or a wrong size"));
+    }
+    Ok(())
 }
 
 fn records(
@@ -96,17 +111,25 @@ fn records(
     data: std::ops::Range<usize>,
     partitions: &mut Partitions,
     edges: &mut Vec<Edge>,
-) -> Grown {
+) -> Result<Grown, String> {
     if partitions.slot(run.partition).is_none() {
         // The catalog may lag behind this journal, since it is in another group's.
         partitions.insert(Partition::new(run.partition));
     }
     let slot = partitions.slot(run.partition).expect("it was just ensured");
     let partition = partitions.get_mut(slot).expect("it was just ensured");
-    let bytes = entry.data(data.clone());
+    // The runs behind an undecodable one are missing here.
+    if run.base_offset != partition.log_end() {
+        return Err(format!("the offsets of partition key {} have a gap", run.partition));
+    }
+    let (bytes, mut read) = (entry.data(data.clone()), 0);
     for (at, batch) in record_batch::batches(bytes) {
+        read = at.end;
         if batch.is_transactional() {
             let end = Marker::read(&bytes[at]).map(|it| (it.commit, it.coordinator_epoch));
+            if batch.is_control() && end.is_none() {
+                return Err(format!("partition key {} has an unknown marker", run.partition));
+            }
             let (producer_id, offset) = (batch.producer_id, Offset(batch.base_offset));
             edges.push(Edge { partition: run.partition, producer_id, offset, end });
         }
@@ -120,6 +143,9 @@ fn records(
             };
             partition.remember(&sequence, Offset(batch.base_offset));
         }
+    }
+    if read < bytes.len() {
+        return Err(format!("partition key {} has bytes that are no batch", run.partition));
     }
     // If no record of the run has a timestamp, they count as old as their entry.
     let undated = run.max_timestamp < 0;
@@ -135,7 +161,7 @@ fn records(
             max_timestamp,
         },
     );
-    Grown { partition: slot, key: run.partition, end: partition.log_end(), bytes: run.bytes }
+    Ok(Grown { partition: slot, key: run.partition, end: partition.log_end(), bytes: run.bytes })
 }
 
 #[cfg(test)]

@@ -111,21 +111,37 @@ pub fn apply_edges(edges: &[Edge], partitions: &mut Partitions) {
     }
 }
 
-/// Applies records about transactions. They were checked when they were made, and since then the
-/// entry's checksum guards them.
-pub fn apply_records(data: &[u8], store: &mut Store, consumer_groups: &mut coordinator::Store) {
-    for record in Record::decode_all(data).flatten() {
+/// Applies records about transactions.
+///
+/// # Errors
+/// Why a record can't be decoded. Those before it are applied.
+pub fn apply_records(
+    data: &[u8],
+    store: &mut Store,
+    consumer_groups: &mut coordinator::Store,
+) -> Result<(), String> {
+    for record in Record::decode_all(data) {
+        let record = record.map_err(|why| format!("in a record about transactions, {why}"))?;
         if let Record::Ended { producer_id, commit } = record {
             consumer_groups.end_transaction(producer_id, commit);
         }
         store.apply(record);
     }
+    Ok(())
 }
 
 /// Applies records about consumer groups, except for offsets whose transaction has ended while
 /// they waited for the journal. Nothing would ever commit or drop those.
-pub fn apply_group_records(data: &[u8], store: &Store, consumer_groups: &mut coordinator::Store) {
-    for record in coordinator::Record::decode_all(data).flatten() {
+///
+/// # Errors
+/// Why a record can't be decoded. Those before it are applied.
+pub fn apply_group_records(
+    data: &[u8],
+    store: &Store,
+    consumer_groups: &mut coordinator::Store,
+) -> Result<(), String> {
+    for record in coordinator::Record::decode_all(data) {
+        let record = record.map_err(|why| format!("in a record about consumer groups, {why}"))?;
         if let coordinator::Record::OffsetsStaged { producer_id, number, .. } = record
             && store.opened(producer_id).is_none_or(|opened| opened.number != number)
         {
@@ -133,4 +149,5 @@ pub fn apply_group_records(data: &[u8], store: &Store, consumer_groups: &mut coo
         }
         consumer_groups.apply(record);
     }
+    Ok(())
 }

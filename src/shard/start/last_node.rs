@@ -20,7 +20,7 @@ use crate::model::release::Level;
 use crate::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use crate::replica::{Members, Vote};
 use crate::shard::log::checkpoint::Checkpoint;
-use crate::shard::log::entry::ControlItem;
+use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::transactions::{apply_edges, apply_group_records, apply_records};
 use crate::shard::start::open::{Replayed, replay_group};
@@ -121,7 +121,10 @@ impl LastNode<'_> {
         };
         for files in files.iter().filter(is_here) {
             let replayed = replay_group(self.node, self.segment_bytes, files, source)?;
-            settled.insert(files.group, settle(self.node, replayed));
+            let applied = settle(self.node, replayed).map_err(|entry| {
+                format!("group {}: {entry}. Use the release that has written it", files.group)
+            });
+            settled.insert(files.group, applied?);
         }
         let catalog_group = settled.get_mut(&CATALOG_GROUP);
         let catalog_group = catalog_group.ok_or("group 0, which has the catalog, isn't here")?;
@@ -160,7 +163,7 @@ impl LastNode<'_> {
 }
 
 /// Applies all entries of a journal, and makes `node` the group's only member.
-fn settle(node: NodeId, replayed: Replayed) -> Settled {
+fn settle(node: NodeId, replayed: Replayed) -> Result<Settled, Undecodable> {
     let Replayed {
         applied,
         catalog,
@@ -177,6 +180,10 @@ fn settle(node: NodeId, replayed: Replayed) -> Settled {
     for entry in entries {
         let Checkpoint { applied, partitions, consumer_groups, transactions, members, .. } =
             &mut checkpoint;
+        let undecodable = |why| Undecodable { index: entry.index, why };
+        if let Some(why) = entry.undecodable {
+            return Err(undecodable(why));
+        }
         apply_edges(&entry.edges, partitions);
         for grown in &entry.grown {
             if let Some(partition) = partitions.get_live(grown.partition, grown.key) {
@@ -192,10 +199,12 @@ fn settle(node: NodeId, replayed: Replayed) -> Settled {
                     }
                 }
                 ControlItem::Coordinator { data, .. } => {
-                    apply_group_records(&data, transactions, consumer_groups);
+                    apply_group_records(&data, transactions, consumer_groups)
+                        .map_err(undecodable)?;
                 }
                 ControlItem::Transactions(batch) => {
-                    apply_records(&batch.records, transactions, consumer_groups);
+                    apply_records(&batch.records, transactions, consumer_groups)
+                        .map_err(undecodable)?;
                 }
                 ControlItem::Members(next) if next.version > members.version => *members = next,
                 ControlItem::Members(_) => {}
@@ -205,7 +214,7 @@ fn settle(node: NodeId, replayed: Replayed) -> Settled {
     }
     let version = checkpoint.members.version + 1;
     checkpoint.members = Members { version, ..Members::formed(vec![node]) };
-    Settled { checkpoint, commands }
+    Ok(Settled { checkpoint, commands })
 }
 
 /// Applies the remaining commands to the catalog, and removes all other nodes. Returns these nodes.

@@ -5,9 +5,9 @@ use crate::journal::page::Page;
 use crate::model::time::{Now, Time};
 use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, ShardMessage};
-use crate::shard::boundary::output::Output;
+use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::append;
-use crate::shard::log::entry::ControlItem;
+use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 
@@ -26,13 +26,31 @@ impl<P: Page> Shard<P> {
         self.fail_if_deposed(index);
         let events = &mut self.events;
         let group = self.groups.at_mut(index);
-        group.log.apply(now.time, |event| events.push((index, event)));
+        if let Err(entry) = group.log.apply(now.time, |event| events.push((index, event))) {
+            self.on_undecodable(index, &entry);
+        }
+        let group = self.groups.at_mut(index);
         group.log.evict();
         self.transactions.is_used |= !group.transactions.store.is_empty();
         self.release(index, now);
         self.follow_leader(index);
         self.resign(index, now.time);
         self.groups.at_mut(index).log.give_out(&mut self.outputs);
+    }
+
+    /// Takes a group out of service here. If this node skipped the entry, its replica would differ
+    /// from those that understand it.
+    fn on_undecodable(&mut self, index: usize, entry: &Undecodable) {
+        let group = self.groups.at_mut(index);
+        group.withdraw();
+        let (id, replies) = (group.id, group.following.abandon());
+        let line = format!(
+            "group {id}: {entry}. It is committed, so this node takes no part in the group any \
+             more. Start the node with the newest release that has run in this cluster"
+        );
+        self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+        self.refuse_all(replies);
+        self.fail_waiting(index);
     }
 
     /// If this node has stopped leading a group, fails everything that waits for it, so that
@@ -43,14 +61,18 @@ impl<P: Page> Shard<P> {
             return;
         }
         let group = self.groups.at_mut(index);
-        let id = group.id;
-        let lost = group.log.has_lost_leadership();
-        if lost {
+        if group.log.has_lost_leadership() {
             group.log.forget_batches();
             group.log.transactions.resign();
         } else if group.replica.is_leader() || group.control.is_empty() {
             return;
         }
+        self.fail_waiting(index);
+    }
+
+    fn fail_waiting(&mut self, index: usize) {
+        let group = self.groups.at_mut(index);
+        let id = group.id;
         // Requests that were queued after that must not wait until this node leads again.
         let mut failed = Vec::new();
         group.log.pending.fail_all(|response| failed.push(response.answer));

@@ -368,7 +368,7 @@ impl<P: Page> Shard<P> {
         self.refuse_all(replies);
     }
 
-    fn refuse_all(&mut self, replies: Vec<ReplyTo>) {
+    pub(super) fn refuse_all(&mut self, replies: Vec<ReplyTo>) {
         for to in replies {
             self.answer_received(ReceivedAnswer::nothing(to));
         }

@@ -63,7 +63,9 @@ impl<P: Page> Shard<P> {
     fn stop(&mut self) {
         let alone = !self.cluster.has_others();
         let done = self.groups.iter().all(|group| {
-            let at_rest = if alone {
+            let at_rest = if group.is_stuck() {
+                group.journal.writes_in_flight() == 0
+            } else if alone {
                 group.is_settled()
                     && (group.checkpoint.has_failed()
                         || group.applied().end <= group.checkpoint.position)

@@ -71,7 +71,7 @@ impl<P: Page> Shard<P> {
     pub(crate) fn take_checkpoint(&mut self, index: usize) {
         let stopping = self.state == State::Stopping;
         let group = self.groups.at_mut(index);
-        if group.is_filling() {
+        if group.is_filling() || group.is_stuck() {
             return group.log.checkpoint.drop_taken();
         }
         let applied = group.applied();

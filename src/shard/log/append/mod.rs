@@ -297,6 +297,7 @@ fn write_entry<P: Page>(
         grown: grow_partitions(log, workspace, appended.position, data_at, plan.term),
         edges: std::mem::take(&mut workspace.edges),
         control,
+        undecodable: None,
     };
     workspace.markers.clear();
     log.appended(entry, descriptor);
