@@ -176,6 +176,7 @@ impl<P: Page> Shard<P> {
         if config.shard == CATALOG_SHARD {
             peers.at_level(level_on_disk(&catalog, &groups));
         }
+        let scrub_seed = Random::new(config.seed).next_u64();
         Ok(Shard {
             cluster: Cluster::new(&config),
             groups: Groups::new(config.shard, config.shards, groups),
@@ -191,7 +192,7 @@ impl<P: Page> Shard<P> {
             deleted_topics: DeletedTopics::default(),
             last_topic: 0,
             fetches: Fetches::default(),
-            repairs: Repairs::new(config.scrub_bytes_per_second, now.time),
+            repairs: Repairs::new(config.scrub_bytes_per_second, scrub_seed, now.time),
             settling: BTreeMap::new(),
             admin_requests: AdminRequests::default(),
             producer_ids: ProducerIds::default(),

@@ -17,6 +17,8 @@ const REST_MAX: Duration = Duration::from_millis(100);
 /// A job without haste writes this much at a time, and rests once it has worked this long.
 const PIECE_BYTES_MIN: usize = 32 << 10;
 const STRETCH_MIN: Duration = Duration::from_micros(50);
+/// A thread that wakes up this much too late has waited for a CPU, and not for its timer.
+const LATE_MIN: Duration = Duration::from_millis(2);
 /// How often both can be doubled.
 const DOUBLINGS_MAX: u32 = (PIECE_BYTES / PIECE_BYTES_MIN).ilog2();
 
@@ -25,6 +27,9 @@ pub struct Pace {
     doublings: u32,
     rest_times: u32,
     works_since: Instant,
+    /// How much longer than asked the last rest was. Later rests are paid from it. On busy CPUs
+    /// each sleep takes many milliseconds, so a job would otherwise all but stand still.
+    overslept: Duration,
     /// Whether urgent work is waiting for this thread. Then the rests are put off.
     is_awaited: Arc<AtomicBool>,
 }
@@ -37,7 +42,8 @@ impl Pace {
         let doublings = (haste.saturating_sub(1).min(DOUBLINGS_MAX.into()) as u32 + unnoticed)
             .min(DOUBLINGS_MAX);
         let rest_times = if haste == 0 { REST_TIMES } else { 1 };
-        Pace { doublings, rest_times, works_since: Instant::now(), is_awaited }
+        let (works_since, overslept) = (Instant::now(), Duration::ZERO);
+        Pace { doublings, rest_times, works_since, overslept, is_awaited }
     }
 
     /// The most bytes of one write.
@@ -49,9 +55,21 @@ impl Pace {
     pub fn give_way(&mut self) {
         let stretch = STRETCH_MIN * (1 << self.doublings);
         if self.works_since.elapsed() >= stretch && !self.is_awaited.load(Ordering::Relaxed) {
-            std::thread::sleep(self.owed());
+            self.rest(self.owed(), |time| {
+                let began = Instant::now();
+                std::thread::sleep(time);
+                began.elapsed()
+            });
             self.works_since = Instant::now();
         }
+    }
+
+    /// `sleep` returns how long it has taken.
+    fn rest(&mut self, owed: Duration, sleep: impl FnOnce(Duration) -> Duration) {
+        self.overslept = self.overslept.checked_sub(owed).unwrap_or_else(|| {
+            let late = sleep(owed).saturating_sub(owed);
+            if late >= LATE_MIN { late } else { Duration::ZERO }
+        });
     }
 
     /// The rest that is due for the work since the last one.
@@ -72,6 +90,22 @@ mod tests {
         let cases =
             [(0, 4096), (0, 200 << 10), (3, 4096), (0, 1 << 20), (2, 1 << 20), (u64::MAX, 1 << 20)];
         assert_eq!(cases.map(kib), [32, 32, 128, 256, 512, 1024]);
+    }
+
+    #[test]
+    fn the_wait_for_a_busy_cpu_counts_as_rest() {
+        let owed = REST_TIMES * STRETCH_MIN;
+        let sleeps = [Duration::from_micros(300), Duration::from_millis(15)].map(|late| {
+            let (mut pace, mut sleeps) = (Pace::begin(0, 4096, Arc::default()), 0);
+            for _ in 0..1000 {
+                pace.rest(owed, |time| {
+                    sleeps += 1;
+                    time + late
+                });
+            }
+            sleeps
+        });
+        assert_eq!(sleeps, [1000, 10]);
     }
 
     #[test]

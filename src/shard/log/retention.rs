@@ -80,9 +80,10 @@ impl Upkeep {
     /// Moves the log starts of a group's partitions, according to their topics' settings.
     pub fn retire<P: Page>(&mut self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
         // The log starts of the last check may still be waiting to be appended.
-        if log.control.is_empty() {
-            let by_age = !self.astray;
-            log.control = moves(log, catalog, now, by_age, &mut self.removed);
+        let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
+        if !log.control.iter().any(is_move) {
+            let moves = moves(log, catalog, now, !self.astray, &mut self.removed);
+            log.control.extend(moves);
         }
     }
 

@@ -203,7 +203,7 @@ pub enum FoundBy {
 impl Repairs {
     /// Starts without known damage. The scrub reads this many bytes of the shard's journals a
     /// second; 0 turns it off.
-    pub fn new(scrub_bytes_per_second: u64, now: Time) -> Repairs {
+    pub fn new(scrub_bytes_per_second: u64, seed: u64, now: Time) -> Repairs {
         Repairs {
             has_others: false,
             places: BTreeMap::new(),
@@ -212,7 +212,7 @@ impl Repairs {
             unreadable: BTreeMap::new(),
             outcomes: Vec::new(),
             due: None,
-            scrub: Scrub::new(scrub_bytes_per_second, now),
+            scrub: Scrub::new(scrub_bytes_per_second, seed, now),
             metrics: RepairMetrics::default(),
         }
     }

@@ -13,9 +13,15 @@ use crate::model::position::Position;
 use crate::model::time::{Now, Time};
 use crate::shard::boundary::output::Output;
 use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::replication::Group;
+use crate::shard::replication::groups::Groups;
 
 /// The pause between two rounds through all journals.
 pub const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
+
+/// If a round takes longer than this, a start begins somewhere in the middle of it. Otherwise a
+/// node that is restarted regularly would never read its last journals.
+const LONG_ROUND_SECONDS: u64 = 600;
 
 /// How long to wait before looking again whether the shard serves.
 const NOT_SERVING_PAUSE: Duration = Duration::from_secs(1);
@@ -30,6 +36,12 @@ pub struct Scrub {
     group: GroupId,
     /// Where to go on in that group. `None` is its beginning.
     place: Option<JournalPlace>,
+    /// The group's end when its turn came. A journal may grow faster than it is read.
+    until: Option<Position>,
+    /// A random number, until it has chosen where the first round begins.
+    seed: Option<u64>,
+    /// Whether this round has left out its beginning.
+    is_partial: bool,
     /// The place whose repair it waits for, and where to go on if the repair fails.
     waits: Option<(JournalPlace, JournalPlace)>,
     /// The last place that was repaired. If it is damaged again, the scrub doesn't wait a second
@@ -45,12 +57,15 @@ pub struct Scrub {
 
 impl Scrub {
     /// Begins at once, unless the rate is 0.
-    pub fn new(bytes_per_second: u64, now: Time) -> Scrub {
+    pub fn new(bytes_per_second: u64, seed: u64, now: Time) -> Scrub {
         Scrub {
             bytes_per_second,
             next: if bytes_per_second > 0 { now } else { Time::NEVER },
             group: GroupId(0),
             place: None,
+            until: None,
+            seed: Some(seed),
+            is_partial: false,
             waits: None,
             mended: None,
             reached: BTreeMap::new(),
@@ -84,7 +99,27 @@ impl Scrub {
 
     fn next_group(&mut self, done: GroupId) {
         self.group = GroupId(done.0 + 1);
-        (self.place, self.mended) = (None, None);
+        (self.place, self.until, self.mended) = (None, None, None);
+    }
+
+    /// Lets a long round begin at a random segment.
+    fn begin_anywhere<P: Page>(&mut self, groups: &Groups<P>, seed: u64) {
+        let bytes = |group: &Group<P>| limit(group).0.saturating_sub(group.journal.start().0);
+        let all: u64 = groups.iter().map(bytes).sum();
+        if all / LONG_ROUND_SECONDS <= self.bytes_per_second {
+            return;
+        }
+        let mut skipped = seed % all;
+        for group in groups.iter() {
+            if skipped < bytes(group) {
+                let skipped = skipped - skipped % group.journal.segment_bytes();
+                let at = Position(group.journal.start().0 + skipped);
+                self.place = Some(JournalPlace { group: group.id, at, previous_crc: None });
+                (self.group, self.is_partial) = (group.id, true);
+                return;
+            }
+            skipped -= bytes(group);
+        }
     }
 
     /// The repair of a damaged place succeeded, or was given up for now.
@@ -111,19 +146,29 @@ impl<P: Page> Repair<'_, P> {
             return;
         }
         let scrub = &mut self.repairs.scrub;
+        if let Some(seed) = scrub.seed.take() {
+            scrub.begin_anywhere(self.groups, seed);
+        }
         let Some(own) = self.groups.iter().find(|own| own.id >= scrub.group) else {
-            (scrub.group, scrub.place) = (GroupId(0), None);
-            scrub.rounds += 1;
-            scrub.next = now.time + SCRUB_PAUSE;
+            (scrub.group, scrub.place, scrub.until) = (GroupId(0), None, None);
+            if !std::mem::take(&mut scrub.is_partial) {
+                scrub.rounds += 1;
+                scrub.next = now.time + SCRUB_PAUSE;
+            }
             return;
         };
-        scrub.group = own.id;
+        if std::mem::replace(&mut scrub.group, own.id) != own.id {
+            scrub.until = None;
+        }
         let start = own.journal.start();
         let begin = JournalPlace { group: own.id, at: start, previous_crc: None };
         let is_here = |place: &JournalPlace| place.group == own.id && place.at >= start;
         let place = scrub.place.filter(is_here).unwrap_or(begin);
         scrub.place = Some(place);
         scrub.reached.insert(own.id, place.at);
+        if place.at >= *scrub.until.get_or_insert(limit(own)) {
+            return scrub.next_group(own.id);
+        }
         let mut look = Look::new(place, SCRUB_READ_BYTES);
         let looked = look.begin(&own.journal, limit(own));
         self.scrubbed(look, looked, now);

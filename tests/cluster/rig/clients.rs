@@ -9,10 +9,14 @@ use hutong::shard::input::Input;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::describe_quorum_request::TopicData;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DescribeQuorumRequest, FetchRequest, FetchResponse,
-    ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader, TopicName,
+    IncrementalAlterConfigsRequest, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
+    TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
@@ -135,6 +139,21 @@ impl Cluster {
 
     pub fn create_topic_at(&mut self, node: usize, name: &str, partitions: i32) {
         assert_eq!(self.try_to_create_topic(node, name, partitions), ErrorCode::NONE);
+    }
+
+    /// Sets a setting of a topic, or else of all brokers.
+    pub fn configure(&mut self, topic: Option<&str>, name: &'static str, value: &'static str) {
+        let config =
+            AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(if topic.is_some() { 2 } else { 4 })
+            .with_resource_name(topic_name(topic.unwrap_or_default()).0)
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let leader = self.leader();
+        let connection = self.send(leader, 1, &request);
+        let answer = self.answer::<IncrementalAlterConfigsRequest>(leader, connection, 1, 1000);
+        assert_eq!(answer.expect("an answer").responses[0].error_code, 0);
     }
 
     /// Asks a node to create a topic, and returns the error code.

@@ -37,6 +37,7 @@ use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::entry::ControlItem;
+use crate::shard::log::retention::RETENTION_INTERVAL;
 use crate::shard::replication::Group;
 use crate::shard::replication::groups::Groups;
 use topics::Known;
@@ -168,6 +169,9 @@ impl<P: Page> Coordination<'_, P> {
             let env = Env { now: self.now.time, topics, settings: &settings };
             let coordinator = Coordinator::recover(&group.consumer_groups, &env);
             self.state.leading.insert(group.id, Leading { term, coordinator });
+            // Otherwise offsets would never expire while leaders change between the checks.
+            let soon = self.now.time + RETENTION_INTERVAL;
+            self.state.next_retention = self.state.next_retention.min(soon);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Deletes committed offsets that nobody needs any more.
 //!
-//! Every ten minutes, the leader checks all offsets that it stores. As in Kafka, offsets expire
+//! The leader checks its offsets soon after its election, and every ten minutes. They expire
 //! after `offsets.retention.minutes`. If a group has no members, that time begins when the last one
 //! left. It begins at the commit for consumers that never were members, and for groups of the new
 //! protocol. It also begins at the commit for topics that a group's members no longer read. Offsets
