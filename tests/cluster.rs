@@ -8,6 +8,8 @@ mod answers;
 mod catching_up;
 #[path = "cluster/clocks.rs"]
 mod clocks;
+#[path = "cluster/compaction_lag.rs"]
+mod compaction_lag;
 #[path = "cluster/damage.rs"]
 mod damage;
 #[path = "cluster/full_disks.rs"]

@@ -40,7 +40,7 @@ fn cluster(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
 }
 
 /// Produces a value for a key, or a tombstone.
-fn put(cluster: &mut Cluster, key: &str, has_value: bool) {
+pub fn put(cluster: &mut Cluster, key: &str, has_value: bool) {
     let (key, value) = (Some(key.as_bytes()), has_value.then_some(&[b'x'; 1000][..]));
     let now = 1_718_000_000_000 + cluster.now_ms() as i64;
     let record = NewRecord { key, value, timestamp_delta_ms: 0 };
@@ -58,7 +58,7 @@ fn fill(cluster: &mut Cluster, records: usize) {
 }
 
 /// The offsets of all records that the leader has.
-fn offsets(cluster: &mut Cluster) -> Vec<i64> {
+pub fn offsets(cluster: &mut Cluster) -> Vec<i64> {
     let (leader, mut offsets, mut next) = (cluster.leader(), Vec::new(), 0);
     loop {
         let connection = cluster.send_fetch(leader, "t", next, 0);
@@ -300,19 +300,6 @@ fn young_records_are_not_compacted() {
     assert_eq!(offsets(&mut cluster).len(), 50);
     cluster.run_ms(20_000);
     assert_eq!(offsets(&mut cluster), [48, 49]);
-}
-
-#[test]
-fn few_dirty_records_wait_for_the_longest_lag() {
-    let settings = [COMPACTED[0], COMPACTED[3], ("max.compaction.lag.ms", "60000")];
-    let mut cluster = cluster(1, &settings);
-    (0..20).for_each(|key| put(&mut cluster, &key.to_string(), true));
-    cluster.run_ms(90_000);
-    fill(&mut cluster, 5);
-    cluster.run_ms(50_000);
-    assert_eq!(offsets(&mut cluster).len(), 25);
-    cluster.run_ms(30_000);
-    assert_eq!(offsets(&mut cluster)[19..], [19, 23, 24]);
 }
 
 #[test]

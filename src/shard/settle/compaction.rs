@@ -17,13 +17,20 @@ use crate::shard::settle::{Allowed, Settle, settings};
 const ALL_PPM: u128 = 1_000_000;
 
 impl<P: Page> Settle<'_, P> {
-    /// The partitions whose compaction is due, the dirtiest first. Notes what the others wait for.
+    /// The partitions whose compaction is due: first the late ones, then the dirtiest. Notes what
+    /// the others wait for.
     pub(super) fn due_rounds(&mut self) -> Vec<Source> {
         let (mut rounds, mut waits) = (Vec::new(), BTreeMap::new());
+        self.plan.dirty.retain(|key| self.group.partitions.slot(key).is_some());
         for partition in self.group.partitions.iter() {
             let rules = settings(self.catalog, partition.key).and_then(|it| it.compaction);
             let Some(rules) = rules else { continue };
-            let reason = match self.round(partition, &rules) {
+            let shelf = &self.group.settled.shelf;
+            let cleaned = shelf.cleaned(partition.key).map_or(Offset(0), Cleaned::until);
+            let first = (partition, cleaned.max(partition.log_start()));
+            let is_late = rules.max_lag_ms < i64::MAX
+                && self.plan.dirty.of(first, shelf, self.now.wallclock) >= Some(rules.max_lag_ms);
+            let reason = match self.round(partition, &rules, is_late) {
                 Ok(round) => {
                     rounds.push(round);
                     Some(Waits::Turn)
@@ -36,16 +43,18 @@ impl<P: Page> Settle<'_, P> {
         if self.allowed < Allowed::Compaction || !self.group.is_current() {
             return Vec::new();
         }
-        rounds.sort_by_key(|(dirty_ppm, _)| Reverse(*dirty_ppm));
+        rounds.sort_by_key(|(rank, _)| Reverse(*rank));
         rounds.into_iter().map(|(_, source)| source).collect()
     }
 
-    /// A partition's dirty ratio and its round, or why none is due.
+    /// A partition's rank and its round, or why none is due. `is_late` says that its first dirty
+    /// record is too old.
     fn round(
         &self,
         partition: &Partition,
         rules: &Compaction,
-    ) -> Result<(u128, Source), Option<Waits>> {
+        is_late: bool,
+    ) -> Result<((bool, u128), Source), Option<Waits>> {
         let (key, end, settled) = (partition.key, partition.high_watermark(), &self.group.settled);
         if !settled.missing(partition).is_empty() {
             return Err(Some(Waits::Repair));
@@ -64,7 +73,9 @@ impl<P: Page> Settle<'_, P> {
         let cleanable = dirty.last().map_or(cleaned, |block| block.next);
         let (dirty_bytes, clean_bytes) = (u128::from(bytes_of(dirty)), u128::from(bytes_of(clean)));
         let dirty_ppm = (dirty_bytes * ALL_PPM).div_ceil((dirty_bytes + clean_bytes).max(1));
-        let is_late = dirty.iter().any(|block| block.bytes > 0 && age(block) > rules.max_lag_ms);
+        // Later records may have older timestamps.
+        let is_late =
+            is_late || dirty.iter().any(|block| block.bytes > 0 && age(block) > rules.max_lag_ms);
         // A round for the sake of tombstones goes no further than it must. Otherwise the members
         // would urge each other on forever.
         let until = match dirty_ppm > u128::from(rules.dirty_ratio_ppm) || is_late {
@@ -94,6 +105,6 @@ impl<P: Page> Settle<'_, P> {
             last,
             delete_retention_ms: rules.delete_retention_ms,
         });
-        Ok((dirty_ppm, Source { round, ..self.source(key, blocks.to_vec()) }))
+        Ok(((is_late, dirty_ppm), Source { round, ..self.source(key, blocks.to_vec()) }))
     }
 }

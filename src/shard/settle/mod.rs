@@ -25,6 +25,7 @@ use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::repair::Repairs;
 use crate::shard::replication::Group;
 
+mod ages;
 mod compaction;
 mod damage;
 mod give;
@@ -50,6 +51,8 @@ pub struct Plan {
     dead: Vec<DenseId>,
     next_complaint: Time,
     passes: passes::Passes,
+    /// The first record of each partition that no round has reached.
+    dirty: ages::Ages,
     merges: merges::Merges,
     scrub: damage::Scrub,
     pull: pull::Pull,

@@ -5,18 +5,21 @@
 
 use std::collections::BTreeMap;
 
-use crate::dense::Lane;
 use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
 use crate::dense::jobs::{Haste, Task};
+use crate::dense::{Lane, Shelf};
 use crate::journal::page::Page;
 use crate::limits::{JOURNAL_TIMES_MAX, SEGMENTS_AHEAD};
+use crate::metadata::topic_config::Compaction;
 use crate::model::ids::{PartitionKey, SegmentId};
-use crate::model::position::{Offset, Position};
-use crate::model::time::Time;
+use crate::model::position::{LogIndex, Offset, Position};
+use crate::model::time::{Now, Time};
 use crate::partition::Partition;
-use crate::partition::index::Landmark;
+use crate::partition::index::{Landmark, Retention};
 use crate::shard::boundary::output::LogLevel;
+use crate::shard::log::entry::ControlItem;
 use crate::shard::repair::FoundBy;
+use crate::shard::settle::ages::Ages;
 use crate::shard::settle::{COMPLAINT_PAUSE, PAUSE, Settle, class_of, settings};
 
 /// Settling runs at full speed once a journal has this many times its size. A shorter burst has the
@@ -33,6 +36,12 @@ pub struct Passes {
     urged: BTreeMap<PartitionKey, Offset>,
     /// For compacted partitions, an offset that was committed at this time and isn't settled yet.
     waiting: BTreeMap<PartitionKey, (Offset, Time)>,
+    /// When `waiting` was first filled. The records that it had then are from before the start.
+    first_look: Option<Time>,
+    /// The first record of each partition that isn't settled.
+    unsettled: Ages,
+    /// The last entry that was asked for only so that the one before it can be settled.
+    filler: LogIndex,
     /// The position and the end of the journal's last entry, if a pass has ended there.
     last_entry: Option<(Position, Position)>,
     /// The stretch of the last pass, and when it was given out.
@@ -41,6 +50,38 @@ pub struct Passes {
     /// The bytes a second of the last pass, if it has got anywhere.
     speed: Option<u64>,
     next_warning: Time,
+}
+
+impl Passes {
+    /// Whether the records that a compacted partition has in the journal have waited long enough.
+    fn rolls(
+        &mut self,
+        partition: &Partition,
+        rules: &Compaction,
+        shelf: &Shelf,
+        now: Now,
+    ) -> bool {
+        let (from, end) = (partition.journal_from(), partition.high_watermark());
+        let (_, since) = *self.waiting.entry(partition.key).or_insert((end, now.time));
+        let waited = now.time.since(since);
+        let begins_older = |ms: i64| {
+            let timestamp = Some(now.wallclock.0.saturating_sub(ms));
+            partition.index.retained_from(&Retention { timestamp, bytes: None }, end) > Some(from)
+        };
+        // The newest record of a block must be as old as the shortest lag when the oldest is due.
+        let lag_ms = rules.max_lag_ms - rules.min_lag_ms;
+        let is_late = rules.max_lag_ms < i64::MAX
+            && (self.unsettled.of((partition, from), shelf, now.wallclock) >= Some(lag_ms)
+                || begins_older(lag_ms));
+        // Timestamps only stand in for the time before a start, because they may all be old.
+        let is_from_before = self.first_look.is_none_or(|first| since <= first);
+        // The pause keeps tiny settings from making a file of each entry.
+        waited >= PAUSE
+            && (is_late
+                || waited.as_millis() as i64 >= rules.segment_ms
+                || (is_from_before && begins_older(rules.segment_ms))
+                || partition.journal_bytes_from(Offset(0)) >= rules.segment_bytes)
+    }
 }
 
 impl<P: Page> Settle<'_, P> {
@@ -72,8 +113,7 @@ impl<P: Page> Settle<'_, P> {
         if !self.has_come(self.plan.passes.not_before) {
             return;
         }
-        let is_on_disk = applied <= self.group.journal.flush_position();
-        let limit = if is_on_disk { applied } else { self.group.checkpoint.position };
+        let limit = applied.min(self.group.journal.flush_position());
         let segment_end = (oldest.0 + 1).next_multiple_of(segment_bytes);
         let behind = limit.0.saturating_sub(segment_end);
         let size = if self.is_disk_full() { 0 } else { self.journal_size() };
@@ -156,28 +196,47 @@ impl<P: Page> Settle<'_, P> {
     /// The partitions that must not wait until the journal is full. In Kafka, a compacted one would
     /// begin a new segment now.
     fn due_early(&mut self) -> Vec<PartitionKey> {
-        let (partitions, passes) = (&self.group.partitions, &mut self.plan.passes);
-        let lacks = |key, until| partitions.by_key(key).is_some_and(|it| it.journal_from() < until);
+        let (log, passes, now) = (&self.group.log, &mut self.plan.passes, self.now);
+        let lacks =
+            |key, until| log.partitions.by_key(key).is_some_and(|it| it.journal_from() < until);
         passes.urged.retain(|key, until| lacks(*key, *until));
         passes.waiting.retain(|key, (until, _)| lacks(*key, *until));
-        let mut is_due = |partition: &Partition| {
-            let (key, end) = (partition.key, partition.high_watermark());
-            let rules = settings(self.catalog, key).and_then(|it| it.compaction);
-            let rolls = rules.filter(|_| partition.journal_from() < end).is_some_and(|rules| {
-                let (_, since) = *passes.waiting.entry(key).or_insert((end, self.now.time));
-                let waited = self.now.time.since(since);
-                // The pause keeps tiny settings from making a file of each entry.
-                waited >= PAUSE
-                    && (waited.as_millis() as i64 >= rules.segment_ms.min(rules.max_lag_ms)
-                        || partition.journal_bytes_from(Offset(0)) >= rules.segment_bytes)
-            });
-            rolls || passes.urged.contains_key(&key)
-        };
-        let due = partitions.iter().filter(|it| is_due(it)).map(|it| it.key).collect();
-        if passes.waiting.values().any(|(_, since)| *since == self.now.time) {
-            self.group.log.settled.plan_by(self.now.time + PAUSE);
+        passes.unsettled.retain(|key| log.partitions.slot(key).is_some());
+        if log.is_current() {
+            passes.first_look.get_or_insert(now.time);
+        }
+        let (mut due, mut with_deadline) = (Vec::new(), None);
+        for partition in log.partitions.iter() {
+            let rules = settings(self.catalog, partition.key).and_then(|it| it.compaction);
+            let rules = rules.filter(|_| partition.journal_from() < partition.high_watermark());
+            if rules.is_some_and(|rules| rules.max_lag_ms < i64::MAX) {
+                with_deadline = Some((partition.key, partition.log_start()));
+            }
+            if rules.is_some_and(|it| passes.rolls(partition, &it, &log.settled.shelf, now))
+                || passes.urged.contains_key(&partition.key)
+            {
+                due.push(partition.key);
+            }
+        }
+        if passes.waiting.values().any(|(_, since)| *since == now.time) {
+            self.group.log.settled.plan_by(now.time + PAUSE);
+        }
+        if let Some((partition, offset)) = with_deadline {
+            self.append_filler(ControlItem::LogStart { partition, offset, request: None });
         }
         due
+    }
+
+    /// A journal's last entry can't be settled. So the leader of a quiet journal appends an entry
+    /// with this item, which changes nothing.
+    fn append_filler(&mut self, item: ControlItem) {
+        let (log, filler) = (&mut self.group.log, &mut self.plan.passes.filler);
+        let is_quiet = log.is_settled() && log.queue.is_empty() && log.control.is_empty();
+        if log.is_serving() && is_quiet && log.applied().index > *filler && !log.refuses_records(0)
+        {
+            *filler = LogIndex(log.applied().index.0 + 1);
+            log.control.push(item);
+        }
     }
 
     /// The files of a pass are on the shelf.
