@@ -24,6 +24,8 @@ mod levels;
 mod membership;
 #[path = "cluster/older_copies.rs"]
 mod older_copies;
+#[path = "cluster/producers.rs"]
+mod producers;
 #[path = "cluster/readiness.rs"]
 mod readiness;
 #[path = "cluster/releases.rs"]

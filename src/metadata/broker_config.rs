@@ -31,6 +31,7 @@ const CONSUMER_SIZE_MAX: &str = "group.consumer.max.size";
 const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 const CONSUMER_MIGRATION: &str = "group.consumer.migration.policy";
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 const BROKER_ID: &str = "broker.id";
 const LISTENERS: &str = "advertised.listeners";
 const LOG_DIRS: &str = "log.dirs";
@@ -54,9 +55,22 @@ pub(super) fn at(level: Level) -> Tables<'static> {
     match level {
         Level::FIRST => &[BROKER_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
-        _ => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS, OF_BROKERS],
+        _ => {
+            &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS, PRODUCER_SETTINGS, OF_BROKERS]
+        }
     }
 }
+
+const PRODUCER_EXPIRATION_MS_DEFAULT: i64 = 24 * 3_600_000;
+
+/// Below level 3, these are accepted and not stored, so their defaults hold.
+const PRODUCER_SETTINGS: &[Setting] = &[Setting {
+    name: PRODUCER_EXPIRATION,
+    kind: ConfigKind::Int,
+    default: DefaultValue::Number(PRODUCER_EXPIRATION_MS_DEFAULT),
+    rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+    documentation: "How long a partition remembers an idempotent producer after its last batch.",
+}];
 
 /// The broker settings that every release knows, in the order in which they are described.
 pub(super) const BROKER_SETTINGS: &[Setting] = &[
@@ -304,6 +318,12 @@ impl BrokerConfig {
         config.consumer_groups.check()?;
         ForAllTopics { level, defaults: &config.topic_defaults }.check_lags(&BTreeMap::new())?;
         Ok(config)
+    }
+
+    /// `producer.id.expiration.ms`
+    pub fn producer_expiration_ms(&self) -> i64 {
+        let set = self.raw.get(PRODUCER_EXPIRATION).and_then(|text| text.trim().parse().ok());
+        set.unwrap_or(PRODUCER_EXPIRATION_MS_DEFAULT)
     }
 
     /// All settings of a broker, with their values. Those without effect only come if they are set.

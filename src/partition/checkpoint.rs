@@ -82,6 +82,7 @@ impl Partition {
             log_end,
             index: decode_index(reader)?,
             producers: decode_producers(reader)?,
+            silence: Default::default(),
             transactions: None,
             epochs,
             // The checkpoint may name a record that was already deleted.

@@ -7,12 +7,14 @@ use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position, Term};
 use crate::partition::index::{Index, Landmark, RunPlace};
 use crate::partition::producers::Producers;
+use crate::partition::silence::Silence;
 use crate::partition::transactions::Transactions;
 
 mod aborted;
 mod checkpoint;
 pub mod index;
 pub mod producers;
+mod silence;
 pub mod transactions;
 
 /// One partition. `log_start <= high_watermark <= log_end` always holds.
@@ -24,6 +26,7 @@ pub struct Partition {
     log_end: Offset,
     pub index: Index,
     pub producers: Producers,
+    silence: Silence,
     /// Absent until the first transaction, so that other partitions only pay for the pointer.
     transactions: Option<Box<Transactions>>,
     epochs: Vec<EpochStart>,
@@ -48,6 +51,7 @@ impl Partition {
             log_end: Offset(0),
             index: Index::default(),
             producers: Producers::default(),
+            silence: Silence::default(),
             transactions: None,
             epochs: Vec::new(),
             largest_timestamp: None,

@@ -183,6 +183,23 @@ impl Producers {
         }
     }
 
+    /// Forgets the producers whose last batch lies before an offset, unless they have an open
+    /// transaction. Returns how many.
+    pub(super) fn forget(&mut self, before: Offset, open: Option<&Open>) -> usize {
+        let count = self.by_id.len();
+        self.by_id.retain(|id, producer| {
+            producer.last_offset() >= Some(before) || open.is_some_and(|open| open.contains_key(id))
+        });
+        self.by_id.shrink_to(2 * self.by_id.len());
+        self.silent = VecDeque::new();
+        count - self.by_id.len()
+    }
+
+    /// Whether no producer is known.
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
     /// All producers, by ascending id.
     pub fn sorted(&self) -> Vec<(i64, &Producer)> {
         let mut all: Vec<_> = self.by_id.iter().map(|(id, producer)| (*id, producer)).collect();

@@ -22,7 +22,7 @@ pub(super) type Open = FxHashMap<i64, Offset>;
 /// The state that a partition keeps from its first transaction on.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
-    open: Open,
+    pub(super) open: Open,
     /// The same transactions, oldest first.
     by_age: BTreeSet<(Offset, i64)>,
     aborted: AbortedList,

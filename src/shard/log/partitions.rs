@@ -27,6 +27,8 @@ pub struct Partitions {
     /// The last entry that was received from a leader. The check of the wall clock learns the
     /// leader's time from it.
     pub(crate) replayed: Option<Replayed>,
+    /// Whether their producers were checked for expiry since they were read from disk.
+    pub(crate) has_checked_producers: bool,
 }
 
 /// When an entry was created, by the clock of its leader, and when it arrived here.
@@ -110,6 +112,11 @@ impl Partitions {
     /// All partitions, in the order of their slots.
     pub fn iter(&self) -> impl Iterator<Item = &Partition> {
         self.slots.iter().flatten()
+    }
+
+    /// The same as `iter`, but mutable.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
+        self.slots.iter_mut().flatten()
     }
 
     /// How many partitions there are.

@@ -1,4 +1,4 @@
-//! Deletes records that their topics no longer want to keep.
+//! Deletes records that their topics no longer want to keep, and forgets silent producers.
 //!
 //! At regular intervals, each partition is compared with its topic's `retention.ms` and
 //! `retention.bytes`. If records can be deleted, the partition's log start moves, and an entry in
@@ -14,17 +14,22 @@ use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::model::position::{Offset, Position};
 use crate::model::time::{Now, Time};
+use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::ControlItem;
+use crate::shard::log::settled::Settled;
 
 /// How often partitions are checked.
 pub const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The shortest time between two log lines about deleted records.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
+
+/// A checkpoint is taken if one check has forgotten this many producers, about 50 kB of it.
+const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
 
 /// When the next check is due, and what has to be logged.
 #[derive(Debug)]
@@ -87,6 +92,25 @@ impl Upkeep {
         }
     }
 
+    /// Forgets a group's silent producers. Each member does that for itself, as in Kafka.
+    pub fn expire_producers<P: Page>(&self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
+        let ms = catalog.broker_config().producer_expiration_ms();
+        let old = Retention { timestamp: Some(now.wallclock.0.saturating_sub(ms)), bytes: None };
+        let is_first =
+            !self.astray && !std::mem::replace(&mut log.partitions.has_checked_producers, true);
+        let mut forgotten = 0;
+        for partition in log.partitions.iter_mut().filter(|it| !it.producers.is_empty()) {
+            if is_first {
+                let end = retained_from(partition, &log.settled, &old);
+                partition.note_old_producers(end, now.time);
+            }
+            forgotten += partition.expire_producers(Duration::from_millis(ms as u64), now.time);
+        }
+        if forgotten >= FORGOTTEN_FOR_CHECKPOINT {
+            log.checkpoint.hurry(log.applied().end);
+        }
+    }
+
     /// Checks whether this node's clock can be right. Returns a log line if that has changed.
     pub fn look_at_clock<P>(&mut self, now: Now) -> Option<Output<P>> {
         let ahead = self.clocks.astray(now);
@@ -143,11 +167,8 @@ fn moves<P: Page>(
             timestamp: retention_ms.map(|ms| now.wallclock.0.saturating_sub(ms)),
             bytes: config.retention_bytes,
         };
-        let end = partition.high_watermark();
-        let settled = log.settled.retained_from(partition, &retention);
-        if let Some(offset) = partition.index.retained_from(&retention, end).max(settled)
-            && offset > partition.log_start()
-        {
+        let offset = retained_from(partition, &log.settled, &retention);
+        if offset > partition.log_start() {
             removed.records += offset.0 - partition.log_start().0;
             removed.partitions += 1;
             removed.example.get_or_insert_with(|| (topic.name.to_string(), number, offset));
@@ -155,6 +176,13 @@ fn moves<P: Page>(
         }
     }
     moves
+}
+
+/// Where a partition would begin under `retention`.
+fn retained_from(partition: &Partition, settled: &Settled, retention: &Retention) -> Offset {
+    let in_journal = partition.index.retained_from(retention, partition.high_watermark());
+    let offset = in_journal.max(settled.retained_from(partition, retention));
+    offset.unwrap_or_default().max(partition.log_start())
 }
 
 /// Frees the segments that no partition needs. Other members need everything from `pinned` on.

@@ -47,14 +47,18 @@ impl<P: Page> Shard<P> {
         }))
     }
 
-    fn allowed_on_files(&self, now: Now) -> Allowed {
-        let knows_settings = match self.groups.get(CATALOG_GROUP) {
+    /// Whether this shard's catalog can be trusted to have the latest settings.
+    pub(super) fn knows_settings(&self) -> bool {
+        match self.groups.get(CATALOG_GROUP) {
             Some(group) => group.is_current(),
             None => self.cluster.leading(CATALOG_GROUP).is_some(),
-        };
+        }
+    }
+
+    fn allowed_on_files(&self, now: Now) -> Allowed {
         if self.state != State::Serving || self.control.catalog.level() < SETTLING_FROM {
             Allowed::Filling
-        } else if knows_settings && self.upkeep.clocks.astray(now).is_none() {
+        } else if self.knows_settings() && self.upkeep.clocks.astray(now).is_none() {
             Allowed::Compaction
         } else {
             Allowed::Settling

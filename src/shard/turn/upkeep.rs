@@ -58,6 +58,11 @@ impl<P: Page> Shard<P> {
             self.again |= !group.control.is_empty();
         }
         self.outputs.extend(self.upkeep.report(now.time));
+        if self.knows_settings() {
+            for group in self.groups.iter_mut().filter(|it| it.is_current() && !it.is_filling()) {
+                self.upkeep.expire_producers(&mut group.log, catalog, now);
+            }
+        }
         // Segments can also become useless after a shutdown or when a topic is deleted. Then no log
         // start moves that would free them, and the next checkpoint may be far away.
         for index in 0..self.groups.len() {
