@@ -2,6 +2,7 @@
 
 use crate::cli::client::Endpoint;
 use crate::cli::output::plural;
+use crate::kafka::snapshot_progress::SnapshotProgress;
 use crate::metadata::layout::NodeState;
 use crate::model::release::{Level, Release};
 
@@ -72,18 +73,23 @@ pub struct Replica {
     pub end: Option<i64>,
     /// Whether the leader has recently heard from it. It is also true for the leader itself.
     pub heard: bool,
+    /// How far its snapshot is, if it needs one.
+    pub snapshot: Option<SnapshotProgress>,
 }
 
 impl Led {
     /// How many entries a replica lacks compared to the leader, if that is known.
     pub fn lag(&self, replica: &Replica) -> Option<i64> {
-        replica.end.map(|end| (self.last - end).max(0))
+        // A replica that needs a snapshot may have lost entries that it once had.
+        let end = replica.end.filter(|end| replica.snapshot.is_none() || *end < self.last);
+        end.map(|end| (self.last - end).max(0))
     }
 
-    /// Whether the leader hears from more than half of the voters, including itself.
+    /// Whether the leader hears from more than half of the voters, including itself. A voter that
+    /// needs a snapshot acknowledges nothing, and doesn't count.
     pub fn has_majority(&self) -> bool {
         let voters = self.replicas.iter().filter(|replica| replica.votes);
-        let heard = voters.clone().filter(|replica| replica.heard).count();
+        let heard = voters.clone().filter(|it| it.heard && it.snapshot.is_none()).count();
         2 * heard > voters.count()
     }
 }
@@ -244,6 +250,7 @@ mod tests {
             votes: true,
             end,
             heard,
+            snapshot: None,
         });
         let replicas = replicas.collect();
         let led = Led { leader: 1000, node: 1, epoch: 3, committed: 9, last: 10, replicas };
@@ -288,6 +295,23 @@ mod tests {
             found(vec![group(0, silent)], None).verdict().unwrap(),
             "the group has a leader and a majority; 1 replica lags, nobody knows how far"
         );
+    }
+
+    #[test]
+    fn a_replica_that_gets_a_snapshot_shows_how_far_it_is_and_makes_no_majority() {
+        let with_snapshot = |ends| {
+            let mut group = group(0, ends);
+            let progress = SnapshotProgress { bytes: 24 << 20, bytes_max: 96 << 20 };
+            group.led.as_mut().unwrap().replicas[2].snapshot = Some(progress);
+            found(vec![group], None)
+        };
+        let text = super::super::view::text(&with_snapshot(FINE));
+        assert!(text.contains("node 3 gets a snapshot (24 MiB of at most 96 MiB)"), "{text}");
+        assert!(text.contains("a majority; 1 replica lags"), "{text}");
+        let json = super::super::view::json(&with_snapshot(FINE));
+        assert_eq!(json["groups"][0]["replicas"][2]["snapshot"]["bytes"], 24 << 20);
+        let one_silent = with_snapshot([(Some(10), true), (Some(10), false), (Some(3), true)]);
+        assert!(one_silent.verdict().unwrap_err().contains("without a majority"));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use super::found::{Found, Group, Led, Node, Replica};
 use crate::cli::client::{ClientError, Connection, Endpoint, explained};
 use crate::cli::login::Login;
 use crate::cli::output::printable;
+use crate::kafka::snapshot_progress::SnapshotProgress;
 use crate::metadata::layout::NodeState;
 use crate::model::ids::{BROKERS_PER_NODE, NodeId};
 use crate::model::release::Level;
@@ -274,6 +275,7 @@ fn led(told: &PartitionData) -> Led {
         votes,
         end: (state.log_end_offset >= 0).then_some(state.log_end_offset),
         heard: heard(state),
+        snapshot: SnapshotProgress::of(state),
     };
     let mut replicas: Vec<Replica> = states.map(replica).collect();
     replicas.sort_by_key(|replica| replica.broker);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::found::{Found, Group, Led, Node, Replica, list};
-use crate::cli::output::{Table, plural, printable};
+use crate::cli::output::{Table, human_bytes, plural, printable};
 use crate::metadata::layout::NodeState;
 use crate::model::release::Level;
 
@@ -83,10 +83,14 @@ fn how_far(led: &Led, replica: &Replica) -> String {
     if replica.broker == led.leader {
         return "leads".to_string();
     }
-    let lag = match led.lag(replica) {
-        Some(0) => "has all".to_string(),
-        Some(lag) => format!("lacks {lag}"),
-        None => "lacks ?".to_string(),
+    let lag = match (replica.snapshot, led.lag(replica)) {
+        (Some(snapshot), _) => {
+            let (has, needs) = (human_bytes(snapshot.bytes), human_bytes(snapshot.bytes_max));
+            format!("gets a snapshot ({has} of at most {needs})")
+        }
+        (None, Some(0)) => "has all".to_string(),
+        (None, Some(lag)) => format!("lacks {lag}"),
+        (None, None) => "lacks ?".to_string(),
     };
     let silent = if replica.heard { "" } else { " (silent)" };
     let learner = if replica.votes { "" } else { " (learner)" };
@@ -132,6 +136,9 @@ fn group_json(group: &Group) -> Value {
                 "end": replica.end,
                 "lag": led.lag(replica),
                 "heard": replica.heard,
+                "snapshot": replica.snapshot.map(|it| {
+                    json!({ "bytes": it.bytes, "bytes_max": it.bytes_max })
+                }),
             })
         });
         replicas.collect::<Vec<_>>()
