@@ -524,7 +524,7 @@ pub const PAGE_KEY_BYTES_MAX: usize = 1024;
 
 // The HTTP servers of the page and of the metrics.
 
-/// The most answers that are worked on at the same time.
+/// The most answers that are worked on at the same time. Readiness probes have as many again.
 pub const HTTP_JOBS_MAX: u64 = 4;
 
 /// The largest request, with its headers and its body.

@@ -96,8 +96,11 @@ spec:
             - {name: shard-0, containerPort: 9092}
             - {name: shard-1, containerPort: 9093}
             - {name: metrics, containerPort: 9644}
+          # A pod is ready once its replicas count. Until then, no update or drain stops another pod.
           readinessProbe:
             httpGet: {path: /ready, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 3
           resources:
             requests: {cpu: "2", memory: 2Gi}
           securityContext:

@@ -247,6 +247,9 @@ impl ShardIo {
                 Question::Ends(group, from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.ends(group, from));
                 }
+                Question::Readiness(reply) => {
+                    let _ = reply.try_send(shard.readiness());
+                }
                 Question::Pulse(reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.pulse());
                 }

@@ -1,13 +1,15 @@
 //! Reports the node's metrics over HTTP, for Prometheus, `hutong top` or a load balancer.
 //!
-//! One thread does everything. It asks each shard through its mailbox, and the shard answers
-//! between two turns. A shard that doesn't answer in time is reported as not up. [`families`] is
-//! the list of all metrics, and [`collect`] fills in their values. [`lag`] finds out about consumer
-//! groups. [`text`] and [`json`] are the two output formats, and [`http`] is the server.
-//! [`pulses`] collects a few numbers of all nodes for the page.
+//! Each request that needs the shards has a thread, so that probes never wait behind a scrape. The
+//! thread asks each shard through its mailbox, and the shard answers between two turns. A shard
+//! that doesn't answer in time is reported as not up. [`families`] is the list of all metrics, and
+//! [`collect`] fills in their values. [`lag`] finds out about consumer groups. [`text`] and
+//! [`json`] are the two output formats, and [`http`] is the server. [`pulses`] collects a few
+//! numbers of all nodes for the page.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
@@ -25,6 +27,7 @@ use crate::shard::peers::pulse::Pulse;
 use crate::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use crate::shard::report::numbers::{ShardNumbers, TransactionNumbers};
 use crate::shard::report::pulse::Surroundings;
+use crate::shard::report::readiness::Readiness;
 use crate::shard::report::topics::{TopicsFrom, TopicsPart};
 
 pub mod collect;
@@ -34,6 +37,7 @@ pub mod json;
 pub mod lag;
 pub mod process;
 pub mod pulses;
+mod ready;
 mod security;
 pub mod text;
 mod topics;
@@ -46,6 +50,9 @@ const SHARD_MAIL_MAX: usize = 256;
 /// The shortest time between two rounds of questions. So a client that asks without pause costs the
 /// shards next to nothing.
 const COLLECT_PAUSE: Duration = Duration::from_millis(10);
+
+const PATHS: &str =
+    "hutong: /metrics for Prometheus, /snapshot.json for `hutong top`, /healthz, /ready\n";
 
 /// The report of a shard's thread.
 #[derive(Debug)]
@@ -68,6 +75,8 @@ pub enum Question {
     Ends(GroupId, u32, flume::Sender<EndsAnswer>),
     /// See [`Shard::topic_sizes`](crate::shard::Shard::topic_sizes).
     Topics(TopicsFrom, flume::Sender<TopicsPart>),
+    /// See [`Shard::readiness`](crate::shard::Shard::readiness).
+    Readiness(flume::Sender<Readiness>),
     /// See [`Shard::pulse`](crate::shard::Shard::pulse).
     Pulse(flume::Sender<Pulse>),
     /// See [`Shard::surroundings`](crate::shard::Shard::surroundings).
@@ -104,94 +113,75 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
     let consumers = LastSeen::new(facts.security.tls.dialer());
-    let asked = Asked { facts, at: None, consumers, topics: Topics::default() };
+    let scraped = Mutex::new(Scraped { consumers, topics: Topics::default() });
+    let asked = Arc::new(Asked { facts, at: Mutex::default(), scraped });
     http::start("metrics", listener, asked).context("can't start the metrics thread")
 }
-
-type Reports = Vec<Option<Box<ShardReport>>>;
 
 /// The node, and when its shards were last asked.
 struct Asked {
     facts: NodeFacts,
-    at: Option<Instant>,
+    at: Mutex<Option<Instant>>,
+    scraped: Mutex<Scraped>,
+}
+
+/// The results that one scrape keeps for the next.
+struct Scraped {
     consumers: LastSeen,
     topics: Topics,
 }
 
 impl Asked {
-    fn reports(&mut self) -> Reports {
-        if let Some(left) = self.at.map(|at| COLLECT_PAUSE.saturating_sub(at.elapsed())) {
+    /// Asks all shards at the same time, and waits no longer than one shard may take.
+    fn ask_shards<T>(&self, question: fn(flume::Sender<T>) -> Question) -> Vec<Option<T>> {
+        let mut at = self.at.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(left) = at.map(|at| COLLECT_PAUSE.saturating_sub(at.elapsed())) {
             std::thread::sleep(left);
         }
-        let reports = ask_shards(&self.facts.shards);
-        self.at = Some(Instant::now());
-        reports
+        *at = Some(Instant::now());
+        drop(at);
+        let by = Instant::now() + SHARD_TIMEOUT;
+        let asked: Vec<_> = self.facts.shards.iter().map(|shard| ask(shard, question)).collect();
+        asked.into_iter().map(|answer| answer?.recv_deadline(by).ok()).collect()
     }
 
-    fn page(&mut self) -> Page {
-        let reports = self.reports();
+    fn page(&self) -> Page {
+        let mut scraped = self.scraped.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.ask_shards(Question::Report);
         // Stuck shards aren't asked, since they would use up the time of the others.
         let shards = self.facts.shards.iter().zip(&reports);
         let shards: Vec<_> = shards.map(|(shard, it)| it.as_ref().map(|_| shard)).collect();
-        let mut page = collect::page(&self.facts, &reports, self.consumers.now(&shards));
-        self.topics.refresh(&shards);
-        self.topics.report(&mut page);
+        let mut page = collect::page(&self.facts, &reports, scraped.consumers.now(&shards));
+        scraped.topics.refresh(&shards);
+        scraped.topics.report(&mut page);
         page
     }
 }
 
-impl Site for Asked {
+impl Site for Arc<Asked> {
     const CLIENTS_MAX: usize = 16;
     const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 
     fn answer(&mut self, request: Request) -> Answer {
-        Answer::Now(match request.method.as_str() {
-            "GET" => answer(&request.path, self),
-            _ => Response::only_get(),
-        })
-    }
-}
-
-fn answer(path: &str, asked: &mut Asked) -> Response {
-    match path {
-        "/metrics" => Response::ok(text::CONTENT_TYPE, text::render(&asked.page())),
-        "/snapshot.json" => Response::ok("application/json", json::render(&asked.page())),
-        "/healthz" => Response::ok("text/plain", "ok\n".to_string()),
-        "/ready" => ready(&asked.reports()),
-        "/" => Response::ok(
-            "text/plain",
-            "hutong: /metrics for Prometheus, /snapshot.json for `hutong top`, /healthz, /ready\n"
-                .to_string(),
-        ),
-        _ => Response::error(404, "there is /metrics\n"),
-    }
-}
-
-/// Whether all shards serve and accept records.
-fn ready(reports: &[Option<Box<ShardReport>>]) -> Response {
-    let there = || reports.iter().flatten().map(|report| &report.core);
-    let count = there().filter(|core| core.serving).count();
-    let line = format!("{count} of {} shards serve\n", reports.len());
-    let full = there().flat_map(|core| &core.groups).filter(|group| group.disk_full).count();
-    match (count == reports.len(), full) {
-        (true, 0) => Response::ok("text/plain", line),
-        (_, 0) => Response::error(503, line),
-        _ => {
-            let why = format!(
-                "{line}the disk is full: records for {full} groups are refused until there is \
-                 room. Delete a topic, lower retention.bytes or retention.ms, or give the disk \
-                 more space\n"
-            );
-            Response::error(503, why)
+        if request.method != "GET" {
+            return Answer::Now(Response::only_get());
+        }
+        let asked = self.clone();
+        match request.path.as_str() {
+            "/metrics" => Answer::Later(Box::new(move || {
+                Response::ok(text::CONTENT_TYPE, text::render(&asked.page()))
+            })),
+            "/snapshot.json" => Answer::Later(Box::new(move || {
+                Response::ok("application/json", json::render(&asked.page()))
+            })),
+            "/ready" => Answer::Soon(Box::new(move || {
+                ready::answer(&asked.ask_shards(Question::Readiness))
+            })),
+            "/healthz" => Answer::Now(Response::ok("text/plain", "ok\n".to_string())),
+            "/" => Answer::Now(Response::ok("text/plain", PATHS.to_string())),
+            _ => Answer::Now(Response::error(404, "there is /metrics\n")),
         }
     }
-}
-
-/// Asks all shards at the same time, and waits no longer than one shard may take.
-fn ask_shards(shards: &[flume::Sender<ShardMail>]) -> Reports {
-    let by = Instant::now() + SHARD_TIMEOUT;
-    let asked: Vec<_> = shards.iter().map(|shard| ask(shard, Question::Report)).collect();
-    asked.into_iter().map(|answer| answer?.recv_deadline(by).ok()).collect()
 }
 
 /// Asks a shard, unless it is stuck.
@@ -207,35 +197,4 @@ fn ask<T>(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::runtime::metrics::lag::ConsumerGroups;
-
-    #[test]
-    fn a_shard_that_does_not_answer_is_told_of_and_not_buried() {
-        let (stuck, inbox) = flume::unbounded();
-        let (gone, _) = flume::unbounded();
-        let facts = NodeFacts {
-            node: 7,
-            data_dir: std::env::temp_dir(),
-            shards: vec![stuck, gone],
-            security: NodeSecurity::default(),
-        };
-        assert!(ask_shards(&facts.shards).iter().all(Option::is_none));
-        let consumers = ConsumerGroups::default();
-        let page = collect::page(&facts, &ask_shards(&facts.shards), &consumers);
-        let text = text::render(&page);
-        assert!(text.contains("\nhutong_shard_up{shard=\"0\"} 0\n"), "{text}");
-        assert!(text.contains("\nhutong_shard_up{shard=\"1\"} 0\n"), "{text}");
-        let before = inbox.len();
-        for _ in before..SHARD_MAIL_MAX {
-            facts.shards[0].send(ShardMail::Shutdown).unwrap();
-        }
-        ask_shards(&facts.shards);
-        assert_eq!(inbox.len(), SHARD_MAIL_MAX, "no more is asked of one who doesn't listen");
-        let mut asked =
-            Asked { facts, at: None, consumers: LastSeen::default(), topics: Topics::default() };
-        let ready = answer("/ready", &mut asked);
-        assert_eq!(ready.status, 503);
-    }
-}
+mod tests;

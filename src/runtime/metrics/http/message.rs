@@ -93,7 +93,7 @@ impl Response {
     }
 
     /// Its bytes. `headers` are further lines of the head.
-    pub(super) fn encode(&self, headers: &str) -> Vec<u8> {
+    pub fn encode(&self, headers: &str) -> Vec<u8> {
         let Response { status, content_type, body } = self;
         let (reason, own) = match status {
             200 => ("OK", ""),

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use jobs::{Job, Jobs};
+use jobs::{Job, Jobs, Lane};
 pub use message::{Request, Response, Route};
 
 /// How long to wait for the client to close after its response, so that the response isn't cut off.
@@ -49,6 +49,8 @@ pub trait Site {
 pub enum Answer {
     Now(Response),
     Later(Job),
+    /// Like `Later`, for short work that must not wait behind that.
+    Soon(Job),
 }
 
 struct Client {
@@ -60,7 +62,7 @@ struct Client {
 
 enum State {
     Reading(Vec<u8>),
-    Queued(Job),
+    Queued(Lane, Job),
     Working(flume::Receiver<Response>),
     Writing {
         bytes: Vec<u8>,
@@ -117,12 +119,13 @@ fn wait(
     clients: &[Client],
     until: Option<Instant>,
 ) -> (bool, Vec<bool>) {
-    let own = [jobs.bell(), listener.as_fd()];
+    let [slow, fast] = jobs.bells();
+    let own = [slow, fast, listener.as_fd()];
     let mut polled = Vec::from(own.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
     polled.extend(clients.iter().map(|client| {
         let flags = match client.state {
             State::Writing { .. } => PollFlags::POLLOUT,
-            State::Queued(_) | State::Working(_) => PollFlags::empty(),
+            State::Queued(..) | State::Working(_) => PollFlags::empty(),
             _ => PollFlags::POLLIN,
         };
         PollFd::new(client.stream.as_fd(), flags)
@@ -142,7 +145,7 @@ fn wait(
             std::thread::sleep(ACCEPT_PAUSE);
         }
     }
-    let mut ready = polled.iter().skip(1).map(|fd| fd.any().unwrap_or(false));
+    let mut ready = polled.iter().skip(2).map(|fd| fd.any().unwrap_or(false));
     (ready.next().unwrap_or(false), ready.collect())
 }
 
@@ -194,12 +197,13 @@ impl Client {
                 let request = Request::parse(received, self.route);
                 match request.map(|whole| whole.map(|request| site.answer(request))) {
                     Ok(None) => {}
-                    Ok(Some(Answer::Later(job))) => self.state = State::Queued(job),
+                    Ok(Some(Answer::Later(job))) => self.state = State::Queued(Lane::Slow, job),
+                    Ok(Some(Answer::Soon(job))) => self.state = State::Queued(Lane::Fast, job),
                     Ok(Some(Answer::Now(response))) | Err(response) => self.respond::<S>(&response),
                 }
             }
             // Only a broken connection is reported in these states.
-            State::Queued(_) | State::Working(_) | State::Done => self.close(),
+            State::Queued(..) | State::Working(_) | State::Done => self.close(),
             State::Writing { .. } => self.write(),
             State::Lingering => match self.stream.read(&mut [0; 4096]) {
                 Ok(1..) => {}
@@ -212,7 +216,7 @@ impl Client {
     /// Starts the client's job if there is room, or takes its response.
     fn follow_job<S: Site>(&mut self, jobs: &mut Jobs) {
         match std::mem::replace(&mut self.state, State::Done) {
-            State::Queued(job) if jobs.has_room() => match jobs.start(job) {
+            State::Queued(lane, job) if jobs.has_room(lane) => match jobs.start(lane, job) {
                 Ok(told) => self.state = State::Working(told),
                 Err(error) => {
                     self.respond::<S>(&Response::error(503, format!("no thread starts: {error}")));
