@@ -37,6 +37,8 @@ mod rig;
 mod segment_end;
 #[path = "cluster/settled.rs"]
 mod settled;
+#[path = "cluster/slow_disks.rs"]
+mod slow_disks;
 #[path = "cluster/snapshots.rs"]
 mod snapshots;
 #[path = "cluster/strangers.rs"]

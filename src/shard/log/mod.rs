@@ -80,6 +80,8 @@ pub struct Log<P> {
     progress: Progress,
     /// Whether the disk has room for more.
     pub space: DiskSpace,
+    /// Whether requests found no room in the journal in the last turn.
+    pub waits_for_room: bool,
     /// Votes that Raft has asked to write to the vote file, and that aren't there yet.
     votes: Votes,
 }
@@ -142,6 +144,7 @@ impl<P: Page> Log<P> {
             applied: parts.applied,
             is_stuck: false,
             space: DiskSpace::default(),
+            waits_for_room: false,
             votes: Votes::default(),
         }
     }

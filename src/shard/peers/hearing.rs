@@ -35,7 +35,7 @@ pub enum PeerEvent {
     Received { from: NodeId, group: GroupId, term: Term, index: LogIndex },
     /// Another member asks how far a group's journal reaches on this node.
     Where { group: GroupId, reply: ReplyTo },
-    /// A member of a group that this node leads can't write to its disk now.
+    /// Another member of a group can't write to its disk now.
     Unfit { node: NodeId, group: GroupId, is_full: bool },
     /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
     Stands { from: NodeId, group: GroupId, standing: Standing, unasked: bool },

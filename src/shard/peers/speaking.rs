@@ -73,7 +73,7 @@ impl<P> Peers<P> {
     }
 
     /// Tells another member of a group that this node can't write to its disk now, because it
-    /// `is_full` or finishes no write.
+    /// `is_full` or too slow.
     pub fn tell_unfit(&mut self, to: NodeId, group: GroupId, is_full: bool) {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Unfit { group, is_full };

@@ -92,11 +92,10 @@ pub enum Request<'a> {
         group: GroupId,
         standing: Standing,
     },
-    /// The sender can't write to its disk for a group that the receiver leads, so it must not
-    /// become the leader.
+    /// The sender can't write to its disk for a group, so it must not become the leader.
     Unfit {
         group: GroupId,
-        /// Whether the disk is full, or will be soon. Otherwise it finishes no write.
+        /// Whether the disk is full, or will be soon. Otherwise it hangs or is too slow.
         is_full: bool,
     },
     /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for

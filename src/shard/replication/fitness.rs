@@ -9,6 +9,7 @@ use crate::model::position::Position;
 use crate::model::time::Time;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::replication::Group;
+use crate::shard::replication::slow_disk::SlowDisk;
 
 /// How often leaders and disks are checked.
 pub const BALANCE_INTERVAL: Duration = Duration::from_secs(3);
@@ -34,6 +35,7 @@ pub struct Fitness {
     stuck: u32,
     /// The problem of this node's disk at the last check, if there was one.
     trouble: Option<Trouble>,
+    pub pace: SlowDisk,
     /// The other nodes that have reported a problem with their disks, and when they last did.
     others: BTreeMap<NodeId, Time>,
     /// Those of them whose disks are full, and when they last said so.
@@ -58,9 +60,9 @@ impl Fitness {
         }
     }
 
-    /// Whether this node's disk took no writes at the last check.
+    /// Whether this node's disk took no writes at the last check, or too few.
     pub fn has_trouble(&self) -> bool {
-        self.trouble.is_some()
+        self.trouble.is_some() || self.pace.is_slow()
     }
 
     /// Whether another node's disk takes writes, as far as this node knows.

@@ -333,6 +333,7 @@ impl<P: Page> Group<P> {
     /// Advances Raft's clock by one tick. It stands still for a follower that may not become a
     /// candidate now, while the group is being filled, and after this member has withdrawn.
     pub fn tick(&mut self) {
+        self.sample_pace();
         if self.is_filling() || self.following.withdrawn {
             return;
         }

@@ -24,6 +24,7 @@ mod feed;
 pub mod fitness;
 pub mod follow;
 pub mod groups;
+mod slow_disk;
 pub mod snapshot_transfer;
 
 /// One group of this shard.

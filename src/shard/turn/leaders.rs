@@ -5,8 +5,10 @@
 //! the leadership once the first replica is connected and has all entries. A node that is about to
 //! stop transfers all its leaderships first, so that clients only have to retry once. A node also
 //! does that if its disk is full or hangs, because it can't append then. The others continue
-//! without it, as long as a majority of them has room.
+//! without it, as long as a majority of them has room. So does a node whose disk is much slower
+//! than theirs.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::journal::page::Page;
@@ -58,7 +60,7 @@ impl<P: Page> Shard<P> {
             return;
         }
         self.leadership.next_balance = now + BALANCE_INTERVAL;
-        self.look_at_disks();
+        self.look_at_disks(now);
         self.leadership.lacked_controller = !self.hears_controller();
         let Some(layout) = self.control.layout() else { return };
         let (own, serves) = (self.config.node, self.state == State::Serving);
@@ -83,8 +85,14 @@ impl<P: Page> Shard<P> {
             // Another drained node isn't better than this one, unless this node's disk is the
             // problem.
             let others = layout.holders(group.id).iter().copied();
-            let mut others = others.filter(|node| must_go && (is_unfit || layout.is_member(*node)));
-            if let Some(to) = Some(first).filter(is_able).or_else(|| others.find(is_able)) {
+            let others = others.filter(|node| must_go && (is_unfit || layout.is_member(*node)));
+            let mut able = [first].into_iter().chain(others).filter(is_able);
+            let to = match group.fitness.pace.is_slow() {
+                // A member that lacks entries may have a slow disk, too.
+                true => able.min_by_key(|node| Reverse(group.replica.matched(*node))),
+                false => able.next(),
+            };
+            if let Some(to) = to {
                 group.log.replica.transfer(to);
             }
         }
@@ -113,17 +121,23 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    /// Checks the disk of each group. A node that can't accept records should not lead, so it tells
-    /// the group's leader. It repeats that as long as the problem lasts.
-    fn look_at_disks(&mut self) {
-        for group in self.groups.iter_mut().filter(|group| !group.is_filling()) {
-            group.log.note_flushed();
-            let line = group.look_at_disk();
-            self.outputs.extend(line.map(|(level, line)| Output::Log { level, line }));
-            if group.fitness.has_trouble()
-                && let Some(leader) = group.replica.leader().filter(|it| *it != self.config.node)
-            {
-                self.peers.tell_unfit(leader, group.id, group.is_disk_full());
+    /// Checks the disk of each group. A node that can't accept records should not lead, and repeats
+    /// that as long as the problem lasts. It tells all voters, so that the next leader knows it
+    /// from the start and doesn't hand the group straight back.
+    fn look_at_disks(&mut self, now: Time) {
+        for group in self.groups.iter_mut() {
+            let is_filling = group.is_filling();
+            if !is_filling {
+                group.log.note_flushed();
+                let lines = [group.look_at_disk(), group.look_at_pace(now)].into_iter().flatten();
+                self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
+            }
+            if group.fitness.has_trouble() {
+                // A member that is being filled refuses no records.
+                let is_full = !is_filling && group.is_disk_full();
+                for node in group.replica.voters().iter().filter(|it| **it != self.config.node) {
+                    self.peers.tell_unfit(*node, group.id, is_full);
+                }
             }
         }
     }
@@ -137,7 +151,8 @@ impl<P: Page> Shard<P> {
                 let others = group.replica.voters().to_vec();
                 let peers = &self.peers;
                 let is_up = |node: &NodeId| peers.is_up(*node);
-                let best = others.into_iter().filter(is_up).find(|it| group.replica.has_all(*it));
+                let able = others.into_iter().filter(is_up).filter(|it| group.replica.has_all(*it));
+                let best = able.min_by_key(|it| !group.fitness.is_fit(*it, now));
                 match best {
                     Some(node) if !group.replica.is_transferring() => {
                         group.log.replica.transfer(node)

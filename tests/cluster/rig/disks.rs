@@ -20,6 +20,21 @@ impl Node {
         }
     }
 
+    /// How many of the oldest writes are done in this millisecond.
+    fn writes_due(&mut self) -> usize {
+        let Some(rate) = self.write_rate.filter(|_| !self.writes.is_empty()) else {
+            self.write_credit = 0;
+            return self.writes.len();
+        };
+        self.write_credit += rate;
+        let is_paid = |write: &&Output<MemoryPage>| {
+            let Output::WriteJournal { page, .. } = write else { return true };
+            let left = self.write_credit.checked_sub(page.bytes().len());
+            left.inspect(|left| self.write_credit = *left).is_some()
+        };
+        self.writes.iter().take_while(is_paid).count()
+    }
+
     /// The files that a start finds. Removed groups aren't started.
     pub(super) fn files(&mut self) -> Vec<GroupFiles> {
         let config = &self.config;
@@ -83,6 +98,11 @@ impl Cluster {
         self.nodes[node].disk_stalls = stalls;
     }
 
+    /// Limits the bytes that a node's journals write in a millisecond, or lifts the limit.
+    pub fn throttle_disk(&mut self, node: usize, rate: Option<usize>) {
+        self.nodes[node].write_rate = rate;
+    }
+
     /// Sets how long a node's journal reads and jobs take.
     pub fn slow_reads(&mut self, node: usize, milliseconds: u64) {
         self.nodes[node].read_ms = milliseconds;
@@ -118,7 +138,9 @@ impl Cluster {
         if this.disk_stalls {
             return;
         }
-        for write in std::mem::take(&mut this.writes) {
+        let due = this.writes_due();
+        let later = this.writes.split_off(due);
+        for write in std::mem::replace(&mut this.writes, later) {
             match write {
                 Output::WriteJournal { group, .. } if this.stalled == Some(group) => {
                     this.writes.push_back(write);

@@ -40,6 +40,9 @@ struct Node {
     /// The disks of groups that were added later.
     more: BTreeMap<GroupId, Disk>,
     disk_stalls: bool,
+    /// How many bytes its journals can write in a millisecond, and how many they may write now.
+    write_rate: Option<usize>,
+    write_credit: usize,
     /// If set, only this group's journal writes hang.
     stalled: Option<GroupId>,
     /// How long a journal read takes. `reads` has the reads in progress, with the times at which
@@ -89,6 +92,8 @@ impl Node {
             disk: Disk::default(),
             more: BTreeMap::new(),
             disk_stalls: false,
+            write_rate: None,
+            write_credit: 0,
             stalled: None,
             read_ms: 0,
             reads: VecDeque::new(),

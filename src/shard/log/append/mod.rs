@@ -75,6 +75,7 @@ pub fn append<P: Page>(
     now: Now,
     mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
+    log.waits_for_room = false;
     loop {
         // Offsets, commands and the ends of transactions never wait for the brake.
         let is_held = log.settled.brake.holds(now.time);
@@ -89,7 +90,10 @@ pub fn append<P: Page>(
         match log.room_for_requests(bytes) {
             Ok(()) => {}
             Err(Blocked::NoSegment) if log.refuses_records(bytes) => {}
-            Err(_) => return,
+            Err(_) => {
+                log.waits_for_room = true;
+                return;
+            }
         }
         if log.refuses_records(bytes) {
             while let Some(batch) = log.queue.pop() {
