@@ -69,6 +69,14 @@ pub const RAFT_MESSAGES_IN_FLIGHT_MAX: usize = 64;
 /// overflow.
 pub const RAFT_NUMBER_MAX: u64 = 1 << 62;
 
+/// How many bytes of one shard's messages may wait for another shard of the node. Beyond that, the
+/// messages that may be lost are dropped.
+pub const SHARD_MAIL_BYTES_FULL: usize = 8 << 20;
+/// The same for all other messages. A shard that leaves so many unread hangs, and the node ends.
+pub const SHARD_MAIL_BYTES_MAX: usize = 512 << 20;
+/// How many bytes of such messages a shard takes out of its mailbox for one turn.
+pub const SHARD_MAIL_BYTES_PER_TURN: usize = 4 << 20;
+
 /// How many requests to one shard of another node may wait for their answers.
 pub const PEER_REQUESTS_MAX: u32 = 4096;
 /// How many answers to one shard may wait to leave together with another message. Beyond that they

@@ -25,7 +25,7 @@ use crate::runtime::flush_task::{write_journal, write_vote};
 use crate::runtime::journal_files::FileKey;
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::logging::core_line;
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::send_mail;
 use crate::runtime::read_task::{read_dense, read_journal};
 use crate::runtime::segment_files::FileJob;
 use crate::runtime::shard_io::ShardIo;
@@ -105,6 +105,11 @@ pub async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Mi
                 Output::Ready => tell(Milestone::Ready),
                 Output::Stopped => return tell(Milestone::Stopped),
                 Output::Fatal { reason } => return tell(Milestone::Fatal(reason)),
+                Output::SendShard { to, message } => {
+                    if let Err(reason) = send_mail(&io, to, message) {
+                        return tell(Milestone::Fatal(reason));
+                    }
+                }
                 output => perform(&io, now.time, output),
             }
         }
@@ -150,13 +155,6 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
         }
         Output::Audit(event) => io.access.borrow().audit(event),
         Output::Dial { connection, host, port } => dial(io, connection, host, port),
-        Output::SendShard { to, message } => {
-            if let Some(mailbox) = io.mailboxes.get(usize::from(to.0)) {
-                // A shard that no longer receives messages has stopped, or the process is about to
-                // end.
-                let _ = mailbox.send(ShardMail::FromShard { from: io.shard, message });
-            }
-        }
         Output::WriteJournal { group, write, segment, at, page } => {
             io.helper.note_write(group, segment, at, page.bytes().len());
             write_journal(io, group, write, segment, at, page);
@@ -205,6 +203,6 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
         Output::MarkDirectory { level } => io.helper.send(FileJob::Mark { level }, io.mailbox()),
         Output::MeasureDisk => io.helper.send(FileJob::MeasureDisk, io.mailbox()),
         Output::Log { level, line } => core_line(io.shard, level, &line),
-        Output::Ready | Output::Stopped | Output::Fatal { .. } => {}
+        Output::Ready | Output::Stopped | Output::Fatal { .. } | Output::SendShard { .. } => {}
     }
 }

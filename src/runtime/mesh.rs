@@ -1,13 +1,18 @@
 //! The mailbox of a shard, through which other threads reach it: other shards, helper threads, and
 //! the node.
 //!
-//! Each shard has one unbounded channel. It needs no limit. It carries the control plane, which is
-//! a handful of messages a second, and the verdicts of the few logins that a shard has under way.
+//! A sender never waits, so two shards with full mailboxes can't block each other. Instead, each
+//! shard counts its own unread bytes in each mailbox ([`Post`]). All other mail needs no count: it
+//! completes work that the shard has begun itself, or comes from the metrics, which don't ask a
+//! shard that has much mail.
 
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::dense::Report;
 use crate::journal::source::GroupFiles;
+use crate::limits::{SHARD_MAIL_BYTES_FULL, SHARD_MAIL_BYTES_MAX, SHARD_MAIL_BYTES_PER_TURN};
 use crate::model::ids::{ConnectionId, GroupId, SegmentId, ShardId};
 use crate::model::position::Position;
 use crate::model::release::Level;
@@ -25,6 +30,7 @@ pub enum ShardMail {
     FromShard {
         from: ShardId,
         message: ShardMessage,
+        postage: Postage,
     },
     SegmentCreated {
         group: GroupId,
@@ -58,15 +64,110 @@ pub enum ShardMail {
     Shutdown,
 }
 
+/// The bytes of a message. They count as unread until this is dropped.
+#[derive(Debug)]
+pub struct Postage {
+    bytes: usize,
+    unread: Arc<AtomicUsize>,
+}
+
+impl Drop for Postage {
+    fn drop(&mut self) {
+        self.unread.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// Why a message wasn't sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsent {
+    /// The mailbox is full, and the message may be lost.
+    Dropped,
+    /// The message must not be lost, and even the room for such messages is used up.
+    Overflow,
+}
+
+/// The way from one shard to the mailboxes of all shards of the node, including its own.
+pub struct Post {
+    from: ShardId,
+    /// Each mailbox, with the bytes from this shard that wait in it.
+    mailboxes: Vec<(flume::Sender<ShardMail>, Arc<AtomicUsize>)>,
+}
+
+impl Post {
+    /// Nothing is sent yet.
+    pub fn new(from: ShardId, mailboxes: Vec<flume::Sender<ShardMail>>) -> Post {
+        Post { from, mailboxes: mailboxes.into_iter().map(|it| (it, Arc::default())).collect() }
+    }
+
+    /// The mailbox of this shard.
+    pub fn own(&self) -> flume::Sender<ShardMail> {
+        self.mailboxes[usize::from(self.from.0)].0.clone()
+    }
+
+    /// Sends a message, and never waits.
+    ///
+    /// # Errors
+    /// If the receiver has left too much unread.
+    pub fn send(&self, to: ShardId, message: ShardMessage) -> Result<(), Unsent> {
+        let Some((mailbox, unread)) = self.mailboxes.get(usize::from(to.0)) else { return Ok(()) };
+        match unread.load(Ordering::Relaxed) {
+            SHARD_MAIL_BYTES_FULL.. if message.may_be_dropped() => return Err(Unsent::Dropped),
+            SHARD_MAIL_BYTES_MAX.. => return Err(Unsent::Overflow),
+            _ => {}
+        }
+        let bytes = message.bytes();
+        unread.fetch_add(bytes, Ordering::Relaxed);
+        let postage = Postage { bytes, unread: unread.clone() };
+        // A shard that no longer receives messages has stopped, or the process is about to end.
+        let _ = mailbox.send(ShardMail::FromShard { from: self.from, message, postage });
+        Ok(())
+    }
+}
+
+/// Sends a message to another shard.
+///
+/// # Errors
+/// Why the node must end.
+pub fn send_mail(io: &ShardIo, to: ShardId, message: ShardMessage) -> Result<(), String> {
+    match io.post.send(to, message) {
+        Ok(()) => {}
+        Err(Unsent::Dropped) => io.complaints.say(|| {
+            format!(
+                "shard {to} doesn't keep up with the messages of shard {}, so transactions are \
+                 delayed: look for a busy or stopped CPU",
+                io.shard
+            )
+        }),
+        Err(Unsent::Overflow) => {
+            return Err(format!(
+                "shard {to} hangs, with {} MiB of messages unread, so this node stops; nothing \
+                 that was acknowledged is lost. Start the node again",
+                SHARD_MAIL_BYTES_MAX >> 20
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Moves all messages for this shard to its inbox, for ever.
 pub async fn receive_mail(io: Rc<ShardIo>, mail: flume::Receiver<ShardMail>) {
+    let mut taken = 0;
     while let Ok(mail) = mail.recv_async().await {
+        // Otherwise messages could pile up in the inbox, where nobody counts them.
+        if taken >= SHARD_MAIL_BYTES_PER_TURN {
+            taken = 0;
+            io.inbox.wake_driver();
+            io.inbox.turn_done().await;
+        }
         let input = match mail {
             ShardMail::Ask(question) => {
                 io.ask(question);
                 continue;
             }
-            ShardMail::FromShard { from, message } => Input::FromShard { from, message },
+            ShardMail::FromShard { from, message, postage } => {
+                taken += postage.bytes;
+                Input::FromShard { from, message }
+            }
             ShardMail::SegmentCreated { group, segment, result } => {
                 open_then_report(&io, group, segment, result);
                 continue;
@@ -108,4 +209,52 @@ fn open_then_report(
         io.inbox.push(Input::SegmentCreated { group, segment, result });
     })
     .detach();
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const MEBIBYTE: usize = 1 << 20;
+
+    fn transactions() -> ShardMessage {
+        ShardMessage::Transactions { group: GroupId(1), messages: Bytes::from(vec![0; MEBIBYTE]) }
+    }
+
+    #[test]
+    fn two_full_shards_drop_only_what_is_repeated_and_go_on_when_they_read() {
+        let (mailboxes, mails): (Vec<_>, Vec<_>) = (0..2).map(|_| flume::unbounded()).unzip();
+        let posts = [0, 1].map(|shard| Post::new(ShardId(shard), mailboxes.clone()));
+        let ways = [(&posts[0], ShardId(1), &mails[1]), (&posts[1], ShardId(0), &mails[0])];
+        let fitting = SHARD_MAIL_BYTES_FULL / MEBIBYTE;
+        for (post, to, _) in ways {
+            (0..fitting).for_each(|_| assert_eq!(post.send(to, transactions()), Ok(())));
+            for version in 0..100 {
+                assert_eq!(post.send(to, transactions()), Err(Unsent::Dropped));
+                assert_eq!(post.send(to, ShardMessage::Acknowledged { version }), Ok(()));
+            }
+        }
+        for (post, to, mail) in ways {
+            let versions = mail.drain().skip(fitting).map(|mail| match mail {
+                ShardMail::FromShard {
+                    message: ShardMessage::Acknowledged { version }, ..
+                } => version,
+                _ => panic!("it was dropped"),
+            });
+            assert!(versions.eq(0..100));
+            (0..fitting).for_each(|_| assert_eq!(post.send(to, transactions()), Ok(())));
+        }
+    }
+
+    #[test]
+    fn messages_that_must_not_be_lost_have_a_bound_too() {
+        let (mailbox, _mail) = flume::unbounded();
+        let post = Post::new(ShardId(0), vec![mailbox]);
+        // Zeros that nobody touches take no memory.
+        let catalog = || ShardMessage::Catalog { snapshot: vec![0; SHARD_MAIL_BYTES_MAX / 4] };
+        (0..4).for_each(|_| assert_eq!(post.send(ShardId(0), catalog()), Ok(())));
+        assert_eq!(post.send(ShardId(0), ShardMessage::HasTransactions), Err(Unsent::Overflow));
+    }
 }

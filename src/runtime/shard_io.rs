@@ -27,7 +27,7 @@ use crate::runtime::inbox::Inbox;
 use crate::runtime::journal_files::JournalFiles;
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::logging::Complaints;
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::{Post, ShardMail};
 use crate::runtime::metrics::{Question, ShardReport};
 use crate::runtime::segment_files::FileHelper;
 use crate::runtime::strangers::Strangers;
@@ -78,8 +78,7 @@ pub struct ShardIo {
     pub files: JournalFiles,
     pub syncs: SyncQueue,
     pub helper: FileHelper,
-    /// The mailboxes of all shards of the node, including this one.
-    pub mailboxes: Vec<flume::Sender<ShardMail>>,
+    pub post: Post,
     /// When the last turn had finished all its outputs.
     turn_end: Cell<Time>,
     /// Questions of the metrics that wait for an answer.
@@ -119,7 +118,7 @@ impl ShardIo {
             files,
             syncs: SyncQueue::default(),
             helper,
-            mailboxes,
+            post: Post::new(shard, mailboxes),
             turn_end: Cell::new(Time(0)),
             questions: RefCell::default(),
             connections_made: Cell::new(0),
@@ -184,7 +183,7 @@ impl ShardIo {
 
     /// The mailbox of this shard, for answers from other threads.
     pub fn mailbox(&self) -> flume::Sender<ShardMail> {
-        self.mailboxes[usize::from(self.shard.0)].clone()
+        self.post.own()
     }
 
     /// Gives the core a turn ten times a second, for ever. Once a second, also checks for timeouts.

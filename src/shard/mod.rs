@@ -16,7 +16,8 @@
 //! 5. A failed write is `Fatal`, because the contents of the disk are unknown after it.
 //! 6. `handle` can't fail. A client's mistakes become error responses or a closed connection.
 //!    Broken invariants are assertions.
-//! 7. Every queue has a bound in `limits`. A full queue leads to `PauseReading` or an error.
+//! 7. Every queue has a bound in `limits`. A full queue leads to `PauseReading` or an error. Only
+//!    messages to other nodes and shards are dropped, and only those that may be lost.
 //! 8. Payload bytes are passed across the boundary by handle, and never copied there.
 
 use std::collections::{BTreeMap, VecDeque};

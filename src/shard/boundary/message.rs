@@ -44,6 +44,38 @@ pub enum ShardMessage {
     Transactions { group: GroupId, messages: Bytes },
 }
 
+impl ShardMessage {
+    /// Whether a full mailbox may drop the message. Messages about transactions are repeated until
+    /// they are answered. A quota's debt passes with time, so it is outdated when a shard gets to
+    /// it that late, and would throttle clients for no reason.
+    pub fn may_be_dropped(&self) -> bool {
+        matches!(self, ShardMessage::Transactions { .. } | ShardMessage::QuotasSpent { .. })
+    }
+
+    /// About how much memory the message takes.
+    pub fn bytes(&self) -> usize {
+        let owned = match self {
+            ShardMessage::Catalog { snapshot } => snapshot.len(),
+            ShardMessage::Applied { command, .. } | ShardMessage::Propose { command, .. } => {
+                let mut encoded = Vec::new();
+                command.encode(&mut encoded);
+                encoded.len()
+            }
+            ShardMessage::AskQuorum { groups, .. } => size_of_val(&groups[..]),
+            ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
+            ShardMessage::Transactions { messages, .. } => messages.len(),
+            // These answer the receiver's own requests, so its limits bound them.
+            ShardMessage::Done { .. } | ShardMessage::Quorum { .. } => 0,
+            ShardMessage::Acknowledged { .. }
+            | ShardMessage::Leads { .. }
+            | ShardMessage::Resigned { .. }
+            | ShardMessage::Node { .. }
+            | ShardMessage::HasTransactions => 0,
+        };
+        size_of::<ShardMessage>() + owned
+    }
+}
+
 /// The leader of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
