@@ -321,6 +321,17 @@ fn the_limits_are_those_of_the_code() {
     assert_eq!(number_behind("in at most "), limits::JOURNAL_WRITES_IN_FLIGHT_MAX as u64);
 }
 
+/// No node is ready before a majority runs. So pods must start and find each other while unready.
+#[test]
+fn the_readiness_probe_of_the_example_lets_a_cluster_start() {
+    let example = read("examples/kubernetes.yaml");
+    let object = |line: &str| example.split("---").find(|it| it.contains(line)).unwrap();
+    let pods = object("kind: StatefulSet");
+    assert!(pods.contains("path: /ready") && pods.contains("podManagementPolicy: Parallel"));
+    assert!(pods.contains("serviceName: nodes") && pods.contains("@hutong-0.nodes."));
+    assert!(object("name: nodes\n").contains("publishNotReadyAddresses: true"));
+}
+
 #[test]
 fn each_api_has_its_versions_in_the_table() {
     let page = read("compatibility.md");

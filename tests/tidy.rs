@@ -88,7 +88,17 @@ const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     // It sends requests to nodes that Kafka clients can't send.
-    ("cli/cluster_cmd", &["config", "metadata::layout", "model", "runtime", "shard::peers"]),
+    (
+        "cli/cluster_cmd",
+        &[
+            "config",
+            "kafka::snapshot_progress",
+            "metadata::layout",
+            "model",
+            "runtime",
+            "shard::peers",
+        ],
+    ),
     // These tools are clients like any other. They only know how to start the broker.
     ("cli", &["config", "kafka", "limits", "model", "runtime", "security"]),
     ("lib", &[]),

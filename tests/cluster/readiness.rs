@@ -19,7 +19,7 @@ pub fn is_ready(cluster: &Cluster, node: usize) -> bool {
 /// Lets time pass, and checks all the while that these nodes are ready or not.
 pub fn assert_stays(cluster: &mut Cluster, nodes: &[usize], ready: bool, milliseconds: u64) {
     for _ in 0..milliseconds / 10 {
-        cluster.run_ms(10);
+        cluster.run_coarsely_ms(10);
         for node in nodes {
             let why = uncounted(cluster, *node);
             assert_eq!(is_ready(cluster, *node), ready, "{node} at {}: {why:?}", cluster.now_ms());
@@ -51,7 +51,7 @@ fn a_group_without_a_majority_keeps_the_nodes_of_the_others_waiting_for_a_minute
     let mut cluster = Cluster::start_with(5, |_, config| config.groups = 5);
     (0..5).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.restart(node));
-    cluster.run_ms(10_000);
+    cluster.run_coarsely_ms(10_000);
     let waiting: Vec<_> = (0..3).flat_map(|node| uncounted(&cluster, node)).collect();
     assert!(!waiting.is_empty());
     assert!(waiting.iter().all(|(_, why)| *why == Uncounted::Leaderless), "{waiting:?}");
@@ -88,7 +88,7 @@ fn a_follower_that_lags_or_is_cut_off_for_half_a_minute_is_not_ready() {
     cluster.cut_off(2, true);
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
     assert_stays(&mut cluster, &[1, 2], true, 25_000);
-    cluster.run_ms(7000);
+    cluster.run_coarsely_ms(7000);
     assert_eq!(uncounted(&cluster, 1), [(0, Uncounted::Behind)]);
     assert_eq!(uncounted(&cluster, 2), [(0, Uncounted::Leaderless)]);
     cluster.stall_disk(1, false);

@@ -46,11 +46,13 @@ fn a_leader_with_a_slow_disk_hands_over_and_leads_again_when_the_disk_keeps_up()
     assert_ne!(cluster.leader(), 0);
     assert_eq!(cluster.said(0, TOO_SLOW), 1);
     assert!(produce(&mut cluster, 3) < 200, "the fast disks set the pace");
-    // The slow node lacks few entries, but needs most of a minute for them.
-    cluster.run_ms(55_000);
+    // The slow node lacks few entries, so only its own word keeps the group from going back.
+    cluster.run_coarsely_ms(55_000);
     assert_eq!(term(&cluster), before + 1);
     cluster.throttle_disk(0, None);
-    cluster.run_ms(35_000);
+    cluster.run_coarsely_ms(25_000);
+    assert_ne!(cluster.leader(), 0);
+    cluster.run_coarsely_ms(15_000);
     assert_eq!((cluster.leader(), term(&cluster)), (0, before + 2));
     assert_eq!(cluster.said(0, "the disk keeps up again"), 1);
 
@@ -66,7 +68,7 @@ fn a_slow_leader_hands_over_to_a_fast_node() {
     let before = term(&cluster);
     (0..2).for_each(|node| cluster.throttle_disk(node, SLOW));
     produce(&mut cluster, 24);
-    cluster.run_ms(10_000);
+    cluster.run_coarsely_ms(10_000);
     assert!(cluster.leader() >= 2);
     assert_eq!(term(&cluster), before + 1);
 }

@@ -219,6 +219,14 @@ impl Cluster {
         self.now += milliseconds * MILLISECOND;
     }
 
+    /// Lets this time pass in a tenth of the turns. Messages and disks are ten times slower then.
+    pub fn run_coarsely_ms(&mut self, milliseconds: u64) {
+        for _ in 0..milliseconds / 10 {
+            self.skip_ms(9);
+            self.run_ms(1);
+        }
+    }
+
     /// The number of nodes, whether they run or not.
     pub fn node_count(&self) -> usize {
         self.nodes.len()
