@@ -171,6 +171,10 @@ fn a_producer_has_the_coordinator_s_epoch_from_its_first_marker_on() {
         assert!(marked[0] > 0 && marked == [marked[0]; 3], "{marked:?}");
         producer.send(cluster, FAR, "b");
         assert_eq!(epochs(cluster), marked);
+        cluster.stop(0);
+        cluster.restart(0);
+        cluster.run_ms(2000);
+        assert_eq!(epochs(cluster), [0, marked[1], marked[2]], "node 0 has read a checkpoint");
     });
 }
 

@@ -219,6 +219,11 @@ impl<P: Page> Transacting<'_, P> {
                 // Kafka's tool finds hanging transactions by this time.
                 state.last_timestamp = opened.since.0;
                 state.producer_epoch = opened.producer.epoch.into();
+                // Checkpoints lack the epochs of earlier markers. Tools need one to abort the
+                // transaction, and any will do.
+                if opened.number > 1 && state.coordinator_epoch == NO_MARKER {
+                    state.coordinator_epoch = 0;
+                }
             }
         }
         Ok(states.into_values().collect())
