@@ -160,6 +160,14 @@ impl Catalog {
         key.0 < self.next_key && !self.by_key.contains_key(&key)
     }
 
+    /// Never gives out this producer id or this partition key, nor any lower one. Only the catalog
+    /// of a node that begins as a cluster of its own may be changed without a command.
+    pub fn pass(&mut self, producer_id: Option<i64>, key: Option<PartitionKey>) {
+        let next_producer_id = producer_id.map_or(0, |id| id.saturating_add(1));
+        self.next_producer_id = self.next_producer_id.max(next_producer_id);
+        self.next_key = self.next_key.max(key.map_or(0, |key| key.0.saturating_add(1)));
+    }
+
     /// The number of partitions of all topics together.
     pub fn partition_count(&self) -> usize {
         self.by_key.len()

@@ -16,6 +16,7 @@ use crate::runtime::data_dir::{
 use crate::runtime::known_nodes;
 use crate::runtime::segment_source::DirSource;
 use crate::shard::NodeAddress;
+use crate::shard::log::checkpoint;
 use crate::shard::start::last_node::{Alone, GroupAlone, LastNode};
 
 /// A stopped node that can become a cluster of its own.
@@ -31,21 +32,8 @@ impl Recovery {
     /// If a node uses it, if the cluster has no other nodes, or if its data can't be trusted.
     pub fn prepare(path: &Path) -> Result<Recovery> {
         let dir = DataDir::open_stopped(path)?;
-        let groups = dir.groups_here()?;
-        // The writes of a killed process must reach the disk first.
-        groups.iter().try_for_each(|group| prepare_group(dir.path(), *group))?;
-        let files: Result<Vec<GroupFiles>> =
-            groups.into_iter().map(|group| dir.group_files(group)).collect();
-        let facts = dir.facts();
-        let node = LastNode {
-            node: NodeId(facts.node_id),
-            formed: &facts.formed(),
-            groups: facts.groups,
-            formed_level: facts.formed_level(),
-            segment_bytes: facts.segment_bytes,
-        };
-        let alone = node.alone(&files?, &mut DirSource::new(dir.path()));
-        let alone = alone.map_err(|why| anyhow!("{}: {why}", dir.path().display()))?;
+        let files = files_of(&dir)?;
+        let alone = begin_anew(&dir, |node, source| node.alone(&files, source))?;
         Ok(Recovery { dir, alone })
     }
 
@@ -80,6 +68,44 @@ impl Recovery {
             .with_context(|| format!("can't write {}/nodes.json", path.display()))?;
         write_group(path, catalog)
     }
+}
+
+/// Fences the transactional producers of a backup on which no node was started yet. The program
+/// that made it may not have done that. If this is interrupted, it can be repeated.
+///
+/// # Errors
+/// If the data can't be trusted, or a system call fails.
+pub fn fence_copy(dir: &DataDir) -> Result<()> {
+    let files = files_of(dir)?;
+    let checkpoints = files.iter().filter_map(|files| files.checkpoint.as_deref());
+    if checkpoints.flat_map(checkpoint::decode).all(|it| it.transactions.is_empty()) {
+        return Ok(());
+    }
+    let alone = begin_anew(dir, |node, source| node.copied(&files, source, dir.facts().directory))?;
+    alone.groups.iter().try_for_each(|group| write_group(dir.path(), group))
+}
+
+fn files_of(dir: &DataDir) -> Result<Vec<GroupFiles>> {
+    let groups = dir.groups_here()?;
+    // The writes of a killed process must reach the disk first.
+    groups.iter().try_for_each(|group| prepare_group(dir.path(), *group))?;
+    groups.into_iter().map(|group| dir.group_files(group)).collect()
+}
+
+fn begin_anew(
+    dir: &DataDir,
+    how: impl FnOnce(LastNode<'_>, &mut DirSource) -> Result<Alone, String>,
+) -> Result<Alone> {
+    let facts = dir.facts();
+    let node = LastNode {
+        node: NodeId(facts.node_id),
+        formed: &facts.formed(),
+        groups: facts.groups,
+        formed_level: facts.formed_level(),
+        segment_bytes: facts.segment_bytes,
+    };
+    let alone = how(node, &mut DirSource::new(dir.path()));
+    alone.map_err(|why| anyhow!("{}: {why}", dir.path().display()))
 }
 
 fn write_group(data_dir: &Path, group: &GroupAlone) -> Result<()> {

@@ -14,6 +14,7 @@ mod message;
 mod outbox;
 mod participant;
 mod record;
+mod restore;
 mod store;
 mod timers;
 mod words;
@@ -24,6 +25,7 @@ pub use message::{Enrolment, Envelope, Message};
 pub use outbox::{Batch, Ending};
 pub use participant::Pass;
 pub use record::{Opened, Record};
+pub use restore::{KnownEnds, fence_all};
 pub use store::{Store, StoredId};
 pub use words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 

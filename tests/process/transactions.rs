@@ -166,6 +166,22 @@ fn open_transactions_outlive_a_kill_and_a_stop() {
     assert_committed(at, &["before", "plain", "after"]);
 }
 
+/// A copy by release 0.2.0 has the transactions of its node as they were, and the file `copy`.
+#[test]
+fn the_first_start_on_a_copy_fences_its_producers() {
+    let (broker, at) = &mut start(&[]);
+    let old = Writer::new(at, "writer");
+    old.begin("first").commit();
+    old.begin("open");
+    assert!(broker.stop().0.success());
+    std::fs::write(broker.data_dir().join("copy"), "").unwrap();
+    broker.restart();
+    produce(at, "t -p 0", "plain\n");
+    produce(at, "t -p 1", "plain\n");
+    assert_committed(at, &["first", "plain"]);
+    assert!(old.0.commit_transaction(PATIENCE).is_err());
+}
+
 #[test]
 fn a_node_of_ff60e78_offers_transactions_after_its_upgrade_and_not_before() {
     let dir = Scratch::new();

@@ -19,6 +19,7 @@ mod placement;
 mod producer;
 mod reader;
 mod reading;
+mod restores;
 #[path = "../cluster/rig/mod.rs"]
 #[allow(dead_code, reason = "the tests of clusters use more of it")]
 mod rig;

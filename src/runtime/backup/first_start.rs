@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use crate::config::Config;
 use crate::runtime::aligned::sync_dir;
 use crate::runtime::data_dir::DataDir;
+use crate::runtime::last_node::fence_copy;
 use crate::runtime::node_connection::{Dialer, NodeConnection, is_tls_mistake};
 use crate::runtime::tls::NodeTls;
 use crate::shard::peers::hello::Hello;
@@ -19,7 +20,8 @@ pub const NEW_COPY: &str = "copy";
 /// How long to wait for the answer of one node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// On the first start on a backup, checks that none of the other nodes in `--peers` runs.
+/// On the first start on a backup, checks that none of the other nodes in `--peers` runs, and
+/// fences the producers that the backup knows.
 ///
 /// # Errors
 /// A sentence: which node runs, and what to do.
@@ -48,6 +50,9 @@ pub fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -> Resul
                 dir.path().display()
             );
         }
+    }
+    if is_new {
+        fence_copy(dir)?;
     }
     fs::remove_file(&mark)
         .and_then(|()| sync_dir(dir.path()))

@@ -2,8 +2,8 @@
 //!
 //! Nobody else can say which entries were committed, so all entries in the node's journals count.
 //! Each group gets a checkpoint after its last entry, with this node as its only member. The
-//! checkpoint of group 0 also has a layout without the other nodes. The journals don't change, and
-//! the next start is like any other.
+//! checkpoint of group 0 also has a layout without the other nodes, and `fence` shuts out all
+//! earlier producers. The journals don't change, and the next start is like any other.
 //!
 //! A copy of a node's data directory starts in the same way: it knows nothing of what other nodes
 //! did after it was made.
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::coordinator::{CommittedOffset, Record, Store};
 use crate::journal::source::{GroupFiles, SegmentSource};
-use crate::metadata::command::PRODUCER_IDS_PER_BLOCK_MAX;
+use crate::metadata::placement::home_of_consumer_group;
 use crate::metadata::{Catalog, Command, Layout};
 use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId, PartitionKey};
 use crate::model::position::{Chain, Offset, Term};
@@ -23,7 +23,9 @@ use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::transactions::{apply_edges, apply_group_records, apply_records};
+use crate::shard::start::fence::fence;
 use crate::shard::start::open::{Replayed, replay_group};
+use crate::transactions::{self, KnownEnds};
 
 /// How many terms are skipped. The other nodes may have led in later terms than this node knows.
 /// Clients that have seen those terms ignore a leader with an earlier one.
@@ -51,6 +53,14 @@ pub struct Alone {
     pub topics: usize,
     /// Topics with partitions that this node had no copy of. These partitions are empty now.
     pub emptied: Vec<String>,
+    /// The numbers of these partitions, for each topic that has others too.
+    pub emptied_in_part: BTreeMap<String, Vec<i32>>,
+    /// How many groups are the homes of consumer groups and transactional ids, and those of them
+    /// that this node had no copy of.
+    pub homes: u32,
+    pub emptied_homes: Vec<GroupId>,
+    /// Whether any partition has a record.
+    pub has_records: bool,
 }
 
 /// The state with which a group begins.
@@ -61,13 +71,6 @@ pub struct GroupAlone {
     pub checkpoint: Vec<u8>,
     /// This node had no replica of the group. If there are remains of a journal, they are deleted.
     pub is_new: bool,
-}
-
-/// A group's state at the end of its journal.
-struct Settled {
-    checkpoint: Checkpoint,
-    /// For group 0, the commands that its catalog doesn't include yet.
-    commands: Vec<Command>,
 }
 
 impl LastNode<'_> {
@@ -114,56 +117,96 @@ impl LastNode<'_> {
         source: &mut dyn SegmentSource,
         next_layout: impl FnOnce(&Layout) -> Result<Layout, String>,
     ) -> Result<Alone, String> {
-        let mut settled = BTreeMap::new();
+        let (mut settled, mut commands, mut ends) = (BTreeMap::new(), vec![], KnownEnds::default());
         // A group that was still being filled from a snapshot has no usable data.
         let is_here = |files: &&GroupFiles| {
             files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
         };
         for files in files.iter().filter(is_here) {
             let replayed = replay_group(self.node, self.segment_bytes, files, source)?;
-            let applied = settle(self.node, replayed).map_err(|entry| {
+            let applied = settle(self.node, replayed, &mut commands, &mut ends).map_err(|entry| {
                 format!("group {}: {entry}. Use the release that has written it", files.group)
             });
             settled.insert(files.group, applied?);
         }
         let catalog_group = settled.get_mut(&CATALOG_GROUP);
         let catalog_group = catalog_group.ok_or("group 0, which has the catalog, isn't here")?;
-        let found = catalog_group.checkpoint.catalog.take();
+        let found = catalog_group.catalog.take();
         let mut catalog =
             found.unwrap_or_else(|| Catalog::new(self.groups, self.formed, self.formed_level));
-        let commands = std::mem::take(&mut catalog_group.commands);
         let gone = leave_alone(&mut catalog, commands, self.node, next_layout)?;
-        hold_offsets(&mut settled, &catalog);
         let term = last_term(files, &settled);
-        let mut emptied = Vec::new();
-        let mut groups = Vec::new();
         let all = (0..catalog.groups()).map(GroupId);
-        for group in all.filter(|group| !catalog.layout().is_given_up(*group)) {
-            let found = settled.remove(&group);
-            let is_new = found.is_none();
-            if is_new {
-                emptied.extend(catalog.topics_in(group).map(|topic| topic.name.to_string()));
-            }
-            let nothing = || Checkpoint::before_all(Members::formed(vec![self.node]));
-            let mut checkpoint = found.map_or_else(nothing, |settled| settled.checkpoint);
+        let all: Vec<GroupId> = all.filter(|it| !catalog.layout().is_given_up(*it)).collect();
+        let new: Vec<GroupId> =
+            all.iter().copied().filter(|it| !settled.contains_key(it)).collect();
+        for group in &new {
+            settled.insert(*group, Checkpoint::before_all(Members::formed(vec![self.node])));
+        }
+        hold_offsets(&mut settled, &catalog);
+        fence(&mut settled, &mut catalog, &ends)?;
+        let mut alone = Alone::without(&new, gone, &catalog);
+        for (group, mut checkpoint) in settled.into_iter().filter(|(it, _)| all.contains(it)) {
             forget_unknown(&mut checkpoint, &catalog);
+            alone.has_records |=
+                checkpoint.partitions.iter().any(|it| it.log_start() < it.log_end());
             if group == CATALOG_GROUP {
                 checkpoint.catalog = Some(catalog.clone());
             }
-            let files = files.iter().find(|files| files.group == group);
-            let vote = vote_file(files, term);
-            let checkpoint = checkpoint.encode();
-            groups.push(GroupAlone { group, vote, checkpoint, is_new });
+            let vote = vote_file(files.iter().find(|files| files.group == group), term);
+            let (checkpoint, is_new) = (checkpoint.encode(), new.contains(&group));
+            alone.groups.push(GroupAlone { group, vote, checkpoint, is_new });
         }
-        groups.rotate_left(1);
-        emptied.sort_unstable();
-        emptied.dedup();
-        Ok(Alone { groups, gone, topics: catalog.topic_count(), emptied })
+        alone.groups.rotate_left(1);
+        Ok(alone)
     }
 }
 
-/// Applies all entries of a journal, and makes `node` the group's only member.
-fn settle(node: NodeId, replayed: Replayed) -> Result<Settled, Undecodable> {
+impl Alone {
+    /// Says what is missing if the groups `new` begin empty. The groups are still to be added.
+    fn without(new: &[GroupId], gone: Vec<NodeId>, catalog: &Catalog) -> Alone {
+        let (mut emptied, mut emptied_in_part) = (Vec::new(), BTreeMap::new());
+        for topic in catalog.topics() {
+            let lost = (0..).zip(&topic.partitions).filter(|(_, it)| new.contains(&it.group));
+            let lost: Vec<i32> = lost.map(|(number, _)| number).collect();
+            emptied.extend((!lost.is_empty()).then(|| topic.name.to_string()));
+            if (1..topic.partitions.len()).contains(&lost.len()) {
+                emptied_in_part.insert(topic.name.to_string(), lost);
+            }
+        }
+        let (topics, homes) = (catalog.topic_count(), catalog.layout().formed_groups);
+        let emptied_homes = new.iter().copied().filter(|group| group.0 < homes).collect();
+        let (groups, has_records) = (Vec::new(), false);
+        Alone { groups, gone, topics, emptied, emptied_in_part, homes, emptied_homes, has_records }
+    }
+
+    /// The topics in `emptied`, as a list for people.
+    pub fn emptied_in_words(&self) -> String {
+        let topics = self.emptied.iter().map(|topic| match self.emptied_in_part.get(topic) {
+            None => topic.clone(),
+            Some(numbers) => {
+                let plural = if numbers.len() == 1 { "" } else { "s" };
+                let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
+                format!("{topic} (partition{plural} {})", numbers.join(", "))
+            }
+        });
+        topics.collect::<Vec<_>>().join(", ")
+    }
+
+    /// Whether only other nodes had the consumer group or the transactional id with this name.
+    pub fn lacks_home_of(&self, id: &str) -> bool {
+        self.emptied_homes.contains(&home_of_consumer_group(id, self.homes))
+    }
+}
+
+/// Applies all entries of a journal, and makes `node` the group's only member. `commands` gets
+/// those that the catalog doesn't include yet.
+fn settle(
+    node: NodeId,
+    replayed: Replayed,
+    commands: &mut Vec<Command>,
+    ends: &mut KnownEnds,
+) -> Result<Checkpoint, Undecodable> {
     let Replayed {
         applied,
         catalog,
@@ -176,7 +219,7 @@ fn settle(node: NodeId, replayed: Replayed) -> Result<Settled, Undecodable> {
     } = replayed;
     let mut checkpoint =
         Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog };
-    let mut commands = Vec::new();
+    ends.note_store(&checkpoint.transactions);
     for entry in entries {
         let Checkpoint { applied, partitions, consumer_groups, transactions, members, .. } =
             &mut checkpoint;
@@ -203,6 +246,9 @@ fn settle(node: NodeId, replayed: Replayed) -> Result<Settled, Undecodable> {
                         .map_err(undecodable)?;
                 }
                 ControlItem::Transactions(batch) => {
+                    for record in transactions::Record::decode_all(&batch.records).flatten() {
+                        ends.note_record(&record, transactions);
+                    }
                     apply_records(&batch.records, transactions, consumer_groups)
                         .map_err(undecodable)?;
                 }
@@ -214,7 +260,7 @@ fn settle(node: NodeId, replayed: Replayed) -> Result<Settled, Undecodable> {
     }
     let version = checkpoint.members.version + 1;
     checkpoint.members = Members { version, ..Members::formed(vec![node]) };
-    Ok(Settled { checkpoint, commands })
+    Ok(checkpoint)
 }
 
 /// Applies the remaining commands to the catalog, and removes all other nodes. Returns these nodes.
@@ -230,23 +276,16 @@ fn leave_alone(
     }
     let nodes = catalog.layout().nodes.keys();
     let gone: Vec<NodeId> = nodes.copied().filter(|other| *other != node).collect();
-    let layout = next_layout(catalog.layout())?;
-    let more = [
-        Command::SetLayout { layout: Box::new(layout) },
-        // The ids that were allocated last may be known to the other nodes only.
-        Command::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_MAX },
-    ];
-    for command in more {
-        catalog.apply(&command).map_err(|error| error.to_string())?;
-    }
+    let layout = Box::new(next_layout(catalog.layout())?);
+    catalog.apply(&Command::SetLayout { layout }).map_err(|error| error.to_string())?;
     Ok(gone)
 }
 
 /// Moves committed offsets back that lie past the ends of their partitions. The journals of two
 /// groups can end at different moments, so one may have the offset of a record that the other one
 /// lacks. The consumer has read all records there are, and continues with the next new one.
-fn hold_offsets(settled: &mut BTreeMap<GroupId, Settled>, catalog: &Catalog) {
-    let partitions = settled.values().flat_map(|group| group.checkpoint.partitions.iter());
+fn hold_offsets(settled: &mut BTreeMap<GroupId, Checkpoint>, catalog: &Catalog) {
+    let partitions = settled.values().flat_map(|group| group.partitions.iter());
     let ends: BTreeMap<PartitionKey, Offset> =
         partitions.map(|partition| (partition.key, partition.log_end())).collect();
     let end_of = |key: PartitionKey| {
@@ -254,7 +293,7 @@ fn hold_offsets(settled: &mut BTreeMap<GroupId, Settled>, catalog: &Catalog) {
         catalog.partition(key).map(|_| ends.get(&key).copied().unwrap_or(Offset(0)))
     };
     for group in settled.values_mut() {
-        let store = &mut group.checkpoint.consumer_groups;
+        let store = &mut group.consumer_groups;
         // A commit drops the offsets that were staged before it, so all are staged again.
         let records = [offsets_past(store, end_of), staged_within(store, end_of)];
         records.into_iter().flatten().for_each(|record| store.apply(record));
@@ -296,7 +335,7 @@ fn staged_within(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>)
 }
 
 /// Removes partitions that aren't in the catalog. Their topics were deleted, or only the other
-/// nodes knew them. Another topic may get their keys.
+/// nodes knew them.
 fn forget_unknown(checkpoint: &mut Checkpoint, catalog: &Catalog) {
     let keys = checkpoint.partitions.iter().map(|partition| partition.key);
     let unknown: Vec<PartitionKey> = keys.filter(|key| catalog.partition(*key).is_none()).collect();
@@ -304,9 +343,9 @@ fn forget_unknown(checkpoint: &mut Checkpoint, catalog: &Catalog) {
 }
 
 /// The latest term in any group that this node knows of.
-fn last_term(files: &[GroupFiles], settled: &BTreeMap<GroupId, Settled>) -> Term {
+fn last_term(files: &[GroupFiles], settled: &BTreeMap<GroupId, Checkpoint>) -> Term {
     let votes = files.iter().filter_map(|files| VoteFile::decode(&files.vote).ok());
-    let entries = settled.values().map(|settled| settled.checkpoint.applied.term);
+    let entries = settled.values().map(|settled| settled.applied.term);
     votes.map(|file| file.vote.term).chain(entries).max().unwrap_or_default()
 }
 

@@ -21,6 +21,9 @@ use super::disk::Disk;
 use super::disks::Disks;
 use super::{BLOCK, Cluster, Node};
 
+/// The files of one group, as they were at some moment.
+pub struct GroupCopy(GroupId, Disk);
+
 /// Another node that gets the questions. If it doesn't run, it waits to be repaired itself.
 struct Asked<'a> {
     cluster: &'a mut Cluster,
@@ -140,8 +143,31 @@ impl Cluster {
         self.nodes[node].disk = copy;
     }
 
+    /// A copy of one group on a node's disk.
+    #[allow(dead_code, reason = "only the tests of transactions mix moments")]
+    pub fn copy_group(&mut self, node: usize, group: GroupId) -> GroupCopy {
+        GroupCopy(group, self.nodes[node].disk_of(group).clone())
+    }
+
+    /// Replaces one group of a stopped node by a copy.
+    #[allow(dead_code, reason = "only the tests of transactions mix moments")]
+    pub fn put_group_back(&mut self, node: usize, GroupCopy(group, copy): GroupCopy) {
+        assert!(!self.runs(node), "it was killed");
+        *self.nodes[node].disk_of(group) = copy;
+    }
+
     /// Turns a stopped node into a cluster of its own.
     pub fn leave_alone(&mut self, node: usize) -> Result<Alone, String> {
+        self.begin_anew(node, false)
+    }
+
+    /// Does to a stopped node what a backup does to its copy.
+    #[allow(dead_code, reason = "only the tests of transactions mix moments")]
+    pub fn restore_copy(&mut self, node: usize) -> Result<Alone, String> {
+        self.begin_anew(node, true)
+    }
+
+    fn begin_anew(&mut self, node: usize, is_copy: bool) -> Result<Alone, String> {
         let this = &mut self.nodes[node];
         let (config, files) = (this.config.clone(), this.files());
         let last = LastNode {
@@ -151,7 +177,10 @@ impl Cluster {
             formed_level: config.formed_level,
             segment_bytes: config.segment_bytes,
         };
-        let alone = last.alone(&files, &mut Disks(this))?;
+        let alone = match is_copy {
+            true => last.copied(&files, &mut Disks(this), config.directory)?,
+            false => last.alone(&files, &mut Disks(this))?,
+        };
         for GroupAlone { group, vote, checkpoint, is_new } in &alone.groups {
             let disk = this.disk_of(*group);
             if *is_new {

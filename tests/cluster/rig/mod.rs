@@ -9,7 +9,7 @@ pub mod clients;
 mod disk;
 mod disks;
 mod journals;
-mod mending;
+pub mod mending;
 mod network;
 mod nodes;
 #[path = "../../common/request_frame.rs"]

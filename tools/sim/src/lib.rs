@@ -13,7 +13,7 @@
 //! - `dense` has the files of settled records, the jobs on them, and their faults.
 //! - `access` has the settings of runs with security.
 //! - `clients`, `replies` and `group_replies` are the load.
-//! - `transactions` is the load of runs with transactions.
+//! - `transactions` is the load of runs with transactions. `restore` backs these up.
 //! - `checkers` has the rules that must always hold.
 //! - `lie` plants bugs, to test the checkers. `provoke` makes them show soon.
 
@@ -37,6 +37,7 @@ mod provoke;
 pub mod random;
 mod releases;
 pub mod replies;
+pub mod restore;
 pub mod rot;
 pub mod segment;
 pub mod storage;

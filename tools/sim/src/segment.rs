@@ -8,7 +8,7 @@ use hutong::limits::ENTRY_ALIGN_BYTES;
 use hutong::model::position::Position;
 
 /// A segment file. Blocks that were never written are zeros.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Segment {
     blocks: Vec<Option<(MemoryPage, u32)>>,
     /// How many of its first bytes have space on disk.

@@ -27,6 +27,7 @@ use crate::node::{holds, node_ids};
 use crate::plan::{MS, Plan, SECOND};
 use crate::random::Random;
 use crate::releases::Releases;
+use crate::restore::Backup;
 use crate::topics::Topics;
 use crate::trace::Trace;
 use crate::{Options, Report};
@@ -83,6 +84,7 @@ pub struct World {
     pub operations: Operations,
     /// The releases of the nodes, and the cluster's level.
     pub releases: Releases,
+    pub backup: Option<Backup>,
 }
 
 impl World {
@@ -130,6 +132,7 @@ impl World {
             configured: false,
             operations: Operations::default(),
             releases: Releases::new(options.seed, &plan),
+            backup: Backup::plan(options, &plan),
             plan,
         };
         let nodes = node_ids(&world.plan);
@@ -261,7 +264,9 @@ impl World {
             self.now = at;
             let seconds = at as f64 / 1e9;
             self.event(event).map_err(|why| format!("at {seconds:.6} s: {why}"))?;
+            self.back_up();
         }
+        self.restore().map_err(|why| format!("after a restore: {why}"))?;
         self.report.trace_hash = self.trace.hash();
         self.report.simulated = self.now;
         self.report.acknowledged = self.checks.durability.acknowledged;

@@ -54,7 +54,7 @@ pub struct Disk {
     last_reported: Option<Journal>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Files {
     segments: BTreeMap<u64, Segment>,
     /// Removed segments with their former numbers.
@@ -185,6 +185,19 @@ impl Disk {
     /// Adds groups without any data.
     pub fn begin_with(&mut self, groups: &[GroupId]) {
         self.groups.extend(groups.iter().map(|group| (group.0, Files::default())));
+    }
+
+    /// Adds the files that a group has on another disk now.
+    pub fn copy_group(&mut self, from: &Disk, group: GroupId) {
+        self.groups.insert(group.0, from.groups[&group.0].clone());
+        let dense = from.dense.files.iter().filter(|((of, _), _)| *of == group);
+        self.dense.files.extend(dense.map(|(name, bytes)| (*name, bytes.clone())));
+    }
+
+    /// Replaces a group's vote and checkpoint while no process runs. The group may be new.
+    pub fn replace(&mut self, group: GroupId, vote: Vec<u8>, checkpoint: Vec<u8>) {
+        let files = self.groups.entry(group.0).or_default();
+        (files.vote, files.checkpoint) = (vote, Some(checkpoint));
     }
 
     /// Whether any group has no segment at all.

@@ -28,10 +28,13 @@ pub struct Counts {
     pub filtered: u64,
     /// Records of transactions and markers that a new dense file has left out.
     pub compacted: u64,
+    /// Backups that were restored, and the records in them that the run has aborted.
+    pub restores: u64,
+    pub restored_aborts: u64,
 }
 
 impl Counts {
-    fn fields(&mut self) -> [(&mut u64, &'static str); 12] {
+    fn fields(&mut self) -> [(&mut u64, &'static str); 14] {
         [
             (&mut self.committed, "transactions committed"),
             (&mut self.aborted, "aborted"),
@@ -45,6 +48,8 @@ impl Counts {
             (&mut self.unstable, "found unstable"),
             (&mut self.filtered, "aborted records filtered"),
             (&mut self.compacted, "records of transactions compacted"),
+            (&mut self.restores, "backups restored"),
+            (&mut self.restored_aborts, "aborted records in them"),
         ]
     }
 

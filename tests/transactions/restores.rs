@@ -1,0 +1,188 @@
+//! Tests a node whose journals end at different moments, after a backup or as the last node.
+
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch;
+use hutong::model::ids::NodeId;
+use hutong::model::release::Level;
+use hutong::shard::peers::visit::Change;
+use kafka_protocol::messages::InitProducerIdRequest;
+
+use crate::layouts::{ALL, FAR, Layout, NEAR, Partition, THIRD, in_each};
+use crate::producer::{Producer, Protocol, produced};
+use crate::reader::{ABORT, COMMIT, NOTHING};
+use crate::rig::Cluster;
+use crate::rig::clients::produce_request;
+use crate::rig::mending::GroupCopy;
+
+/// The first is backed up, and node 0 is the last node of the second.
+const BOTH_WAYS: [Layout; 2] = [Layout::OneShard, Layout::Nodes];
+
+impl Cluster {
+    /// Copies what node 0 has of a partition's group.
+    fn copy_beside(&mut self, partition: Partition) -> GroupCopy {
+        self.run_ms(20);
+        self.copy_group(0, self.group_of(partition))
+    }
+
+    /// Goes on with node 0 alone, of which these groups are older than the others.
+    fn restore(&mut self, older: impl IntoIterator<Item = GroupCopy>) {
+        self.run_ms(20);
+        (0..self.node_count()).for_each(|node| self.kill(node));
+        older.into_iter().for_each(|copy| self.put_group_back(0, copy));
+        let alone = if self.node_count() == 1 { self.restore_copy(0) } else { self.leave_alone(0) };
+        alone.expect("it has the catalog");
+        self.restart(0);
+        self.elect();
+    }
+
+    /// The committed offset of a consumer group, and whether another one is staged.
+    fn offset_of(&self, group: &str, (topic, number): Partition) -> (Option<i64>, bool) {
+        let (catalog, groups) = (self.catalog(), self.shard(0).expect("it runs").groups());
+        let key = catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].key;
+        let store = &groups.get(catalog.home_of_consumer_group(group)).unwrap().consumer_groups;
+        let offset = store.group(group).and_then(|group| group.offsets.get(&key));
+        (offset.map(|it| it.offset), store.staged_bytes() > 0)
+    }
+}
+
+#[test]
+fn a_home_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
+    for (layout, level) in
+        BOTH_WAYS.into_iter().flat_map(|it| [(it, Level(2)), (it, Level::NEWEST)])
+    {
+        let cluster =
+            &mut layout.start_with(|it| (it.formed_level, it.marked_level) = (level, level));
+        let mut old = Producer::start(cluster, Protocol::V2);
+        let home = cluster.copy_beside(NEAR);
+        for _ in 0..3 {
+            old.send(cluster, FAR, "old");
+            old.commit(cluster);
+        }
+        cluster.restore([home]);
+        let mut new = Producer::start(cluster, Protocol::V2);
+        for _ in 0..3 {
+            new.send(cluster, FAR, "new");
+            new.commit(cluster);
+        }
+        assert_eq!(cluster.committed(FAR), ["old", "old", "old", "new", "new", "new"]);
+        assert_eq!(cluster.catalog().level(), level);
+    }
+}
+
+#[test]
+fn a_new_commit_does_not_commit_what_an_earlier_producer_has_aborted() {
+    in_each(&BOTH_WAYS, |cluster, mut old| {
+        let (home, readers) = (cluster.copy_beside(NEAR), cluster.id_beside(FAR, "readers"));
+        old.send(cluster, FAR, "aborted");
+        assert_eq!(old.try_stage(cluster, &old.offset_request(&readers, FAR, 1)), Ok(()));
+        let member = cluster.copy_beside(FAR);
+        old.abort(cluster);
+        cluster.restore([home, member]);
+        let mut new = Producer::start(cluster, Protocol::V1);
+        new.try_add(cluster, &[FAR]).expect("it is added");
+        new.send(cluster, NEAR, "new");
+        new.commit(cluster);
+        assert_eq!(cluster.written(FAR), ["aborted", ABORT]);
+        assert_eq!(cluster.offset_of(&readers, FAR), (None, false));
+    });
+}
+
+#[test]
+fn an_open_transaction_is_aborted_at_once_and_its_producer_is_fenced() {
+    in_each(&BOTH_WAYS, |cluster, mut old| {
+        assert_eq!(ALL.map(|to| old.send(cluster, to, "a")), [0; 3]);
+        let member = cluster.copy_beside(FAR);
+        old.send(cluster, FAR, "only the lost journal has this");
+        cluster.restore([member]);
+        assert_eq!(ALL.map(|of| cluster.written(of)), [["a", ABORT]; 3]);
+        let unknown = ErrorCode::INVALID_PRODUCER_ID_MAPPING;
+        assert_eq!(old.try_end(cluster, true), Err(unknown));
+        assert_eq!(old.try_send(cluster, FAR, "b"), Err(unknown));
+        assert_eq!(old.try_init(cluster), Err(ErrorCode::PRODUCER_FENCED));
+    });
+}
+
+#[test]
+fn a_commit_that_any_journal_knows_of_is_completed() {
+    for behind in [[NEAR, FAR], [FAR, THIRD]] {
+        in_each(&BOTH_WAYS, |cluster, mut producer| {
+            let readers = cluster.id_beside(FAR, "readers");
+            assert_eq!(ALL.map(|to| producer.send(cluster, to, "a")), [0; 3]);
+            let offset = producer.offset_request(&readers, FAR, 1);
+            assert_eq!(producer.try_stage(cluster, &offset), Ok(()));
+            let older = behind.map(|partition| cluster.copy_beside(partition));
+            producer.commit(cluster);
+            // The state of the id has no trace of the commit after this.
+            Producer::start(cluster, producer.protocol);
+            cluster.restore(older);
+            assert_eq!(ALL.map(|of| cluster.written(of)), [["a", COMMIT]; 3]);
+            assert_eq!(cluster.offset_of(&readers, FAR), (Some(1), false));
+        });
+    }
+}
+
+#[test]
+fn an_id_that_its_home_does_not_know_yet_starts_after_its_transaction_has_ended() {
+    for layout in BOTH_WAYS {
+        let cluster = &mut layout.start();
+        let home = cluster.copy_beside(NEAR);
+        Producer::start(cluster, Protocol::V2).send(cluster, FAR, "orphan");
+        cluster.restore([home]);
+        Producer::start(cluster, Protocol::V2);
+        assert_eq!(cluster.written(FAR), ["orphan", ABORT]);
+    }
+}
+
+#[test]
+fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice() {
+    for layout in BOTH_WAYS {
+        let cluster = &mut layout.start();
+        let (catalog, readers) = (cluster.copy_beside(THIRD), cluster.id_beside(FAR, "readers"));
+        // No catalog has given out the second one.
+        for id in [7_000_000, i64::MAX] {
+            let producer = record_batch::Producer { id, epoch: 0, base_sequence: 0 };
+            let (node, mut request) =
+                (cluster.leader_of(FAR), produce_request(producer, b"a", "t", -1));
+            request.topic_data[0].partition_data[0].index = FAR.1;
+            produced(&cluster.call(node, 11, &request)).expect("it is taken");
+        }
+        cluster.create_topic_at(0, "lost", 1);
+        cluster.run_ms(20);
+        let mut producer = Producer::start(cluster, Protocol::V2);
+        let offset = producer.offset_request(&readers, ("lost", 0), 5);
+        assert_eq!(producer.try_stage(cluster, &offset), Ok(()));
+        producer.commit(cluster);
+        cluster.restore([catalog]);
+        let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
+        let id = cluster.call(0, 4, &idempotent).producer_id.0;
+        assert!((7_000_001..9_000_000).contains(&id), "{id}");
+        cluster.create_topic_at(0, "new", 1);
+        assert_eq!(cluster.offset_of(&readers, ("new", 0)), (None, false));
+    }
+}
+
+#[test]
+fn the_fence_lasts_through_a_restart_a_second_restore_and_a_move_to_a_new_node() {
+    let cluster = &mut Layout::OneShard.start();
+    let mut old = Producer::start(cluster, Protocol::V1);
+    old.send(cluster, FAR, "a");
+    let member = cluster.copy_beside(FAR);
+    old.commit(cluster);
+    cluster.kill(0);
+    cluster.put_group_back(0, member);
+    // A backup does this, and so does the first start on it.
+    for _ in 0..2 {
+        cluster.restore_copy(0).expect("it has the catalog");
+    }
+    cluster.restart(0);
+    cluster.elect();
+    cluster.restart_all();
+    assert_eq!(cluster.written(FAR), ["a", COMMIT]);
+    let add = Change::Add { node: NodeId(1), host: "1".into(), port: 9092 };
+    assert_eq!(cluster.change(0, add), Ok(()));
+    cluster.join(1);
+    cluster.until(30_000, |cluster| cluster.groups_of(1) == 3);
+    cluster.assert_replicas_agree();
+    assert!(old.try_send(cluster, NEAR, "late").is_err());
+    assert_eq!(cluster.written(NEAR), NOTHING);
+}

@@ -1,0 +1,145 @@
+//! The node that is started on a backup. It has one shard, one client, and a disk without faults.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use hutong::journal::page::{MemoryPage, Page};
+use hutong::model::ids::{ConnectionId, ListenerId, ShardId};
+use hutong::model::release::Level;
+use hutong::model::time::{Now, Wallclock};
+use hutong::shard::Shard;
+use hutong::shard::input::Input;
+use hutong::shard::output::{Output, Part};
+use hutong::shard::start::last_node::LastNode;
+use kafka_protocol::protocol::Request;
+
+use crate::disk::Disk;
+use crate::node::config;
+use crate::plan::Plan;
+use crate::wire;
+
+const CLIENT: ConnectionId = ConnectionId(1);
+/// The time between two turns.
+const TURN_MS: u32 = 5;
+/// Longer than a node holds any request.
+const PATIENCE_MS: u32 = 15_000;
+
+/// A restored node that runs.
+pub struct Restored {
+    pub shard: Shard<MemoryPage>,
+    pub now: Now,
+    disk: Disk,
+    inputs: VecDeque<Input<MemoryPage>>,
+    is_ready: bool,
+    response: Vec<u8>,
+}
+
+impl Restored {
+    /// Does to the copied files what `hutong backup` does, and starts a node on them.
+    ///
+    /// # Errors
+    /// If it doesn't start.
+    pub fn start(
+        plan: &Plan,
+        (node, formed_level): (usize, Level),
+        mut disk: Disk,
+        now: Now,
+    ) -> Result<Restored, String> {
+        let mut config = config(plan, node, 1, ShardId(0), 1);
+        config.nodes.retain(|address| address.node == config.node);
+        (config.formed_level, config.scrub_bytes_per_second) = (formed_level, 0);
+        config.journal_bytes = u64::MAX;
+        let (node, formed, segment_bytes) = (config.node, &config.formed, plan.segment_bytes);
+        let last = LastNode { node, formed, groups: plan.groups, formed_level, segment_bytes };
+        let files_of = |disk: &Disk| disk.groups_here().map(|it| disk.group_files(it)).collect();
+        let files: Vec<_> = files_of(&disk);
+        for group in last.copied(&files, &mut disk, config.directory)?.groups {
+            disk.replace(group.group, group.vote, group.checkpoint);
+        }
+        let shard = Shard::open(config, files_of(&disk), &mut disk, now)?;
+        let (inputs, response) = (VecDeque::new(), Vec::new());
+        let mut copy = Restored { shard, now, disk, inputs, is_ready: false, response };
+        copy.until("the start", |copy| copy.is_ready)?;
+        let (host, listener) = ("client".into(), ListenerId::default());
+        copy.inputs.push_back(Input::ConnectionOpened { connection: CLIENT, host, listener });
+        Ok(copy)
+    }
+
+    /// Sends a request, and waits for its answer.
+    ///
+    /// # Errors
+    /// If none comes.
+    pub fn ask<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, String> {
+        let frames = wire::request(R::KEY, version, 1, request);
+        self.inputs.push_back(Input::Frames { connection: CLIENT, frames });
+        self.until("an answer", |copy| !copy.response.is_empty())?;
+        wire::response(version, &Bytes::from(std::mem::take(&mut self.response)).slice(4..))
+    }
+
+    /// Lets time pass until something is so.
+    ///
+    /// # Errors
+    /// If that takes too long.
+    pub fn until(&mut self, what: &str, is_so: impl Fn(&Restored) -> bool) -> Result<(), String> {
+        for _ in 0..PATIENCE_MS / TURN_MS {
+            self.turn()?;
+            if is_so(self) {
+                return Ok(());
+            }
+        }
+        Err(format!("{what} doesn't come"))
+    }
+
+    fn turn(&mut self) -> Result<(), String> {
+        let wallclock = Wallclock(self.now.wallclock.0 + i64::from(TURN_MS));
+        self.now = Now { time: self.now.time.after_ms(TURN_MS), wallclock };
+        for input in self.inputs.drain(..) {
+            self.shard.handle(self.now, input);
+        }
+        self.shard.advance(self.now);
+        while let Some(output) = self.shard.poll_output() {
+            if let Some(operation) = self.begin(output)? {
+                self.inputs.extend(self.disk.complete(operation, false).map(|done| done.input));
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out an output. Returns the operation of the disk, if it needs one.
+    fn begin(&mut self, output: Output<MemoryPage>) -> Result<Option<u64>, String> {
+        let (disk, whole) = (&mut self.disk, 0..self.shard.config().segment_bytes);
+        Ok(Some(match output {
+            Output::WriteJournal { group, write, segment, at, page } => {
+                disk.write_journal(group, write, segment, at, page)?
+            }
+            Output::ReadJournal { group, read, segment, at, bytes } => {
+                disk.read_journal(group, read, segment, at, bytes)?
+            }
+            Output::WriteVote { group, at, page } => disk.write_vote(group, at, page)?,
+            Output::CreateSegment { group, segment, header } => {
+                disk.create_segment(group, segment, whole, header)?
+            }
+            Output::GrowSegment { group, segment, bytes, header } => {
+                disk.create_segment(group, segment, bytes, header)?
+            }
+            Output::RemoveSegment { group, segment } => disk.remove_segment(group, segment),
+            Output::WriteCheckpoint { group, position, bytes } => {
+                disk.write_checkpoint(group, position, bytes)?
+            }
+            Output::Fatal { reason } => return Err(reason),
+            Output::Ready => {
+                self.is_ready = true;
+                return Ok(None);
+            }
+            Output::Respond { parts, .. } => {
+                self.response.extend(parts.iter().flat_map(|part| match part {
+                    Part::Bytes(bytes) => &bytes[..],
+                    Part::Page { page, start, end } => &page.bytes()[*start..*end],
+                }));
+                return Ok(None);
+            }
+            // Jobs on dense files may take any time, and nothing here waits for them.
+            _ => return Ok(None),
+        }))
+    }
+}

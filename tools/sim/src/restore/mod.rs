@@ -1,0 +1,78 @@
+//! A backup during a run with transactions, and its restore after the run.
+//!
+//! Each group of one node is copied at another moment and in any order, so that a home may be ahead
+//! of its participants or behind them. `copy` runs the restored node, and `checks` has its rules.
+
+mod checks;
+mod copy;
+
+use hutong::model::ids::GroupId;
+use hutong::model::time::Now;
+
+use crate::Options;
+use crate::disk::Disk;
+use crate::lie::Lie;
+use crate::node::holds;
+use crate::plan::{MS, Plan, SECOND};
+use crate::random::Random;
+use crate::world::World;
+
+/// A backup that is planned, under way or complete.
+pub struct Backup {
+    /// Its own numbers, so that a run is the same with a backup and without.
+    random: Random,
+    node: usize,
+    /// The groups that are still to be copied, the next one last.
+    left: Vec<GroupId>,
+    next_at: u64,
+    /// The mean time between the copies of two groups.
+    pause: u64,
+    disk: Disk,
+    /// The node's clocks when the last group was copied.
+    ended: Option<Now>,
+}
+
+impl Backup {
+    /// Plans a backup, unless the copied node may leave its cluster, clients must log in, or a bug
+    /// is planted.
+    pub fn plan(options: &Options, plan: &Plan) -> Option<Backup> {
+        if plan.transactions.is_none()
+            || plan.has_changes()
+            || plan.secured
+            || options.lie != Lie::Honest
+        {
+            return None;
+        }
+        let mut random = Random::new(options.seed ^ 0x6261_636b_7570);
+        let node = random.below(plan.nodes as u64) as usize;
+        let groups = (0..plan.groups).map(GroupId);
+        let mut left: Vec<GroupId> = groups.filter(|group| holds(plan, node, *group)).collect();
+        left.sort_by_cached_key(|_| random.next());
+        let next_at = random.between(plan.faults_for / 4, plan.faults_for * 3 / 4);
+        let pause = random.pick(&[20 * MS, 300 * MS, SECOND]);
+        let disk = Disk::new(plan.segment_bytes, std::iter::empty(), Lie::Honest);
+        Some(Backup { random, node, left, next_at, pause, disk, ended: None })
+    }
+}
+
+impl World {
+    /// Copies the next group if its time has come. As in a real backup, only committed entries are
+    /// copied, and no damaged ones.
+    pub(crate) fn back_up(&mut self) {
+        let Some(backup) = self.backup.as_mut().filter(|it| it.next_at <= self.now) else { return };
+        let host = &self.hosts[backup.node];
+        let Some((process, &id)) = host.node.as_ref().zip(backup.left.last()) else { return };
+        let shard = &process.shards[usize::from(process.shard_of(id))].shard;
+        let is_committed = shard.groups().get(id).is_some_and(|group| {
+            !group.is_filling()
+                && group.last_entry().index == group.applied().index
+                && group.journal.is_at_rest()
+        });
+        if is_committed && !host.is_damaged() && !host.disk.is_given_up(id) {
+            backup.disk.copy_group(&host.disk, id);
+            backup.left.pop();
+            backup.next_at = self.now + backup.random.around(backup.pause);
+            backup.ended = backup.left.is_empty().then(|| host.clocks(self.now));
+        }
+    }
+}
