@@ -1,16 +1,22 @@
 //! `hutong backup`: copies the data of a running node.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use clap::Args;
+use kafka_protocol::messages::ListTransactionsRequest;
 
 use super::UsageError;
 use super::client::Endpoint;
+use super::cluster::Cluster;
 use super::cluster_cmd::look::look;
+use super::group::list::{ListArgs, groups_of_all};
 use super::login::{Login, LoginArgs};
-use super::output::{human_bytes, plural, print};
+use super::output::{human_bytes, plural, print, printable};
+use super::transaction::ids;
 use crate::config::ByteSize;
 use crate::model::ids::GroupId;
 use crate::model::position::{LogIndex, Term};
@@ -25,7 +31,8 @@ const TOLD_EVERY: Duration = Duration::from_secs(5);
     long_about = "Copy the data directory of a node while it runs.\n\n\
                   The copy has everything that was acknowledged before the command began: \
                   records with their offsets, topics with their settings, consumer groups with \
-                  their committed offsets.\n\n\
+                  their committed offsets. If other nodes alone have a part of that, the command \
+                  names it. If they have all records, it fails.\n\n\
                   The copy is a data directory. 'hutong serve --data-dir COPY' starts a cluster \
                   with one node on it, even if the copied node was one of several. Don't put it in \
                   the place of a node whose cluster still runs.\n\n\
@@ -64,7 +71,8 @@ pub struct BackupArgs {
 /// `hutong backup`.
 ///
 /// # Errors
-/// A sentence: why the copy failed. An incomplete copy is deleted.
+/// A sentence: why the copy failed, and it is deleted. Or the copy stays, but other nodes have all
+/// records.
 pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     if args.per_second == Some(ByteSize(0)) {
         return Err(UsageError("--per-second is 0: nothing would ever be copied".into()).into());
@@ -86,7 +94,45 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     };
     let per_second = args.per_second.map(|size| size.0);
     let copied = backup.carry_out(per_second, &mut committed, &mut progress)?;
-    print(&said(args, &copied))
+    print(&said(args, &copied))?;
+    if !copied.alone.emptied_homes.is_empty() {
+        print(&lacking_ids(args, &login, &copied))?;
+    }
+    ensure!(
+        copied.alone.has_records || copied.missing.is_empty(),
+        "{} has no record at all, only the catalog and what this node knows of consumer groups: \
+         copy the nodes that have the partitions ('hutong topic describe' names them)",
+        args.to.display()
+    );
+    Ok(())
+}
+
+/// Names the consumer groups and transactional ids that only other nodes have. The copy knows
+/// nothing of them, so the cluster is asked.
+fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
+    let mut text = format!(
+        "not all is in it: other nodes alone have {} of the {} journals that store consumer groups \
+         and transactional ids, so copy these nodes as well\n",
+        copied.alone.emptied_homes.len(),
+        copied.alone.homes
+    );
+    let connect = || Cluster::connect_as(&args.bootstrap, Duration::from_secs(args.timeout), login);
+    let groups = connect().and_then(|mut it| groups_of_all(&mut it, &ListArgs::default()));
+    let groups = groups.map(|all| all.iter().map(|(_, it)| it.group_id.to_string()).collect());
+    let ids = connect().and_then(|mut it| ids::list(&mut it, &ListTransactionsRequest::default()));
+    let ids = ids.map(|all| all.into_keys().collect::<BTreeSet<String>>());
+    for (what, names) in [("consumer groups", groups), ("transactional ids", ids)] {
+        let lacking = names.map(|names| {
+            let lacking = names.iter().filter(|name| copied.alone.lacks_home_of(name));
+            lacking.map(|name| printable(name)).collect::<Vec<_>>().join(", ")
+        });
+        match lacking {
+            Ok(names) if names.is_empty() => {}
+            Ok(names) => text.push_str(&format!("  it lacks these {what}: {names}\n")),
+            Err(why) => text.push_str(&format!("  it may lack {what}; none is named: {why:#}\n")),
+        }
+    }
+    text
 }
 
 /// Asks the leaders for the last committed entry of each group.
@@ -136,7 +182,7 @@ fn said(args: &BackupArgs, copied: &Copied) -> String {
         text.push_str(&format!(
             "not all is in it: other nodes alone have partitions of these topics, so copy these \
              nodes as well: {}\n",
-            copied.missing.join(", ")
+            copied.alone.emptied_in_words()
         ));
     }
     text

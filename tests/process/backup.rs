@@ -15,6 +15,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientContext, Message};
 
 use crate::broker::{Broker, Scratch, wait_until};
+use crate::console::{self, run};
 use crate::full_disk::SmallDisk;
 use crate::nodes::Nodes;
 use crate::raw::{RawClient, one_record};
@@ -276,6 +277,71 @@ fn one_node_of_three_is_copied_and_the_copy_goes_on_alone_but_not_among_the_othe
     nodes.all[2].kill();
     nodes.all[1].restart();
     compare(&addresses[1], &before, &end);
+}
+
+#[test]
+fn a_copy_of_one_node_of_four_names_the_partitions_and_consumer_groups_that_it_lacks() {
+    let nodes = Nodes::start(4, &[]);
+    let at = &nodes.all[0].address();
+    RawClient::connect(at).create_topic(TOPIC, 8, &[]);
+    let groups: Vec<String> = (0..8).map(|number| format!("group-{number}")).collect();
+    let mut list = TopicPartitionList::new();
+    list.add_partition_offset(TOPIC, 0, Offset::Offset(0)).unwrap();
+    for group in &groups {
+        let consumer: BaseConsumer = config(at).set("group.id", group).create().unwrap();
+        wait_until("it commits", PATIENCE, || consumer.commit(&list, CommitMode::Sync).is_ok());
+    }
+    let lacks_one =
+        |node: &&Broker| (1..4).any(|it| !node.data_dir().join(format!("group-{it}")).exists());
+    let from = nodes.all.iter().find(lacks_one).expect("each group has three nodes").data_dir();
+    let (empty, copy) = (Scratch::new(), Scratch::new());
+    let why = refused(&from, &empty.path.join("data"), &["--bootstrap", at]);
+    assert!(why.contains("has no record at all") && empty.path.join("data").exists(), "{why}");
+
+    let lines = (0..8).map(|it| format!("{{\"partition\":{it},\"value\":\"{it}\"}}\n"));
+    console::produce(at, "kept --json --keep-partitions", lines.collect::<String>());
+    let told =
+        said(&backup(&from, &copy.path.join("data"), &["--bootstrap", at]).output().unwrap());
+    let node = told.split(' ').nth(1).unwrap();
+    let copy = Broker::start_in(copy, 1, &["--no-pin", "--node-id", node]);
+    let lacking = |all: Vec<String>, found: String| {
+        let lacking = all.into_iter().filter(|it| !found.split_whitespace().any(|word| word == it));
+        lacking.collect::<Vec<_>>().join(", ")
+    };
+    let numbers = (0..8).map(|number| number.to_string()).collect();
+    let partitions = lacking(numbers, console::consume(&copy.address(), TOPIC));
+    assert!(told.contains(&format!(": kept (partitions {partitions})\n")), "{told}");
+    let groups = lacking(groups, run(&copy.address(), "group list"));
+    assert!(told.ends_with(&format!("it lacks these consumer groups: {groups}\n")), "{told}");
+}
+
+#[test]
+fn the_manuals_recipe_brings_a_topic_back_byte_for_byte() {
+    let broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
+    let at = &broker.address();
+    run(at, "topic create orders --partitions 4");
+    let records = [
+        r#"{"partition":3,"key":"a","value":"two\nlines\r\n\tand a tab"}"#,
+        r#"{"partition":3,"key":"a","value":null}"#,
+        r#"{"partition":3,"key":"","value":""}"#,
+        r#"{"partition":0,"key_base64":"AP8JCg==","value_base64":"/wAKgA=="}"#,
+        r#"{"partition":1,"value":"v","headers":[{"key":"h"},{"key":"h","value":"2"}]}"#,
+    ];
+    console::produce(at, "orders --json --keep-partitions", records.join("\n"));
+    let read = || [0, 1, 2, 3].map(|it| console::consume(at, &format!("orders --json -p {it}")));
+    let (before, copy) = (read(), Scratch::new());
+    assert_eq!(before.concat().lines().count(), records.len());
+    said(&backup(&broker.data_dir(), &copy.path.join("data"), &[]).output().unwrap());
+    run(at, "topic delete orders");
+    let copy = Broker::start_in(copy, 1, &["--no-pin"]);
+
+    let (_, recipe) = include_str!("../../docs/backup.md").split_once("monday.log &\n").unwrap();
+    let recipe = recipe.split_once("```").unwrap().0.replace("localhost:9192", &copy.address());
+    let script = format!("set -e; hutong() {{ \"$0\" \"$@\"; }}\n{recipe}");
+    let mut shell = Command::new("bash");
+    shell.args(["-c", &script, env!("CARGO_BIN_EXE_hutong")]).env("HUTONG_BOOTSTRAP", at);
+    said(&shell.output().unwrap());
+    assert_eq!(read(), before);
 }
 
 #[test]

@@ -61,7 +61,15 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
     if !alone.emptied.is_empty() {
         print(&format!(
             "other nodes alone had partitions of these topics, which begin anew, empty: {}\n",
-            alone.emptied.join(", ")
+            alone.emptied_in_words()
+        ))?;
+    }
+    if !alone.emptied_homes.is_empty() {
+        print(&format!(
+            "other nodes alone had {} of the {} journals that store consumer groups and \
+             transactional ids: those that 'hutong group list' lacks have lost their offsets\n",
+            alone.emptied_homes.len(),
+            alone.homes
         ))?;
     }
     Ok(())

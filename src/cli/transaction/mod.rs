@@ -6,7 +6,7 @@
 
 mod abort;
 mod describe;
-mod ids;
+pub(super) mod ids;
 mod list;
 mod partitions;
 

@@ -86,6 +86,8 @@ pub struct Copied {
     pub topics: usize,
     /// Topics with partitions that the node has no replica of. Those are empty in the copy.
     pub missing: Vec<String>,
+    /// The state with which the copy starts. It tells what else is missing.
+    pub alone: Alone,
 }
 
 impl Backup {
@@ -156,7 +158,8 @@ impl Backup {
             dense_bytes: dense.clone().map(|(_, bytes)| bytes).sum(),
             dense_files: dense.count(),
             topics: alone.topics,
-            missing: alone.emptied,
+            missing: alone.emptied.clone(),
+            alone,
         })
     }
 
