@@ -40,6 +40,10 @@ pub enum ShardMessage {
     QuotasSpent { spent: Vec<(u64, Duration)> },
     /// The sender has had to do with transactions, for the first time.
     HasTransactions,
+    /// The sender has got a request for which this node must linger, for the first time.
+    MustLinger,
+    /// Another node stops in order, and needn't linger.
+    Leaves { id: NodeId },
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
     Transactions { group: GroupId, messages: Bytes },
 }
@@ -70,6 +74,8 @@ impl ShardMessage {
             | ShardMessage::Leads { .. }
             | ShardMessage::Resigned { .. }
             | ShardMessage::Node { .. }
+            | ShardMessage::MustLinger
+            | ShardMessage::Leaves { .. }
             | ShardMessage::HasTransactions => 0,
         };
         size_of::<ShardMessage>() + owned

@@ -44,6 +44,10 @@ pub struct Cluster {
     pub has_transactions: bool,
     /// Until when each lost node lingers.
     lingering: BTreeMap<NodeId, Time>,
+    /// Whether this node has coordinated offsets for a producer that may be librdkafka's.
+    pub must_linger: bool,
+    /// The nodes that stop in order and have no such producer, and until when that counts.
+    leaving: BTreeMap<NodeId, Time>,
 }
 
 /// A broker in a Metadata response.
@@ -70,6 +74,8 @@ impl Cluster {
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
             has_transactions: false,
             lingering: BTreeMap::new(),
+            must_linger: false,
+            leaving: BTreeMap::new(),
             resigned: BTreeSet::new(),
             reaches_majority: false,
         };
@@ -260,9 +266,15 @@ impl Cluster {
     /// looks for a new coordinator of a transaction's offsets if the old one has left the list of
     /// brokers before that.
     pub fn linger(&mut self, id: NodeId, now: Time) {
-        if self.has_transactions {
+        if self.has_transactions && self.leaving.get(&id).is_none_or(|until| *until <= now) {
             self.lingering.insert(id, now.after_ms(LINGER_MS));
         }
+    }
+
+    /// Notes that a node stops in order and needn't linger. Admin clients would wait for it.
+    pub fn leaves(&mut self, id: NodeId, now: Time) {
+        self.lingering.remove(&id);
+        self.leaving.insert(id, now.after_ms(LINGER_MS));
     }
 
     /// Like `brokers`, with those that still linger at this time.

@@ -37,6 +37,8 @@ pub enum PeerEvent {
     Where { group: GroupId, reply: ReplyTo },
     /// Another member of a group can't write to its disk now.
     Unfit { node: NodeId, group: GroupId, is_full: bool },
+    /// Another node stops in order, and needn't linger.
+    Leaves { node: NodeId },
     /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
     Stands { from: NodeId, group: GroupId, standing: Standing, unasked: bool },
     /// A leader offers this member a snapshot.
@@ -200,6 +202,7 @@ impl<P> Peers<P> {
             Request::Leads { group, term } => PeerEvent::Leads { node: from, group, term },
             Request::Members { group } => PeerEvent::AsksMembers { group, reply },
             Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
+            Request::Leaves => PeerEvent::Leaves { node: from },
             Request::Where { group } => PeerEvent::Where { group, reply },
             Request::Standing { group, standing } => {
                 PeerEvent::Stands { from, group, standing, unasked: true }

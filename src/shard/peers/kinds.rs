@@ -105,4 +105,5 @@ requests! {
     Records  = 22, since 8, from Nodes, answer Full;
     Cleaned  = 23, since 8, from Nodes, answer Full;
     Transact = 24, since 8, from Nodes, answer Empty;
+    Leaves   = 28, since 9, from Nodes, answer Empty;
 }

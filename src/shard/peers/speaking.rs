@@ -66,6 +66,13 @@ impl<P> Peers<P> {
         }
     }
 
+    /// Tells all connected nodes that this one stops, and needn't linger.
+    pub fn tell_leaves(&mut self) {
+        for place in self.up.keys().copied().collect::<Vec<Place>>() {
+            self.ask(place, Asked::Nothing, &Request::Leaves);
+        }
+    }
+
     /// Tells one shard of another node that this one leads a group.
     pub fn tell_leads_to(&mut self, place: Place, group: GroupId, term: Term) {
         let request = Request::Leads { group, term };

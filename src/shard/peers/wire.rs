@@ -98,6 +98,8 @@ pub enum Request<'a> {
         /// Whether the disk is full, or will be soon. Otherwise it hangs or is too slow.
         is_full: bool,
     },
+    /// The sender stops in order, and clients needn't be told of it once it is gone.
+    Leaves,
     /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for
     /// it.
     Mark {
@@ -161,6 +163,7 @@ impl Request<'_> {
             Request::Part { .. } => RequestKind::Part,
             Request::Standing { .. } => RequestKind::Standing,
             Request::Unfit { .. } => RequestKind::Unfit,
+            Request::Leaves => RequestKind::Leaves,
             Request::Mark { .. } => RequestKind::Mark,
             Request::Journal(question) => question.kind(),
             Request::Settled { question, .. } => question.kind(),
@@ -206,7 +209,7 @@ impl Request<'_> {
                 out.extend(*messages);
             }
             Request::Epoch { epoch } => out.extend(epoch.to_le_bytes()),
-            Request::Layout => {}
+            Request::Layout | Request::Leaves => {}
             Request::Refuse(refusal) => refusal.encode(out),
             Request::Offer { group, offer } => {
                 out.extend(group.0.to_le_bytes());
@@ -277,6 +280,7 @@ impl Request<'_> {
                 // Release 0.1.0 ends here, and ignores the byte that others send.
                 Request::Unfit { group, is_full: !matches!(reader.u8(), Ok(0)) }
             }
+            RequestKind::Leaves => Request::Leaves,
             RequestKind::Mark => Request::Mark { level: Level(reader.u16()?) },
             RequestKind::Entry => Request::Journal(JournalQuestion::Entry(reader.last_place()?)),
             RequestKind::Held => Request::Journal(JournalQuestion::Held(reader.last_place()?)),

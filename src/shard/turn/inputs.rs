@@ -96,6 +96,8 @@ impl<P: Page> Shard<P> {
             }
             ShardMessage::Quorum { request, told } => self.admin().on_quorum(request, &told),
             ShardMessage::HasTransactions => self.cluster.has_transactions = true,
+            ShardMessage::MustLinger => self.cluster.must_linger = true,
+            ShardMessage::Leaves { id } => self.cluster.leaves(id, now.time),
             ShardMessage::Transactions { group, messages } => {
                 self.transactions.on_shard_messages(group, messages);
             }

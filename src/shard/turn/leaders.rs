@@ -21,6 +21,8 @@ use crate::shard::{Shard, State};
 
 /// How long a node that stops waits until others have taken over its leaderships.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+/// How long a node that stops goes on at least, so that its messages leave before the process ends.
+const LAST_WORDS: Duration = Duration::from_millis(20);
 
 /// When the leaders are next checked, and until when a stopping node waits.
 #[derive(Clone, Copy, Debug)]
@@ -143,11 +145,14 @@ impl<P: Page> Shard<P> {
     }
 
     fn hand_over(&mut self, now: Time) {
+        if self.leadership.hand_over_until.is_none() && !self.cluster.must_linger {
+            self.peers.tell_leaves();
+        }
         let until = *self.leadership.hand_over_until.get_or_insert(now + HAND_OVER_MAX);
-        let mut leads = false;
+        let mut waits = now + (HAND_OVER_MAX - LAST_WORDS) < until;
         for group in self.groups.iter_mut() {
             if now < until && group.replica.is_leader() && !group.replica.is_alone() {
-                leads = true;
+                waits = true;
                 let others = group.replica.voters().to_vec();
                 let peers = &self.peers;
                 let is_up = |node: &NodeId| peers.is_up(*node);
@@ -161,7 +166,7 @@ impl<P: Page> Shard<P> {
                 }
             }
         }
-        if !leads {
+        if !waits {
             // From now on, this node accepts no more entries as a follower, so that everything in
             // progress can finish.
             self.groups.iter_mut().for_each(|group| group.following.close());

@@ -174,6 +174,7 @@ impl<P: Page> Shard<P> {
             PeerEvent::Transact { group, messages } => {
                 self.transactions.on_node_messages(group, messages)
             }
+            PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
             PeerEvent::Unfit { node, group, is_full } => {
                 if let Some(group) = self.groups.get_mut(group) {
                     group.fitness.heard_of(node, is_full, now.time);
@@ -249,6 +250,12 @@ impl<P: Page> Shard<P> {
         if replica.is_listening() && self.peers.has_heard_all() {
             replica.has_heard_all();
         }
+    }
+
+    fn on_node_leaves(&mut self, id: NodeId, now: Now) {
+        self.cluster.leaves(id, now.time);
+        let tell = |to| Output::SendShard { to, message: ShardMessage::Leaves { id } };
+        self.outputs.extend(self.cluster.other_shards().map(tell));
     }
 
     fn on_node_down(&mut self, id: NodeId, now: Now) {

@@ -11,7 +11,9 @@ use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::transactions::Parked;
+use crate::shard::clients::transactions::codes::protocol_of;
 use crate::shard::{Shard, State};
+use crate::transactions::Protocol;
 
 impl<P: Page> Shard<P> {
     /// Lets the leaders of transactions go on. Returns whether the journals have got new work.
@@ -69,6 +71,12 @@ impl<P: Page> Shard<P> {
         asked @ (ticket, header, _): (Ticket, RequestHeader, &Bytes),
         request: &TxnOffsetCommitRequest,
     ) {
+        if protocol_of(&header) == Protocol::V1
+            && !std::mem::replace(&mut self.cluster.must_linger, true)
+        {
+            let tell = |to| Output::SendShard { to, message: ShardMessage::MustLinger };
+            self.outputs.extend(self.cluster.other_shards().map(tell));
+        }
         let admitted = match self.coordination(now).may_stage(header.api_version, request) {
             Ok(group) => match self.transacting(now).enrol_offsets(asked, request, group) {
                 Some(number) => number.map(|number| (group, number)),
