@@ -310,6 +310,22 @@ impl Leader {
         }
     }
 
+    /// Whether an EndTxn of version 1 would end a transaction, and is the first request about it
+    /// over a connection that is older than this leader. It may have waited there while its client
+    /// went on at another leader.
+    pub fn doubts(&self, id: &str, producer: Producer, connection: ConnectionId) -> bool {
+        Some(connection) <= self.older_connections
+            && self.is_open(id, producer)
+            && self.ids[id].connection != Some(connection)
+    }
+
+    /// Notes that an id's client still uses a connection.
+    pub fn trust(&mut self, id: &str, connection: ConnectionId) {
+        if let Some(live) = self.ids.get_mut(id) {
+            live.connection = Some(connection);
+        }
+    }
+
     /// Handles EndTxn.
     pub fn end(
         &mut self,
@@ -318,14 +334,18 @@ impl Leader {
         (commit, protocol): (bool, Protocol),
         context: &mut Context<'_>,
     ) {
+        let may_be_late = protocol == Protocol::V1 && self.doubts(id, named, connection);
         let verdict = self.ids.get_mut(id).ok_or(Fault::UnknownProducer).and_then(|live| {
             let verdict = live.state.judge_end(named, commit, protocol)?;
-            let is_first =
-                protocol == Protocol::V1 && live.connection.replace(connection) != Some(connection);
-            // The request may have waited in this connection while its client went on at another
-            // leader. A client that still uses the connection asks again.
-            let may_be_late = is_first && Some(connection) <= self.older_connections;
-            if may_be_late && verdict == Verdict::New { Err(Fault::Unproven) } else { Ok(verdict) }
+            if protocol == Protocol::V1 {
+                live.connection = Some(connection);
+            } else if live.state.has_committed_in_epoch() && live.connection != Some(connection) {
+                // A tool has come too late. Only a producer that has just changed to version 2
+                // aborts nothing here, and it does that over its own connection.
+                return Err(Fault::WrongState);
+            }
+            // A client that still uses the connection asks again.
+            if may_be_late { Err(Fault::Unproven) } else { Ok(verdict) }
         });
         if verdict == Ok(Verdict::New) {
             self.decide(id, End::Asked { commit, protocol }, context);

@@ -116,6 +116,11 @@ impl IdState {
         }
     }
 
+    /// Whether the last thing that happened is a commit of version 1, which keeps the epoch.
+    pub(super) fn has_committed_in_epoch(&self) -> bool {
+        self.phase == Phase::Committed && self.former.is_none()
+    }
+
     /// The outcomes that a group hasn't confirmed.
     pub(super) fn owed_to(&self, group: GroupId) -> impl Iterator<Item = Outcome> {
         self.unconfirmed.iter().filter(move |(to, _)| *to == group).map(|(_, outcome)| *outcome)

@@ -26,6 +26,7 @@ mod rig;
 mod sequences;
 mod settings;
 mod settled;
+mod stops;
 mod storage;
 mod tables;
 mod time_outs;

@@ -73,6 +73,28 @@ fn marker_request(of: &Producer, to: Partition, commit: bool) -> WriteTxnMarkers
     WriteTxnMarkersRequest::default().with_markers(vec![marker])
 }
 
+#[test]
+fn an_abort_by_id_that_comes_after_the_commit_is_refused_and_fences_nobody() {
+    in_each(&[Layout::OneGroup], |cluster, mut producer| {
+        producer.send(cluster, FAR, "a");
+        let mut tool = Producer { protocol: Protocol::V2, ..producer.clone() };
+        producer.commit(cluster);
+        assert_eq!(tool.try_end(cluster, false), Err(ErrorCode::INVALID_TXN_STATE));
+        assert_eq!(cluster.state_of(&producer), "CompleteCommit");
+        producer.send(cluster, FAR, "b");
+        // A producer that changes to version 2 may abort before it has written anything.
+        let own = cluster.new_connection(0);
+        let first = if producer.protocol == Protocol::V1 { 3 } else { 5 };
+        let ended =
+            cluster.begin_call_on(0, own, first, &producer.end_request(true)).answer(cluster);
+        if producer.protocol == Protocol::V2 {
+            producer.go_on_as(ended.producer_id.0, ended.producer_epoch);
+        }
+        let abort = cluster.begin_call_on(0, own, 5, &producer.end_request(false));
+        assert_eq!((ended.error_code, abort.answer(cluster).error_code), (0, 0));
+    });
+}
+
 /// Kafka's tool calls a transaction hanging if the home doesn't name its partition.
 #[test]
 fn a_description_has_the_producer_the_times_and_the_partitions() {

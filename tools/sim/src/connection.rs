@@ -175,6 +175,8 @@ pub struct Connection {
     /// Whether the node may close the connection. It does that if it refuses a request that has no
     /// response, or if a request has waited for a shard that doesn't serve clients.
     pub may_be_closed: bool,
+    /// Whether the client has closed it behind the requests that are still on their way.
+    pub is_half_closed: bool,
     pub paused: bool,
     /// When reading was last paused or resumed.
     pub paused_at: u64,
@@ -197,6 +199,7 @@ impl Connection {
             place,
             vandal: false,
             may_be_closed: false,
+            is_half_closed: false,
             paused: false,
             paused_at: 0,
             closing: false,

@@ -24,6 +24,12 @@ use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
 use crate::transactions::{Caller, Enrolment, Part, Producer, Protocol};
 
+/// The first version of EndTxn whose clients all send it again if they are asked to. After one
+/// refusal, a producer of kafkajs can neither commit, abort nor begin.
+const REPEATS_END_FROM: i16 = 2;
+/// How long a connection's close may take behind its last request. TCP sends it again in that time.
+const CLOSE_WAIT_MS: u32 = 500;
+
 impl<P: Page> Transacting<'_, P> {
     /// Handles an InitProducerId request that names a transactional id.
     pub fn init(
@@ -66,6 +72,11 @@ impl<P: Page> Transacting<'_, P> {
             Err(code) => return self.respond(ticket, header, Reply::End, Err(code)),
         };
         if protocol == Protocol::V1 && self.shuts_out(ticket, home, id, producer) {
+            return;
+        }
+        if header.api_version < REPEATS_END_FROM
+            && self.watches((ticket, header, frame), home, (id, producer))
+        {
             return;
         }
         let Some(caller) = self.wait_with_id((ticket, header, frame), Reply::End, home, id) else {
@@ -171,6 +182,30 @@ impl<P: Page> Transacting<'_, P> {
             self.connections.close(connection);
         }
         is_late
+    }
+
+    /// Lets an EndTxn wait if it may be late. A client closes a connection that it gives up, and
+    /// the close arrives right behind the request. So one that stays open is still in use. Returns
+    /// whether the request waits.
+    fn watches(
+        &mut self,
+        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        home: GroupId,
+        (id, producer): (&str, Producer),
+    ) -> bool {
+        let (connection, has_waited) = (ticket.connection, self.state.resumed.is_some());
+        let Some(leader) = self.leader(home).filter(|it| it.doubts(id, producer, connection))
+        else {
+            return false;
+        };
+        if has_waited {
+            leader.trust(id, connection);
+            return false;
+        }
+        let (reply, until) = (Reply::Watch(frame.clone()), self.now.time.after_ms(CLOSE_WAIT_MS));
+        let waiting = Waiting { ticket, header, reply, missing: vec![home], until };
+        self.state.wait(waiting, self.connections);
+        true
     }
 
     fn wait_for(

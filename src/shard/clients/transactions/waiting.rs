@@ -56,7 +56,7 @@ pub(super) enum Hop {
     OtherNode,
 }
 
-/// A request that is handled again from its start. Until then it holds up its connection.
+/// A request that is handled again from its start.
 #[derive(Debug)]
 pub struct Parked {
     pub ticket: Ticket,
@@ -81,6 +81,8 @@ pub(super) enum Reply {
     AddPartitions(AddPartitionsToTxnResponse),
     AddOffsets,
     End,
+    /// An EndTxn that is handled again when its time is up, unless its connection is closed.
+    Watch(Bytes),
     Abort(Aborting),
     Describe(Describing),
     Resume(Bytes, Vec<(GroupId, Fault)>),
@@ -121,7 +123,7 @@ impl Transactions {
     /// Lets a request wait. Producers may share a connection, so small requests don't hold it up.
     pub(super) fn wait<P>(&mut self, waiting: Waiting, connections: &mut Connections<P>) -> Caller {
         let is_small = match &waiting.reply {
-            Reply::Init | Reply::AddOffsets | Reply::End => true,
+            Reply::Init | Reply::AddOffsets | Reply::End | Reply::Watch(_) => true,
             Reply::AddPartitions(response) => {
                 matches!(&response.results_by_topic_v3_and_below[..], [topic]
                     if topic.results_by_partition.len() == 1)
@@ -224,7 +226,10 @@ impl<P: Page> Transacting<'_, P> {
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
                 self.connections.respond(ticket, &header, &response);
             }
-            Reply::End => {
+            Reply::Watch(frame) if result != Err(ErrorCode::NOT_COORDINATOR) => {
+                self.state.resumable.push(Parked { ticket, header, frame, refusals: Vec::new() });
+            }
+            Reply::End | Reply::Watch(_) => {
                 let response = EndTxnResponse::default().with_error_code(code);
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
                 self.connections.respond(ticket, &header, &response);

@@ -283,6 +283,18 @@ impl World {
             let connection = ConnectionId(id);
             self.input(place, Input::Frames { connection, frames: frames.into() });
         }
+        self.follow_with_close(id);
+    }
+
+    /// Lets the close of a connection arrive soon after its last request.
+    pub(crate) fn follow_with_close(&mut self, id: u64) {
+        if self.connections.get(&id).is_some_and(|it| it.is_half_closed && it.to_node.is_empty())
+            && let Some(connection) = self.connections.remove(&id)
+        {
+            let Place { node, shard } = connection.place;
+            let (at, life) = (self.now + self.random.below(300 * MS), self.hosts[node].life);
+            self.events.push(at, Event::HangUp { node, life, shard, connection: id });
+        }
     }
 
     fn step_vandal(&mut self, connection: &mut Option<u64>, number: usize) -> Option<u64> {

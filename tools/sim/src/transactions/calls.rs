@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::connection::{Asked, What};
 use crate::events::Event;
 use crate::host::Place;
 use crate::plan::{MS, SECOND};
@@ -19,7 +20,7 @@ pub struct Calls {
     calls: Vec<Call>,
     coordinators: BTreeMap<String, Place>,
     connections: BTreeMap<Place, u64>,
-    /// Connections that it has given up. They stay open until their requests are answered.
+    /// Connections that it has given up. Most stay open until their requests are answered.
     abandoned: Vec<u64>,
 }
 
@@ -75,7 +76,9 @@ impl Calls {
         self.connections.retain(|_, known| *known != id);
         if let Some(connection) = world.connections.get_mut(&id) {
             connection.may_be_closed = true;
+            connection.is_half_closed = connection.awaiting.iter().any(is_oldest_end);
             self.abandoned.push(id);
+            world.follow_with_close(id);
         }
     }
 
@@ -146,7 +149,6 @@ impl Calls {
             let connection = world.connections.get_mut(&id)?;
             let until = world.now + world.random.around(mean);
             connection.last_request_at = connection.last_request_at.max(until);
-            self.abandon(world, id);
         }
         if world.random.below(1000) < load.crash_permille {
             let node = if world.random.chance(70) { place.node } else { world.random_node() };
@@ -157,6 +159,9 @@ impl Calls {
         let correlation = world.next_correlation;
         world.checks.transactions.asks(&question, correlation, place.node);
         requests::send(world, id, &question);
+        if is_late {
+            self.abandon(world, id);
+        }
         call.sent = Some((id, correlation));
         call.due = world.now + world.random.pick(&[SECOND / 2, 2 * SECOND, 15 * SECOND]);
         Some(())
@@ -192,6 +197,13 @@ impl Calls {
         self.calls.insert(at, call);
         None
     }
+}
+
+/// Whether a request is an EndTxn below version 2. A new leader can't ask its client to repeat it,
+/// so only the close of the connection tells that it is late.
+fn is_oldest_end(asked: &Asked) -> bool {
+    asked.version < 2
+        && matches!(&asked.what, What::Transaction(it) if matches!(it.step, Step::End { .. }))
 }
 
 /// Whether the protocol promises that a late copy of a request does no harm. In version 1, no
