@@ -63,6 +63,22 @@ fn a_leader_with_a_slow_disk_hands_over_and_leads_again_when_the_disk_keeps_up()
 }
 
 #[test]
+fn a_disk_that_is_slow_after_a_hang_does_not_get_the_lead_back() {
+    let mut cluster = cluster(3);
+    let before = term(&cluster);
+    cluster.stall_disk(0, true);
+    produce(&mut cluster, 12);
+    cluster.run_coarsely_ms(10_000);
+    assert_eq!((term(&cluster), cluster.said(0, TOO_SLOW)), (before + 1, 0));
+    cluster.stall_disk(0, false);
+    cluster.throttle_disk(0, SLOW.map(|rate| 10 * rate));
+    cluster.run_coarsely_ms(45_000);
+    assert_eq!((term(&cluster), cluster.said(0, TOO_SLOW)), (before + 1, 1));
+    cluster.run_coarsely_ms(25_000);
+    assert_eq!(cluster.leader(), 0);
+}
+
+#[test]
 fn a_slow_leader_hands_over_to_a_fast_node() {
     let mut cluster = cluster(5);
     let before = term(&cluster);

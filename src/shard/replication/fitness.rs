@@ -62,7 +62,11 @@ impl Fitness {
 
     /// Whether this node's disk took no writes at the last check, or too few.
     pub fn has_trouble(&self) -> bool {
-        self.trouble.is_some() || self.pace.is_slow()
+        self.trouble.is_some() || self.pace.is_slow() || self.pace.is_recovering()
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.trouble == Some(Trouble::Stuck)
     }
 
     /// Whether another node's disk takes writes, as far as this node knows.
