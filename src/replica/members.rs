@@ -198,11 +198,17 @@ impl Replica {
         if members.version <= self.members.version {
             return;
         }
-        let changes = self.members.differences(members);
+        let mut changes = self.members.differences(members);
+        // A new node begins from the group's first members. The group may have begun again with
+        // others, on the last node of its cluster. So a node that is no member takes any list, one
+        // change after the other. New voters come first, because Raft needs at least one.
+        let at_once = if self.members.has(self.node) { changes.len().max(1) } else { 1 };
+        changes.sort_by_key(|change| change.change_type != ConfChangeType::AddNode);
         self.members = members.clone();
         self.alone = members.is_only_voter(self.node);
-        if !changes.is_empty() {
-            let change = ConfChangeV2 { changes: changes.into(), ..ConfChangeV2::default() };
+        for changes in changes.chunks(at_once) {
+            let change =
+                ConfChangeV2 { changes: changes.to_vec().into(), ..ConfChangeV2::default() };
             self.raw.apply_conf_change(&change).expect("one member was added or taken away");
         }
         // A leader normally hands over before it is removed. But an entry of the leader before it

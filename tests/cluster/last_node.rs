@@ -57,6 +57,20 @@ fn the_last_node_goes_on_with_all_it_has_and_others_join_it() {
 }
 
 #[test]
+fn a_new_node_takes_over_groups_that_began_again_on_the_last_node() {
+    let mut cluster = dead();
+    cluster.leave_alone(0).expect("it has the catalog");
+    cluster.restart(0);
+    cluster.run_ms(1000);
+    cluster.change(0, add(3)).expect("it is added");
+    cluster.join(3);
+    cluster.run_ms(3000);
+    cluster.change(0, Change::Remove { node: NodeId(0) }).expect("it is removed");
+    cluster.run_ms(6000);
+    assert!(cluster.leads(3) && cluster.groups_of(3) == 4);
+}
+
+#[test]
 fn a_node_that_is_alone_has_nobody_to_give_up() {
     let mut cluster = dead();
     cluster.leave_alone(0).expect("it has the catalog");
