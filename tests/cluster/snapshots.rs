@@ -482,6 +482,60 @@ fn a_node_that_joins_gets_a_snapshot_and_then_a_vote() {
     cluster.assert_tails_agree();
 }
 
+/// A node with a journal of many segments, whose snapshot for a new node stands still.
+fn while_a_new_node_is_brought_up(nodes: usize) -> Cluster {
+    let mut cluster = Cluster::start_with(nodes, |_, config| {
+        (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 16 << 10);
+        config.checkpoint_bytes = SEGMENT_BYTES;
+    });
+    cluster.create_topic("t", 1);
+    for number in 0..RECORDS {
+        assert_eq!(produce_numbered(&mut cluster, 0, number), Outcome::At(number));
+    }
+    cluster.change(0, crate::add(nodes as u32)).expect("it is added");
+    cluster.join(nodes);
+    while cluster.said(nodes, "gives up its journal") == 0 {
+        cluster.run_ms(1);
+    }
+    cluster.stall_disk(nodes, true);
+    cluster.run_ms(500);
+    cluster.delete_records(0, "t", RECORDS);
+    cluster.run_ms(500);
+    assert_eq!((cluster.first_segment(0), cluster.members().1), (0, vec![nodes as u32]));
+    cluster
+}
+
+fn assert_trimmed(cluster: &mut Cluster) {
+    cluster.run_ms(25_000);
+    for number in RECORDS..RECORDS + 20 {
+        assert_eq!(produce_numbered(cluster, 0, number), Outcome::At(number));
+    }
+    assert!(cluster.first_segment(0) > 5, "the journal is still kept");
+}
+
+#[test]
+fn no_journal_is_kept_for_a_new_node_that_is_removed_again() {
+    // The node may be forgotten before the group has removed it.
+    for (nodes, ms) in [(1, 500), (1, 0), (3, 500)] {
+        let mut cluster = while_a_new_node_is_brought_up(nodes);
+        let node = NodeId(nodes as u32);
+        cluster.change(0, Change::Remove { node }).expect("it is removed");
+        cluster.run_ms(ms);
+        cluster.change(0, Change::Forget { node }).expect("it is forgotten");
+        assert_trimmed(&mut cluster);
+        assert_eq!(cluster.members(), ((0..node.0).collect(), vec![]));
+    }
+}
+
+#[test]
+fn no_journal_is_kept_for_a_new_node_that_falls_silent() {
+    for nodes in [1, 3] {
+        let mut cluster = while_a_new_node_is_brought_up(nodes);
+        cluster.pause(nodes, true);
+        assert_trimmed(&mut cluster);
+    }
+}
+
 #[test]
 fn a_leader_that_dies_before_the_checkpoint_is_there_is_followed_by_one_that_begins_anew() {
     let mut cluster = cluster(5);

@@ -42,6 +42,8 @@ pub struct Cluster {
     reaches_majority: bool,
     /// Whether a shard of this node has had to do with transactions.
     pub has_transactions: bool,
+    /// Whether this node is the last one, and a group of this shard still has work with another.
+    pub has_leavers: bool,
     /// Until when each lost node lingers.
     lingering: BTreeMap<NodeId, Time>,
     /// Whether this node has coordinated offsets for a producer that may be librdkafka's.
@@ -73,6 +75,7 @@ impl Cluster {
             leaders: vec![None; config.groups as usize],
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
             has_transactions: false,
+            has_leavers: false,
             lingering: BTreeMap::new(),
             must_linger: false,
             leaving: BTreeMap::new(),
@@ -390,9 +393,9 @@ impl Cluster {
         self.node
     }
 
-    /// Whether there are other nodes.
+    /// Whether there are other nodes, or groups that aren't done with removed ones.
     pub fn has_others(&self) -> bool {
-        self.members.len() > 1
+        self.members.len() > 1 || self.has_leavers
     }
 
     /// All other nodes.

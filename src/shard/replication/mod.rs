@@ -111,6 +111,13 @@ impl<P: Page> Group<P> {
         }
     }
 
+    /// Whether the group has other members, or keeps its journal for a snapshot.
+    pub fn minds_others(&self) -> bool {
+        let members = self.replica.group_members();
+        let mut all = members.voters.iter().chain(&members.learners);
+        all.any(|node| *node != self.replica.node()) || !self.snapshots.is_idle()
+    }
+
     /// Whether all that was appended has been applied, and is on disk.
     pub fn is_settled(&self) -> bool {
         self.log.is_settled() && !self.following.is_blocked()

@@ -81,6 +81,7 @@ impl<P: Page> Shard<P> {
         let layout = layout.clone();
         self.follow_level(level);
         self.cluster.follow(&layout);
+        self.look_for_leavers();
         let shard = self.cluster.shard();
         let own = groups_of_shard(&layout, shard, self.config.shards);
         self.peers.follow(&layout, self.cluster.addresses(), own.clone(), now.time);
@@ -170,13 +171,21 @@ impl<P: Page> Shard<P> {
     /// node may no longer belong to. Called with every tick of Raft's clock.
     pub(crate) fn tend_members(&mut self, now: Time) {
         self.change_members();
+        self.look_for_leavers();
         if self.holdings.next_ask <= now {
             self.holdings.next_ask = now + ASK_INTERVAL;
-            self.note_directories();
+            self.note_nodes();
             self.peers.compare_layouts(now);
             self.leave_given_up();
             self.ask_for_members();
         }
+    }
+
+    /// Raft's clock stands still on a node that is alone. So the last node goes on as one of a
+    /// cluster until its groups have removed the other members, and keep nothing for them.
+    fn look_for_leavers(&mut self) {
+        let is_last = self.cluster.others().next().is_none();
+        self.cluster.has_leavers = is_last && self.groups.iter().any(Group::minds_others);
     }
 
     fn change_members(&mut self) {

@@ -12,6 +12,7 @@ use crate::limits::READ_CHUNK_BYTES;
 use crate::model::ids::{NodeId, ReadFor, ReadId};
 use crate::model::position::{Chain, LogIndex, Position, Term};
 use crate::model::time::Time;
+use crate::replica::Members;
 use crate::shard::boundary::output::{LogLevel, Part};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::Reach;
@@ -218,16 +219,21 @@ impl Snapshots {
         members.map(|it| it.has).chain(kept).min().filter(|_| !self.gives_way)
     }
 
-    /// Ends the transfers that are over, or whose next entries were trimmed. The members that still
-    /// need a snapshot then get a new one.
-    fn prune<P: Page>(&mut self, journal: &Journal<P>, now: Time) {
-        self.members.retain(|_, sending| {
+    /// Whether there is no transfer, and no checkpoint is kept for one.
+    pub fn is_idle(&self) -> bool {
+        self.members.is_empty() && self.kept.is_none()
+    }
+
+    /// Ends the transfers that are over, whose next entries were trimmed, or whose node has left
+    /// the group. The members that still need a snapshot then get a new one.
+    fn prune<P: Page>(&mut self, journal: &Journal<P>, group: &Members, now: Time) {
+        self.members.retain(|node, sending| {
             let needed = match sending.stage {
                 Stage::Wanting(_) => journal.start(),
                 Stage::Damaged(_) => next_place(journal, sending),
                 _ => journal.entry_start(sending.has),
             };
-            !sending.is_over(now) && needed >= journal.start()
+            group.has(*node) && !sending.is_over(now) && needed >= journal.start()
         });
         self.kept.take_if(|kept| self.members.is_empty() || kept.offer.start < journal.start());
     }
@@ -324,7 +330,7 @@ impl<P: Page> Group<P> {
     /// Continues all snapshot transfers.
     pub fn send_snapshots(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
         self.snapshots.watch_disk(self.log.space_deadline().is_some(), now);
-        self.snapshots.prune(&self.log.journal, now);
+        self.snapshots.prune(&self.log.journal, self.log.replica.group_members(), now);
         if self.snapshots.members.is_empty() {
             return Vec::new();
         }
