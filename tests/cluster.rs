@@ -4,6 +4,8 @@
 
 #[path = "cluster/answers.rs"]
 mod answers;
+#[path = "cluster/assignments.rs"]
+mod assignments;
 #[path = "cluster/catching_up.rs"]
 mod catching_up;
 #[path = "cluster/clocks.rs"]

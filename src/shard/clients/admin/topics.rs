@@ -58,6 +58,7 @@ impl<P: Page> Admin<'_, P> {
                 Ok(command) => {
                     if !request.validate_only {
                         self.log_fewer_copies(topic, &command);
+                        self.log_assignment(&topic.name, &topic.assignments, &command);
                     }
                     let copies = self.control.catalog.layout().copies_default();
                     let all = self.control.catalog.for_all_topics();
@@ -158,6 +159,17 @@ impl<P: Page> Admin<'_, P> {
                 "topic {}: of {} copies asked for there will be {copies}, one on each node: \
                  brokers of the same node share its disk",
                 &**topic.name, topic.replication_factor
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+        }
+    }
+
+    /// Logs that the brokers which a client has named for new partitions aren't used.
+    fn log_assignment<T>(&mut self, topic: &str, assignments: &[T], command: &Command) {
+        if !assignments.is_empty() && self.control.catalog.check(command).is_ok() {
+            let line = format!(
+                "topic {topic}: the replica assignment has no effect, since partitions share the \
+                 replicas of their groups: 'hutong topic describe' shows where they are"
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
         }
@@ -269,11 +281,17 @@ impl<P: Page> Admin<'_, P> {
                     .with_error_code(code.code())
                     .with_error_message(message),
             );
-            commands.push(topic.map(|topic| Command::CreatePartitions {
+            let command = topic.map(|topic| Command::CreatePartitions {
                 id: topic.id,
                 total: wanted.count,
                 down: Some(self.cluster.down()),
-            }));
+            });
+            if let (Some(command), Some(assignments)) = (&command, &wanted.assignments)
+                && !request.validate_only
+            {
+                self.log_assignment(&wanted.name, assignments, command);
+            }
+            commands.push(command);
         }
         let response = CreatePartitionsResponse::default().with_results(results);
         let response = Response::CreatePartitions(response);
