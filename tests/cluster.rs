@@ -6,6 +6,8 @@
 mod answers;
 #[path = "cluster/assignments.rs"]
 mod assignments;
+#[path = "cluster/balance.rs"]
+mod balance;
 #[path = "cluster/catching_up.rs"]
 mod catching_up;
 #[path = "cluster/clocks.rs"]

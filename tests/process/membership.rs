@@ -59,6 +59,22 @@ fn start_load(brokers: &str) -> Running {
 }
 
 #[test]
+fn a_balance_waits_for_its_level_and_shows_what_it_moves() {
+    let nodes = Nodes::start(3, &["--cluster-level", "2"]);
+    let all = nodes.all[0].address();
+    assert!(refused(&all, &["balance"]).contains("raise it with 'hutong cluster upgrade'"));
+    changed(&all, &["transfer", "1", "1", "--wait", "0"]);
+    wait_until("the level rises", CHANGE_TIMEOUT, || cluster(&all, &["upgrade"]).status.success());
+    let moves = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
+                 1      1 -> 2        1, 2, 3\n\n1 leader and 0 replicas";
+    let shown = changed(&all, &["balance", "--dry-run"]);
+    assert_eq!(shown, format!("{moves} would move; nothing was changed\n"));
+    let told = changed(&all, &["balance"]);
+    assert!(told.ends_with(&format!("{moves} will move\ndone: all shards have their share\n")));
+    assert!(changed(&all, &["balance"]).starts_with("nothing to move"));
+}
+
+#[test]
 fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     let mut nodes = Nodes::start(3, &[]);
     let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();

@@ -15,13 +15,14 @@ use crate::cli::client::{ClientError, Endpoint};
 use crate::cli::login::Login;
 use crate::cli::output::{plural, print};
 use crate::config::peers::Peer;
+use crate::metadata::layout::balance::SHARDS_UNKNOWN;
 use crate::model::ids::{GroupId, NodeId, ShardId};
 use crate::runtime::journal_client::JournalClient;
 use crate::runtime::node_connection::NodeConnection;
 use crate::shard::peers::visit::{Change, NO_MAJORITY, Visit};
 
 /// The pause between two checks of the progress, and before a change is repeated.
-const PAUSE: Duration = Duration::from_millis(500);
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
 /// How often a change is repeated if others overtake it, or an election is under way.
 const REPEATS_MAX: usize = 10;
 
@@ -329,7 +330,7 @@ impl Cluster<'_> {
     }
 
     /// Waits until `is_so` is true for the cluster.
-    fn wait(
+    pub(super) fn wait(
         &self,
         args: &WaitArgs,
         what: &str,
@@ -362,10 +363,13 @@ impl Cluster<'_> {
 
 /// Asks again after a refusal that may pass in a moment. Such a change has had no effect, and a
 /// node checks it anew.
-fn repeated(pause: Duration, mut ask: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
+pub(super) fn repeated<T>(
+    pause: Duration,
+    mut ask: impl FnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     // Nodes change the layout, too, when they first meet each other. And a node can't tell an
     // election from a lost majority before the election is over.
-    let passing = ["changed by somebody else", NO_MAJORITY];
+    let passing = ["changed by somebody else", NO_MAJORITY, SHARDS_UNKNOWN];
     for _ in 0..REPEATS_MAX {
         match ask() {
             Err(error) if passing.iter().any(|it| error.to_string().contains(it)) => {

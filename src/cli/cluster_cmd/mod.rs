@@ -3,6 +3,7 @@
 //! `status` uses requests that any Kafka client can send. Changes use the nodes' own protocol. Only
 //! `recover` works on files, which are those of a stopped node.
 
+mod balance;
 mod change;
 mod found;
 pub mod look;
@@ -59,6 +60,7 @@ enum ClusterCommand {
     Drain(DrainArgs),
     Transfer(TransferArgs),
     AddGroups(AddGroupsArgs),
+    Balance(balance::BalanceArgs),
     Upgrade(upgrade::UpgradeArgs),
     Recover(recover::RecoverArgs),
 }
@@ -101,6 +103,7 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
         ClusterCommand::Drain(args) => cluster.drain(args),
         ClusterCommand::Transfer(args) => cluster.transfer(args),
         ClusterCommand::AddGroups(args) => cluster.add_groups(args),
+        ClusterCommand::Balance(args) => cluster.balance(args),
         ClusterCommand::Upgrade(args) => cluster.upgrade(args),
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Status(status) => {

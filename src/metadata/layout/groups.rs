@@ -2,13 +2,15 @@
 //! there are none.
 //!
 //! The catalog is replayed from its journal, so each topic must be placed on the same groups again.
-//! Topics of earlier releases were placed by another rule. `first_groups_of` and the functions
-//! beside it keep that rule for them. Each command says which rule applies to it.
+//! So a topic's new groups are placed by a fixed rule, and not by the planner. `earlier` keeps the
+//! rules of earlier releases. The command and the layout say which rule applies.
+
+use std::collections::BTreeMap;
 
 use super::{GroupPlace, Layout};
 use crate::limits::GROUPS_MAX;
 use crate::metadata::placement;
-use crate::model::ids::{GroupId, NodeId};
+use crate::model::ids::{GroupId, NodeId, ShardId, shard_of_group};
 
 impl Layout {
     /// The usual number of replicas of a group, with which any one of them may be lost.
@@ -61,7 +63,11 @@ impl Layout {
         let formed_nodes = self.groups[0].born.len();
         let count = (self.formed_groups as usize * self.count_members()).div_ceil(formed_nodes);
         let count = (count as u32).min(self.room());
-        self.with_groups(count, copies, |node| !down.contains(&node)).map(Some)
+        let is_up = |node| !down.contains(&node);
+        match self.knows_shards() {
+            true => self.with_groups_by_shard(count, copies, is_up).map(Some),
+            false => self.second_with_groups(count, copies, is_up).map(Some),
+        }
     }
 
     /// The layout with more groups. They are placed on running nodes if there are enough of them.
@@ -74,17 +80,41 @@ impl Layout {
         copies: usize,
         is_up: impl Fn(NodeId) -> bool,
     ) -> Result<Layout, String> {
-        let mut next = self.with_more(count, copies, is_up)?;
-        next.spread_leaders(self);
+        let mut next = self.with_groups_by_shard(count, copies, &is_up)?;
+        let known = self.groups.len();
+        next.plan(self, &|group, _, to| group.0 as usize >= known && is_up(to));
+        next.groups[known..].iter_mut().for_each(|place| place.born.clone_from(&place.nodes));
         Ok(next)
     }
 
-    fn with_more(
+    /// Gives each new group to the nodes whose shards lead and hold the fewest of the new groups.
+    /// The results must never change.
+    fn with_groups_by_shard(
         &self,
         count: u32,
         copies: usize,
         is_up: impl Fn(NodeId) -> bool,
     ) -> Result<Layout, String> {
+        self.check_more(count, copies)?;
+        let mut next = self.next();
+        let (mut led, mut held) = (Tally::default(), Tally::default());
+        let mut nodes: Vec<_> = self.staying().map(|id| (id, self.shards_of(id))).collect();
+        for group in (self.groups.len() as u32..).take(count as usize).map(GroupId) {
+            let at = |(id, shards): (NodeId, u16)| (id, shard_of_group(group, shards));
+            nodes.sort_by_cached_key(|&node @ (id, _)| {
+                let ((leads, node_leads), (holds, _)) = (led.of(at(node)), held.of(at(node)));
+                (!is_up(id), !self.is_member(id), leads, holds, node_leads, id)
+            });
+            nodes[1..].sort_by_cached_key(|&node @ (id, _)| (!is_up(id), held.of(at(node)), id));
+            led.add(at(nodes[0]));
+            nodes[..copies].iter().for_each(|node| held.add(at(*node)));
+            let born: Vec<NodeId> = nodes[..copies].iter().map(|(id, _)| *id).collect();
+            next.groups.push(GroupPlace { nodes: born.clone(), born, copies: copies as u16 });
+        }
+        Ok(next)
+    }
+
+    pub(super) fn check_more(&self, count: u32, copies: usize) -> Result<(), String> {
         let members = self.count_members();
         if copies == 0 || copies > members {
             return Err(format!(
@@ -99,60 +129,36 @@ impl Layout {
                 self.groups.len()
             ));
         }
-        let mut next = self.next();
-        for _ in 0..count {
-            next.push_group(copies, &is_up);
-        }
-        Ok(next)
+        Ok(())
     }
 
-    fn room(&self) -> u32 {
+    pub(super) fn room(&self) -> u32 {
         GROUPS_MAX - self.groups.len() as u32
     }
 
-    fn push_group(&mut self, copies: usize, is_up: impl Fn(NodeId) -> bool) {
-        let loads = self.loads();
-        let firsts = |node: NodeId| {
-            let first = |place: &&GroupPlace| place.nodes.first() == Some(&node);
-            self.groups.iter().skip(1).filter(first).count()
-        };
-        let mut nodes: Vec<NodeId> = loads.keys().copied().collect();
-        nodes.sort_by_key(|node| (!is_up(*node), loads[node], *node));
-        nodes.truncate(copies);
-        nodes.sort_by_key(|node| (!is_up(*node), firsts(*node), *node));
-        self.groups.push(GroupPlace { born: nodes.clone(), nodes, copies: copies as u16 });
-    }
-
     /// All groups with this many replicas.
-    fn groups_with(&self, copies: usize) -> Vec<GroupId> {
+    pub(super) fn groups_with(&self, copies: usize) -> Vec<GroupId> {
         let all = (0..).map(GroupId).zip(&self.groups);
         all.filter(|(_, place)| place.nodes.len() == copies).map(|(group, _)| group).collect()
     }
 }
 
-/// The first rule: a topic may use any groups with the right number of replicas, including group 0.
-/// The results of these functions must never change.
-impl Layout {
-    pub(in crate::metadata) fn first_copies_default(&self) -> usize {
-        let usual = self.copies_usual();
-        match self.groups_with(usual).is_empty() {
-            true => self.holders(GroupId(0)).len(),
-            false => usual,
-        }
+/// Counts groups by shard and by node.
+#[derive(Default)]
+struct Tally {
+    shards: BTreeMap<(NodeId, ShardId), u32>,
+    nodes: BTreeMap<NodeId, u32>,
+}
+
+impl Tally {
+    fn add(&mut self, shard: (NodeId, ShardId)) {
+        *self.shards.entry(shard).or_default() += 1;
+        *self.nodes.entry(shard.0).or_default() += 1;
     }
 
-    pub(in crate::metadata) fn first_groups_of(&self, copies: usize) -> Vec<GroupId> {
-        self.groups_with(copies)
-    }
-
-    pub(in crate::metadata) fn first_with_groups_of(
-        &self,
-        copies: usize,
-    ) -> Result<Option<Layout>, String> {
-        if !self.groups_with(copies).is_empty() {
-            return Ok(None);
-        }
-        self.with_more(self.formed_groups.min(self.room()), copies, |_| true).map(Some)
+    /// The counts of a shard and of its node.
+    fn of(&self, shard: (NodeId, ShardId)) -> (u32, u32) {
+        (*self.shards.get(&shard).unwrap_or(&0), *self.nodes.get(&shard.0).unwrap_or(&0))
     }
 }
 

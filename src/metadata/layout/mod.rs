@@ -4,7 +4,8 @@
 //! group's leader changes them step by step until they match the layout.
 //!
 //! `plan` computes the new layout when nodes are added, and `removal` when one is removed.
-//! `leaders` spreads the leaders, and `groups` finds or creates groups for topics. This file has
+//! `groups` finds or creates groups for topics. `balance` is the planner that they all use, and
+//! `spread` its search. `earlier` has the rules by which old commands are replayed. This file has
 //! the layout itself.
 //!
 //! [`Members`]: crate::replica::Members
@@ -16,13 +17,18 @@ use crate::limits::{GROUPS_MAX, HOST_BYTES_MAX, NODES_FORGOTTEN_MAX, NODES_MAX};
 use crate::model::codec::{DecodeError, Reader, put_count, put_text};
 use crate::model::ids::{GroupId, NodeId};
 
+pub mod balance;
+mod earlier;
 mod groups;
-mod leaders;
 mod plan;
 mod removal;
+mod spread;
 
 /// In the encoded list of nodes, takes the place of a node's state if the node was forgotten.
 const FORGOTTEN: u8 = 3;
+/// Added to a node's encoded state if its number of shards follows. The bits below it are free for
+/// other facts about a node.
+const HAS_SHARDS: u8 = 0x80;
 
 /// The nodes of a cluster, and the groups that each of them holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +56,9 @@ pub struct LayoutNode {
     pub address: Option<(String, u16)>,
     /// The random number of its data directory. 0 until the node was first seen.
     pub directory: u128,
+    /// Its number of shards when it was last seen. 0 until then, and below
+    /// [`SHARDS_FROM`](balance::SHARDS_FROM).
+    pub shards: u16,
     pub state: NodeState,
 }
 
@@ -103,6 +112,11 @@ impl Layout {
         self.groups.get(group.0 as usize).map_or(&[], |place| &place.nodes)
     }
 
+    /// All groups, including those that were given up.
+    pub fn group_ids(&self) -> impl Iterator<Item = GroupId> + use<> {
+        (0..self.groups.len() as u32).map(GroupId)
+    }
+
     /// Whether a group was given up.
     pub fn is_given_up(&self, group: GroupId) -> bool {
         self.groups.get(group.0 as usize).is_some_and(|place| place.nodes.is_empty())
@@ -110,8 +124,7 @@ impl Layout {
 
     /// The groups from which the next layout removes a node.
     pub fn taken_by(&self, next: &Layout) -> impl Iterator<Item = GroupId> {
-        let groups = (0..self.groups.len() as u32).map(GroupId);
-        groups.filter(|group| {
+        self.group_ids().filter(|group| {
             let after = next.holders(*group);
             self.holders(*group).iter().any(|node| !after.contains(node))
         })
@@ -125,7 +138,7 @@ impl Layout {
 
     /// The number of nodes that may hold groups.
     pub fn count_members(&self) -> usize {
-        self.nodes.values().filter(|node| node.state != NodeState::Leaving).count()
+        self.staying().count()
     }
 
     /// Whether a node may lead groups, because it is neither drained nor removed.
@@ -178,6 +191,7 @@ impl Layout {
     /// ```text
     /// epoch u64 | formed groups u32
     /// nodes u32, ascending, each: id u32 | state u8 | directory 16 bytes | host string | port u16
+    ///     | shards u16, if 128 is added to the state
     ///     followed by the forgotten nodes, ascending, each: id u32 | 3 u8
     /// groups u32, each: copies u16 | born u32, u32 each | nodes u32, u32 each
     /// ```
@@ -187,12 +201,15 @@ impl Layout {
         put_count(out, self.nodes.len() + self.forgotten.len());
         for (id, node) in &self.nodes {
             out.extend(id.0.to_le_bytes());
-            out.push(node.state as u8);
+            out.push(node.state as u8 | if node.shards > 0 { HAS_SHARDS } else { 0 });
             out.extend(node.directory.to_le_bytes());
             // An empty host means that there is no address.
             let (host, port) = node.address.as_ref().map_or(("", 0), |(host, port)| (host, *port));
             put_text(out, host);
             out.extend(port.to_le_bytes());
+            if node.shards > 0 {
+                out.extend(node.shards.to_le_bytes());
+            }
         }
         for id in &self.forgotten {
             out.extend(id.0.to_le_bytes());
@@ -230,12 +247,13 @@ fn read_known_nodes(
     let (mut nodes, mut forgotten) = (BTreeMap::new(), BTreeSet::new());
     for _ in 0..reader.count("nodes", NODES_MAX + NODES_FORGOTTEN_MAX)? {
         let id = NodeId(reader.u32()?);
-        let state = match reader.u8()? {
+        let tag = reader.u8()?;
+        let state = match tag & !HAS_SHARDS {
             0 => Some(NodeState::Member),
             1 => Some(NodeState::Draining),
             2 => Some(NodeState::Leaving),
-            FORGOTTEN => None,
-            tag => return Err(DecodeError::UnknownTag { what: "state of a node", tag }),
+            _ if tag == FORGOTTEN => None,
+            _ => return Err(DecodeError::UnknownTag { what: "state of a node", tag }),
         };
         let (last, last_forgotten) = (nodes.last_key_value().map(|(id, _)| *id), forgotten.last());
         let is_next = match state {
@@ -252,7 +270,11 @@ fn read_known_nodes(
         let directory = u128::from_le_bytes(reader.array()?);
         let host = reader.text(HOST_BYTES_MAX)?.to_owned();
         let address = Some((host, reader.u16()?)).filter(|(host, _)| !host.is_empty());
-        nodes.insert(id, LayoutNode { address, directory, state });
+        let shards = if tag & HAS_SHARDS == 0 { None } else { Some(reader.u16()?) };
+        if shards == Some(0) {
+            return Err(DecodeError::Inconsistent(format!("node {id} has no shards")));
+        }
+        nodes.insert(id, LayoutNode { address, directory, shards: shards.unwrap_or(0), state });
     }
     Ok((nodes, forgotten))
 }

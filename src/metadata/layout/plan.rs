@@ -1,8 +1,6 @@
 //! Computes the new layout when nodes are added or changed. It only computes: the caller proposes
 //! the result.
 
-use std::collections::BTreeMap;
-
 use super::{GroupPlace, Layout, LayoutNode, NodeState, no_such};
 use crate::limits::{HOST_BYTES_MAX, NODE_ID_MAX, NODES_FORGOTTEN_MAX, NODES_MAX};
 use crate::model::ids::{GroupId, NodeId};
@@ -42,8 +40,7 @@ impl Layout {
                 place.nodes.push(id);
             }
         }
-        next.rebalance();
-        next.spread_leaders(self);
+        next.plan(self, &|_, _, to| to == id);
         Ok(next)
     }
 
@@ -111,7 +108,7 @@ impl Layout {
                  them lead again first, with 'hutong cluster drain NODE --undo'"
             ));
         }
-        next.spread_leaders(self);
+        next.plan_leaders(self);
         Ok(next)
     }
 
@@ -146,40 +143,14 @@ impl Layout {
         Layout { epoch: self.epoch + 1, ..self.clone() }
     }
 
-    /// The number of groups on each node that may hold some. Group 0 isn't counted, because it is
-    /// on every node.
-    pub(super) fn loads(&self) -> BTreeMap<NodeId, usize> {
-        let members = self.nodes.iter().filter(|(_, node)| node.state != NodeState::Leaving);
-        let mut loads: BTreeMap<NodeId, usize> = members.map(|(id, _)| (*id, 0)).collect();
-        for node in self.groups.iter().skip(1).flat_map(|place| &place.nodes) {
-            if let Some(load) = loads.get_mut(node) {
-                *load += 1;
-            }
-        }
-        loads
-    }
-
-    /// Moves replicas until no node has two more than another. It prefers groups that the node
-    /// doesn't lead, because those need no new leader.
-    fn rebalance(&mut self) {
-        loop {
-            let loads = self.loads();
-            let most = loads.iter().max_by_key(|(node, load)| (**load, std::cmp::Reverse(**node)));
-            let least = loads.iter().min_by_key(|(node, load)| (**load, **node));
-            let (Some((from, most)), Some((to, least))) = (most, least) else { return };
-            if most - least < 2 {
-                return;
-            }
-            let movable = |place: &GroupPlace| {
-                place.copies > 0 && place.nodes.contains(from) && !place.nodes.contains(to)
-            };
-            let follows = |place: &GroupPlace| movable(place) && place.nodes.first() != Some(from);
-            let follower = self.groups.iter().position(follows);
-            let group = follower.or_else(|| self.groups.iter().position(movable));
-            let Some(group) = group else { return };
-            let nodes = &mut self.groups[group].nodes;
-            let at = nodes.iter().position(|node| node == from).expect("it holds it");
-            nodes[at] = *to;
+    /// Makes a holder the leader of a group. A drained node keeps its place before the new leader,
+    /// so that it leads the group again when it is no longer drained.
+    pub(super) fn put_first(&mut self, group: usize, to: NodeId) {
+        let first = self.first(GroupId(group as u32));
+        let nodes = &mut self.groups[group].nodes;
+        let place = |node: Option<NodeId>| nodes.iter().position(|it| Some(*it) == node);
+        if let (Some(at), Some(from)) = (place(first), place(Some(to))) {
+            nodes[at..=from].rotate_right(1);
         }
     }
 }
@@ -227,7 +198,8 @@ pub(super) mod tests {
         let layout = add(&three(), 4);
         assert_eq!(layout.epoch, 1);
         assert_eq!(sorted(&layout, 0), nodes(&[1, 2, 3, 4]));
-        let loads: Vec<usize> = layout.loads().into_values().collect();
+        let held = |node| layout.groups[1..].iter().filter(|it| it.nodes.contains(node)).count();
+        let loads: Vec<usize> = layout.nodes.keys().map(held).collect();
         assert_eq!(loads.iter().sum::<usize>(), 6, "as many copies as before");
         assert!(loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1, "{loads:?}");
         assert!(layout.with_node(NodeId(4), "localhost", 9092).is_err());
@@ -333,6 +305,8 @@ pub(super) mod tests {
         let layout = add(&three(), 4).with_directory(NodeId(4), 77).unwrap();
         let layout = layout.without_node(NodeId(2), |_| true, none).unwrap();
         let layout = layout.forgetting(NodeId(2)).unwrap();
+        let layout = layout.with_shards(|node| Some(node.0 as u16 * 100), false).unwrap();
+        let layout = add(&layout, 5).draining(NodeId(3), true).unwrap();
         let mut bytes = Vec::new();
         layout.encode(&mut bytes);
         assert_eq!(Layout::decode(&mut Reader::new(&bytes)), Ok(layout));

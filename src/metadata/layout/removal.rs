@@ -56,7 +56,7 @@ impl Layout {
                 )
             })?;
         }
-        next.spread_leaders(self);
+        next.plan(self, &|group, from, to| !self.holders(group).contains(&from) && is_up(to));
         Ok(next)
     }
 
@@ -82,18 +82,17 @@ impl Layout {
         Ok(next)
     }
 
-    /// Replaces a node of a group by another one, if there is one. It prefers reachable nodes, and
-    /// among these the one with the fewest groups.
+    /// Replaces a node of a group by another one, if there is one. It prefers a reachable node, and
+    /// leaves the choice among these to the planner.
     fn replace(&mut self, group: usize, id: NodeId, is_up: impl Fn(NodeId) -> bool) {
-        let loads = self.loads();
+        let free = self.staying().filter(|node| !self.groups[group].nodes.contains(node));
+        let other = free.min_by_key(|node| !is_up(*node));
         let place = &mut self.groups[group];
-        let free = loads.iter().filter(|(node, _)| !place.nodes.contains(node));
-        let other = free.min_by_key(|(node, load)| (!is_up(**node), **load, **node));
         place.nodes.retain(|node| *node != id);
-        if let Some((other, _)) = other.filter(|_| place.copies > 0) {
+        if let Some(other) = other.filter(|_| place.copies > 0) {
             // The new node comes last, because it has no data yet. So the others are preferred as
             // leaders.
-            place.nodes.push(*other);
+            place.nodes.push(other);
         }
     }
 

@@ -95,7 +95,7 @@ impl<P> Peers<P> {
             Some(_) if visits => self.close(reply.connection, now),
             None if visits => {
                 if let Some(link) = self.links.get_mut(&reply.connection) {
-                    link.visits = true;
+                    link.visitor = Some(hello.version);
                 }
             }
             Some(refusal) => {

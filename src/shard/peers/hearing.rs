@@ -150,7 +150,7 @@ impl<P> Peers<P> {
     /// send it.
     fn sender(&mut self, connection: ConnectionId, kind: RequestKind) -> Result<NodeId, String> {
         let link = self.links.get(&connection);
-        let visits = link.is_some_and(|link| link.visits);
+        let visits = link.is_some_and(|link| link.visitor.is_some());
         match link.and_then(|link| link.peer) {
             Some(peer) => {
                 if kind != RequestKind::Refuse {

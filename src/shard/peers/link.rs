@@ -82,8 +82,9 @@ pub struct Link<P> {
     pub epoch: u64,
     /// The last layout epoch that was sent to the other side.
     pub told_epoch: u64,
-    /// The other side is a tool, which may ask about journals.
-    pub visits: bool,
+    /// The newest protocol version of the other side, if that is a tool. A tool may ask about
+    /// journals.
+    pub visitor: Option<u16>,
     /// What the other side may do as long as it is no `peer`.
     pub trust: Trust,
     pub outstanding: Outstanding<Asked>,
@@ -113,7 +114,7 @@ impl<P> Link<P> {
             has_accepted: false,
             epoch: 0,
             told_epoch: 0,
-            visits: false,
+            visitor: None,
             trust: Trust::NONE,
             outstanding: Outstanding::new(PEER_REQUESTS_MAX),
             incoming: Incoming::default(),

@@ -319,6 +319,17 @@ impl<P> Peers<P> {
         self.programs.get(&node).filter(|_| self.is_up(node))
     }
 
+    /// A node's number of shards, if it is connected.
+    pub fn shards_of(&self, node: NodeId) -> Option<u16> {
+        self.shards.get(&node).copied().filter(|_| self.is_up(node))
+    }
+
+    /// Whether a connection is that of a tool which doesn't speak this version of the protocol.
+    pub fn is_visitor_before(&self, connection: ConnectionId, version: u16) -> bool {
+        let visitor = self.links.get(&connection).and_then(|link| link.visitor);
+        visitor.is_some_and(|speaks| speaks < version)
+    }
+
     /// This node's data directory is now marked for a level.
     pub fn marked(&mut self, level: Level) {
         self.mark_fails = false;

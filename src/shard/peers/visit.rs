@@ -10,7 +10,7 @@
 //! understand as much as possible.
 
 use crate::limits::NODES_MAX;
-use crate::metadata::Layout;
+use crate::metadata::{CatalogError, Layout};
 use crate::model::ids::{GroupId, NodeId, PartitionKey};
 use crate::model::release::{Level, PEER_PROTOCOL_OLDEST};
 use crate::shard::boundary::config::NodeAddress;
@@ -36,6 +36,11 @@ const TRANSFER: u8 = 7;
 const ENDS: u8 = 8;
 const RAISE: u8 = 9;
 const PULSE: u8 = 10;
+const BALANCE: u8 = 11;
+
+/// The first version of the protocol with [`Change::Balance`], and with the nodes' numbers of
+/// shards in a layout.
+pub const BALANCE_FROM: u16 = 9;
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +75,9 @@ pub enum Change {
     Transfer { group: GroupId, to: NodeId },
     /// Adds groups. If `copies` is 0, they get the usual number of replicas.
     AddGroups { count: u32, copies: u16 },
+    /// Spreads replicas and leaders evenly over all shards. It is refused unless the layout has
+    /// this epoch, so that the moves are those that the sender has shown.
+    Balance { epoch: u64 },
 }
 
 /// The answer to [`Visit::Join`].
@@ -122,6 +130,8 @@ impl Change {
                 };
                 layout.with_groups(*count, copies, is_up)
             }
+            Change::Balance { epoch } if *epoch == layout.epoch => layout.balanced(is_up),
+            Change::Balance { .. } => Err(CatalogError::LayoutChanged.to_string()),
         }
     }
 }
@@ -133,6 +143,7 @@ impl Visit {
             Visit::Foreign { version } => *version,
             Visit::Join { level: Level::FIRST, .. } => PEER_PROTOCOL_OLDEST,
             Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
+            Visit::Change(Change::Balance { .. }) => BALANCE_FROM,
             Visit::Change(_) | Visit::Ends { .. } => PEER_PROTOCOL_OLDEST,
         }
     }
@@ -177,6 +188,10 @@ impl Visit {
                 out.push(TRANSFER);
                 out.extend(group.0.to_le_bytes());
                 out.extend(to.0.to_le_bytes());
+            }
+            Visit::Change(Change::Balance { epoch }) => {
+                out.push(BALANCE);
+                out.extend(epoch.to_le_bytes());
             }
             Visit::Ends { group, from } => {
                 out.push(ENDS);
@@ -225,6 +240,9 @@ impl Visit {
             TRANSFER => {
                 let (group, to) = (GroupId(reader.u32()?), NodeId(reader.u32()?));
                 Visit::Change(Change::Transfer { group, to })
+            }
+            BALANCE if version >= BALANCE_FROM => {
+                Visit::Change(Change::Balance { epoch: reader.u64()? })
             }
             ENDS => Visit::Ends { group: GroupId(reader.u32()?), from: reader.u32()? },
             _ => return Err(NotUnderstood),
@@ -394,6 +412,7 @@ mod tests {
             Visit::Change(Change::Drain { node, drains: true }),
             Visit::Change(Change::AddGroups { count: 3, copies: 0 }),
             Visit::Change(Change::Transfer { group: GroupId(3), to: node }),
+            Visit::Change(Change::Balance { epoch: 7 << 40 }),
             Visit::Ends { group: GroupId(3), from: 4096 },
             Visit::Pulse,
         ] {

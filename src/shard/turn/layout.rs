@@ -31,14 +31,15 @@ use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::marker::marker;
 use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::visit::BALANCE_FROM;
 use crate::shard::peers::wire::{self, MembersTold};
 use crate::shard::replication::Group;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::start::open;
 use crate::shard::turn::nodes::groups_of_shard;
 
-/// How often a node asks leaders about groups that it may no longer belong to, and notes the ids of
-/// data directories.
+/// How often a node asks leaders about groups that it may no longer belong to, and notes what it
+/// has seen of other nodes.
 const ASK_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long to wait before making a group again that couldn't be made, perhaps for lack of space.
@@ -244,7 +245,9 @@ impl<P: Page> Shard<P> {
     /// Another node has an older layout than this one, and asks for it.
     pub(crate) fn tell_layout(&mut self, reply: ReplyTo) {
         let layout = self.control.layout();
-        self.peers.answer(reply, |out| wire::put_layout(layout, out));
+        let is_older_tool = self.peers.is_visitor_before(reply.connection, BALANCE_FROM);
+        let plain = layout.filter(|_| is_older_tool).map(Layout::without_shards);
+        self.peers.answer(reply, |out| wire::put_layout(plain.as_ref().or(layout), out));
     }
 
     /// Another node has sent a newer layout.
@@ -313,25 +316,6 @@ impl<P: Page> Shard<P> {
         }
         for to in removed.give_up_filling() {
             self.answer_standing(to, Standing::Absent);
-        }
-    }
-
-    /// Notes the random ids of the nodes' data directories in the layout. If a node comes back with
-    /// an empty directory, the others can then tell.
-    fn note_directories(&mut self) {
-        if self.cluster.shard() != CATALOG_SHARD || !self.leads_catalog() {
-            return;
-        }
-        let layout = self.control.catalog.layout();
-        let own = (self.config.node, self.config.directory);
-        // One at a time, since each layout is made from the one before.
-        let next = self
-            .peers
-            .seen_directories()
-            .chain([own])
-            .find_map(|(node, directory)| layout.with_directory(node, directory));
-        if let Some(layout) = next {
-            self.propose_layout(layout, CommandWaiter::Nobody);
         }
     }
 

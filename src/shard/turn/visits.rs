@@ -3,6 +3,7 @@
 
 use crate::journal::page::Page;
 use crate::metadata::Layout;
+use crate::metadata::layout::balance;
 use crate::model::ids::NodeId;
 use crate::model::release::{Level, PEER_PROTOCOL_OLDEST};
 use crate::model::time::{Now, Time};
@@ -54,7 +55,11 @@ impl<P: Page> Shard<P> {
                 let topics_in =
                     |group| catalog.topics_in(group).map(|topic| topic.name.to_string()).collect();
                 let layout = catalog.layout();
-                let made = change.made_to(layout, is_up, topics_in);
+                let allowed = match change {
+                    Change::Balance { .. } => balance::check_level(catalog.level()),
+                    _ => Ok(()),
+                };
+                let made = allowed.and_then(|()| change.made_to(layout, is_up, topics_in));
                 match made.and_then(|next| self.all_led(layout, next)) {
                     Ok(layout) => {
                         self.propose_layout(layout, CommandWaiter::Visitor(reply));
@@ -74,7 +79,7 @@ impl<P: Page> Shard<P> {
     ///
     /// A new group has no leader until a majority of its first members runs. If some of them
     /// dropped the group before they have created it, it would never get one.
-    fn all_led(&self, layout: &Layout, next: Layout) -> Result<Layout, String> {
+    pub(super) fn all_led(&self, layout: &Layout, next: Layout) -> Result<Layout, String> {
         let is_led = |group| next.is_given_up(group) || self.cluster.leading(group).is_some();
         let leaderless = layout.taken_by(&next).find(|group| !is_led(*group));
         match leaderless {

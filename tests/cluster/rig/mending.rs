@@ -5,6 +5,7 @@ use bytes::Bytes;
 use hutong::duplex::{Kind, Serial, put};
 use hutong::journal::page::MemoryPage;
 use hutong::journal::source::SegmentSource;
+use hutong::metadata::Layout;
 use hutong::model::ids::{ConnectionId, GroupId, NodeId, SegmentId, ShardId};
 use hutong::model::position::{Position, Term};
 use hutong::shard::Shard;
@@ -211,6 +212,15 @@ impl Cluster {
         let answer = self.ask_as_visitor(node, connection, 1, request);
         self.nodes[node].inputs.push_back(Input::ConnectionClosed { connection });
         answer
+    }
+
+    /// The layout that a node tells a tool which speaks this version of the protocol.
+    pub fn layout_told(&mut self, node: usize, version: u16) -> Layout {
+        let connection = self.new_connection(node);
+        let hello = Request::Hello(Hello { version, ..Hello::of_visitor("test") });
+        self.ask_as_visitor(node, connection, 0, &hello);
+        let answer = self.ask_as_visitor(node, connection, 1, &Request::Layout);
+        Layout::from_bytes(&answer).expect("a layout")
     }
 
     /// Connects to a node as another one, which says on the same connection that it is first one

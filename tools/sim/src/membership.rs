@@ -28,9 +28,11 @@ const GROUPS_MAX: usize = 8;
 /// If a request to remove a node got no response, it can't take effect any more after this time.
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
-const PASSING: [&str; 7] = [
+const PASSING: [&str; 9] = [
     "the nodes that run are no majority",
     "can't be reached, so it can't lead",
+    "can't be reached, and a balance needs all nodes",
+    "a balance needs cluster level",
     "doesn't know its cluster yet",
     "has no controller at the moment",
     "were changed by somebody else just now",
@@ -144,7 +146,7 @@ impl World {
         let draining = in_state(&layout, NodeState::Draining);
         let mut pick = |of: &[NodeId]| (!of.is_empty()).then(|| self.random.pick(of));
         let (member, drained) = (pick(&members), pick(&draining));
-        match self.random.below(10) {
+        match self.random.below(12) {
             0..3 => spare.map(add),
             3..5 if layout.count_members() > MEMBERS_MIN => {
                 member.filter(|node| !self.strands(*node)).map(|node| self.remove(node))
@@ -158,6 +160,7 @@ impl World {
             9 if layout.groups.len() < GROUPS_MAX => {
                 Some(Change::AddGroups { count: 1, copies: 0 })
             }
+            10.. => Some(Change::Balance { epoch: layout.epoch }),
             _ => None,
         }
     }

@@ -1,19 +1,98 @@
-//! Spreads leaders evenly over the nodes. The first node of a group that isn't drained should lead
-//! it.
+//! The rules by which earlier commands found groups for a topic, or made them.
+//!
+//! The catalog is replayed from its journal, and nodes of other releases apply the same commands.
+//! So the results of these functions must never change.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::Layout;
+use super::{GroupPlace, Layout};
 use crate::model::ids::{GroupId, NodeId};
 
 /// A group, by its index in the layout, and the node that should lead it from now on.
 type Handover = (usize, NodeId);
 
+/// The first rule: a topic may use any groups with the right number of replicas, including group 0.
 impl Layout {
+    pub(in crate::metadata) fn first_copies_default(&self) -> usize {
+        let usual = self.copies_usual();
+        match self.groups_with(usual).is_empty() {
+            true => self.holders(GroupId(0)).len(),
+            false => usual,
+        }
+    }
+
+    pub(in crate::metadata) fn first_groups_of(&self, copies: usize) -> Vec<GroupId> {
+        self.groups_with(copies)
+    }
+
+    pub(in crate::metadata) fn first_with_groups_of(
+        &self,
+        copies: usize,
+    ) -> Result<Option<Layout>, String> {
+        if !self.groups_with(copies).is_empty() {
+            return Ok(None);
+        }
+        self.with_more(self.formed_groups.min(self.room()), copies, |_| true).map(Some)
+    }
+}
+
+/// The second rule, for a layout without numbers of shards: new groups go to the nodes with the
+/// fewest, and then the leaders of all groups are spread over the nodes.
+impl Layout {
+    pub(super) fn second_with_groups(
+        &self,
+        count: u32,
+        copies: usize,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> Result<Layout, String> {
+        let mut next = self.with_more(count, copies, is_up)?;
+        next.spread_leaders(self);
+        Ok(next)
+    }
+
+    fn with_more(
+        &self,
+        count: u32,
+        copies: usize,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> Result<Layout, String> {
+        self.check_more(count, copies)?;
+        let mut next = self.next();
+        for _ in 0..count {
+            next.push_group(copies, &is_up);
+        }
+        Ok(next)
+    }
+
+    fn push_group(&mut self, copies: usize, is_up: impl Fn(NodeId) -> bool) {
+        let loads = self.loads();
+        let firsts = |node: NodeId| {
+            let first = |place: &&GroupPlace| place.nodes.first() == Some(&node);
+            self.groups.iter().skip(1).filter(first).count()
+        };
+        let mut nodes: Vec<NodeId> = loads.keys().copied().collect();
+        nodes.sort_by_key(|node| (!is_up(*node), loads[node], *node));
+        nodes.truncate(copies);
+        nodes.sort_by_key(|node| (!is_up(*node), firsts(*node), *node));
+        self.groups.push(GroupPlace { born: nodes.clone(), nodes, copies: copies as u16 });
+    }
+
+    /// The number of groups on each node that may hold some. Group 0 isn't counted, because it is
+    /// on every node.
+    fn loads(&self) -> BTreeMap<NodeId, usize> {
+        let mut loads: BTreeMap<NodeId, usize> = self.staying().map(|id| (id, 0)).collect();
+        for node in self.groups.iter().skip(1).flat_map(|place| &place.nodes) {
+            if let Some(load) = loads.get_mut(node) {
+                *load += 1;
+            }
+        }
+        loads
+    }
+
     /// Spreads the leaders of groups evenly, as far as the nodes hold these groups. As few groups
     /// as possible get another leader than they had `before`.
-    pub(super) fn spread_leaders(&mut self, before: &Layout) {
+    fn spread_leaders(&mut self, before: &Layout) {
         while let Some(handovers) = self.find_handovers(before) {
             for (group, to) in handovers {
                 self.put_first(group, to);
@@ -81,78 +160,5 @@ impl Layout {
             }
         }
         None
-    }
-
-    /// A drained node keeps its place before the new leader, so that it leads the group again when
-    /// it is no longer drained.
-    fn put_first(&mut self, group: usize, to: NodeId) {
-        let first = self.first(GroupId(group as u32));
-        let nodes = &mut self.groups[group].nodes;
-        let place = |node: Option<NodeId>| nodes.iter().position(|it| Some(*it) == node);
-        if let (Some(at), Some(from)) = (place(first), place(Some(to))) {
-            nodes[at..=from].rotate_right(1);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn formed(groups: u32, nodes: u32) -> Layout {
-        Layout::formed(groups, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
-    }
-
-    /// The number of groups that each node leads.
-    fn leads(layout: &Layout) -> Vec<usize> {
-        let firsts = || (0..layout.groups.len() as u32).map(|group| layout.first(GroupId(group)));
-        let count = |node: &NodeId| firsts().filter(|first| *first == Some(*node)).count();
-        layout.nodes.keys().map(count).collect()
-    }
-
-    /// The number of groups with another leader.
-    fn moved(from: &Layout, to: &Layout) -> usize {
-        let groups = (0..from.groups.len() as u32).map(GroupId);
-        groups.filter(|group| from.first(*group) != to.first(*group)).count()
-    }
-
-    #[test]
-    fn a_new_node_leads_its_share() {
-        let three = formed(12, 3);
-        assert_eq!(leads(&three), [4, 4, 4]);
-        let four = three.with_node(NodeId(4), "h", 9092).unwrap();
-        assert_eq!((leads(&four), moved(&three, &four)), (vec![3, 3, 3, 3], 3));
-        let six = (5..7).fold(four, |it, node| it.with_node(NodeId(node), "h", 9092).unwrap());
-        assert_eq!(leads(&six), [2; 6]);
-    }
-
-    #[test]
-    fn what_a_drained_node_led_is_shared_and_comes_back() {
-        let three = formed(12, 3);
-        let drained = three.draining(NodeId(1), true).unwrap();
-        assert_eq!((leads(&drained), moved(&three, &drained)), (vec![0, 6, 6], 4));
-        let back = drained.draining(NodeId(1), false).unwrap();
-        assert_eq!((leads(&back), moved(&three, &back)), (vec![4, 4, 4], 0));
-    }
-
-    #[test]
-    fn what_a_removed_node_led_is_shared() {
-        let four = formed(12, 4);
-        let removed = four.without_node(NodeId(2), |_| true, |_| Vec::new()).unwrap();
-        assert_eq!((leads(&removed), moved(&four, &removed)), (vec![4, 0, 4, 4], 3));
-        let two = formed(12, 3).without_node(NodeId(1), |_| true, |_| Vec::new()).unwrap();
-        assert_eq!(leads(&two), [0, 6, 6]);
-    }
-
-    #[test]
-    fn a_third_node_helps_where_two_hold_nothing_together() {
-        // Node 1 leads two groups, and node 3 none.
-        let mut layout = formed(3, 3);
-        for (group, nodes) in [[1, 2], [1, 2], [2, 3]].into_iter().enumerate() {
-            layout.groups[group].nodes = nodes.map(NodeId).to_vec();
-        }
-        let mut spread = layout.clone();
-        spread.spread_leaders(&layout);
-        assert_eq!((leads(&spread), moved(&layout, &spread)), (vec![1, 1, 1], 2));
     }
 }

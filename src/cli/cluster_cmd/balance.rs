@@ -1,0 +1,156 @@
+//! `hutong cluster balance`: shows which leaders and replicas should move so that all shards have
+//! their share, and moves them.
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+
+use super::change::{Cluster, PAUSE, WaitArgs, repeated};
+use super::found::Found;
+use crate::cli::output::{Table, plural, print};
+use crate::metadata::layout::{Layout, NodeState, balance};
+use crate::model::ids::{GroupId, NodeId};
+use crate::shard::peers::visit::{Change, Visit};
+use crate::shard::peers::wire::{self, Request};
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Spread leaders and replicas evenly over all shards",
+    long_about = "Spread leaders and replicas evenly over all shards.\n\n\
+                  It first shows what moves. A new cluster is balanced by itself. Run this after \
+                  an upgrade to level 3, and after a node was started with another number of \
+                  shards. All nodes must run. Clients lose no more than a retry. A replica that \
+                  moves is copied to its new node before the old one is deleted. A leader that \
+                  was chosen with 'hutong cluster transfer' may move, too.\n\n\
+                  Examples:\n\n  hutong cluster balance --dry-run\n  hutong cluster balance"
+)]
+pub struct BalanceArgs {
+    /// Change nothing, only show what would move
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+/// A layout, and the balanced one that follows it.
+struct Plan {
+    now: Layout,
+    next: Layout,
+}
+
+impl Cluster<'_> {
+    /// `hutong cluster balance`.
+    ///
+    /// # Errors
+    /// If the change is refused, or isn't complete in time.
+    pub fn balance(&self, args: &BalanceArgs) -> anyhow::Result<()> {
+        let Some(plan) = repeated(PAUSE, || self.begin_balance(args.dry_run))? else {
+            return Ok(());
+        };
+        self.wait(&args.wait, "all shards have their share", |found| plan.is_done(found))
+    }
+
+    /// Shows the plan, and has a node carry it out. Returns it if anything moves.
+    fn begin_balance(&self, dry_run: bool) -> anyhow::Result<Option<Plan>> {
+        let found = self.look()?;
+        let mut up = found.nodes.iter().filter(|node| node.problem.is_none());
+        let asked = up.find(|node| node.state != NodeState::Leaving).context("no node answers")?;
+        let mut node = self.open(&asked.address)?;
+        let level = found.level.unwrap_or(node.hello.levels.current);
+        balance::check_level(level).map_err(|why| anyhow!(why))?;
+        let now = wire::layout(&node.ask(&Request::Layout)?).ok().flatten();
+        let now = now.with_context(|| format!("node {} was just started: try again", asked.id))?;
+        let is_up = |id: NodeId| {
+            found.nodes.iter().any(|node| node.id == id.0 as i32 && node.problem.is_none())
+        };
+        let plan = Plan { next: now.balanced(is_up).map_err(|why| anyhow!(why))?, now };
+        print(&plan.text(dry_run))?;
+        if dry_run || plan.moved().next().is_none() {
+            return Ok(None);
+        }
+        let change = Change::Balance { epoch: plan.now.epoch };
+        node.visit(Visit::Change(change))?.map_err(|why| anyhow!(why))?;
+        Ok(Some(plan))
+    }
+}
+
+impl Plan {
+    /// The groups that get another leader or other replicas.
+    fn moved(&self) -> impl Iterator<Item = GroupId> {
+        self.now.group_ids().filter(|group| self.changes_leader(*group) || self.copies(*group) > 0)
+    }
+
+    fn changes_leader(&self, group: GroupId) -> bool {
+        self.now.first(group) != self.next.first(group)
+    }
+
+    /// The number of a group's replicas that are copied to another node.
+    fn copies(&self, group: GroupId) -> usize {
+        let now = self.now.holders(group);
+        self.next.holders(group).iter().filter(|node| !now.contains(node)).count()
+    }
+
+    fn text(&self, dry_run: bool) -> String {
+        if self.moved().next().is_none() {
+            return "nothing to move: the groups are spread as evenly as they can be\n".into();
+        }
+        let mut table = Table::new(0, &["GROUP", "LEADING NODE", "NODES WITH A REPLICA"]);
+        for group in self.moved() {
+            let leader = self.cell(|layout| layout.first(group).into_iter().collect());
+            table.row([group.to_string(), leader, self.cell(|layout| holders(layout, group))]);
+        }
+        let leaders = self.moved().filter(|group| self.changes_leader(*group)).count();
+        let replicas = self.moved().map(|group| self.copies(group)).sum();
+        format!(
+            "{}\n{} and {} {}\n",
+            table.render(),
+            plural(leaders, "leader"),
+            plural(replicas, "replica"),
+            if dry_run { "would move; nothing was changed" } else { "will move" }
+        )
+    }
+
+    /// `1, 2 -> 1, 3`, or `1, 2` if the nodes stay the same.
+    fn cell(&self, nodes: impl Fn(&Layout) -> Vec<NodeId>) -> String {
+        let [now, next] = [&self.now, &self.next].map(|layout| {
+            nodes(layout).iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
+        });
+        if now == next { now } else { format!("{now} -> {next}") }
+    }
+
+    fn is_done(&self, found: &Found) -> bool {
+        self.moved().all(|group| {
+            let led = found.groups.get(group.0 as usize).and_then(|group| group.led.as_ref());
+            led.is_some_and(|led| {
+                let members = led.replicas.iter().map(|it| (NodeId(it.node as u32), it.votes));
+                self.next.first(group) == Some(NodeId(led.node as u32))
+                    && members.eq(holders(&self.next, group).into_iter().map(|node| (node, true)))
+            })
+        })
+    }
+}
+
+/// The nodes that should hold a group, in ascending order.
+fn holders(layout: &Layout, group: GroupId) -> Vec<NodeId> {
+    let mut nodes = layout.holders(group).to_vec();
+    nodes.sort_unstable();
+    nodes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_shows_the_groups_that_move_and_no_others() {
+        let now = Layout::formed(4, &[1, 2, 3, 4].map(NodeId));
+        let mut next = now.clone();
+        next.groups[1].nodes = [3, 2, 4].map(NodeId).into();
+        next.groups[2].nodes = [3, 4, 2].map(NodeId).into();
+        next.groups[3].nodes = [4, 2, 1].map(NodeId).into();
+        let shown = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
+                     1      2 -> 3        2, 3, 4\n\
+                     2      3             1, 3, 4 -> 2, 3, 4\n\n\
+                     1 leader and 1 replica would move; nothing was changed\n";
+        assert_eq!(Plan { now, next }.text(true), shown);
+    }
+}
