@@ -412,8 +412,8 @@ fn features_are_told_only_to_who_can_skip_them() {
     let features = told.finalized_features.iter();
     let features: Vec<_> =
         features.map(|feature| (feature.name.as_str(), feature.max_version_level)).collect();
-    assert_eq!(features, [("group.version", 1), ("hutong.level", 2), ("transaction.version", 2)]);
-    assert_eq!(told.finalized_features_epoch, 2);
+    assert_eq!(features, [("group.version", 1), ("hutong.level", 3), ("transaction.version", 2)]);
+    assert_eq!(told.finalized_features_epoch, 3);
     let connection = broker.connect();
     let answer = broker.ask(connection, request_frame(18, 3, &request)).unwrap();
     assert_eq!(answer.last(), Some(&0), "no tagged field");
@@ -438,10 +438,11 @@ fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
     let refused = ErrorCode::INVALID_UPDATE_VERSION.code();
     assert_eq!(update(1, "hutong.level", 2, true), (0, String::new()));
     assert_eq!(update(0, "hutong.level", 1, false), (0, String::new()), "nothing has changed");
-    let (code, why) = update(2, "hutong.level", 3, false);
-    assert!(code == refused && why.contains("can be 2 at most"), "{why}");
+    let (code, why) = update(2, "hutong.level", 4, false);
+    assert!(code == refused && why.contains("can be 3 at most"), "{why}");
     assert_eq!(update(2, "hutong.level", 2, false), (0, String::new()));
-    let (code, why) = update(1, "hutong.level", 1, false);
+    assert_eq!(update(2, "hutong.level", 3, false), (0, String::new()));
+    let (code, why) = update(1, "hutong.level", 2, false);
     assert!(code == refused && why.contains("never falls"), "{why}");
     let (code, why) = update(1, "metadata.version", 20, false);
     assert!(code == refused && why.contains("no feature 'metadata.version'"), "{why}");

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use hutong::kafka::api::APIS;
+use hutong::model::release::Level;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 use uuid::Uuid;
@@ -245,7 +246,7 @@ fn cluster_case(api: &str, v: i16) -> Option<Case> {
         "ListPartitionReassignments" => {
             case(v, describe, ListPartitionReassignmentsRequest::default())
         }
-        "UpdateFeatures" => case(v, alter, raise_to(2)),
+        "UpdateFeatures" => case(v, alter, raise_to(Level::NEWEST.0 as i16)),
         "DescribeAcls" => case(v, describe, all_acls()),
         "CreateAcls" => case(v, alter, create_acls(&[allow("eve", ALL, Cluster)])),
         "DeleteAcls" => case(v, alter, delete_acl(&allow("keeper", READ, Topic(T)))),

@@ -33,10 +33,18 @@ fn restart_as(cluster: &mut Cluster, node: usize, release: Release) {
 
 #[test]
 fn a_cluster_is_upgraded_node_by_node_and_goes_back_as_long_as_its_level_has_not_risen() {
-    let mut cluster = older(3);
+    upgrade_from(&Release::without_levels());
+    upgrade_from(&Release { name: "0.2.0".into(), protocol: 8, level: Level(2) });
+}
+
+fn upgrade_from(older: &Release) {
+    let mut cluster = Cluster::start_with(3, |_, config| {
+        (config.formed_level, config.marked_level) = (older.level, older.level);
+        config.release = older.clone();
+    });
     cluster.create_topic("t", 1);
     let mut records = 0;
-    for release in [Release::this(), Release::without_levels(), Release::this()] {
+    for release in [Release::this(), older.clone(), Release::this()] {
         for node in 0..3 {
             restart_as(&mut cluster, node, release.clone());
             let leader = cluster.leader();
@@ -84,8 +92,8 @@ fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
     let mut cluster = Cluster::start(3);
     cluster.create_topic("t", 1);
     restart_as(&mut cluster, 2, Release::without_levels());
-    let why = "the cluster is at level 2, which node 2 can't follow: it runs an earlier release \
-               than 0.2.0. Start it with release 0.2.0 or a later one";
+    let why = "the cluster is at level 3, which node 2 can't follow: it runs an earlier release \
+               than 0.2.0. Start it with release 0.3.0 or a later one";
     // A dial is tried twice. The second hello is in the only version that such a node accepts.
     assert!(cluster.said(2, why) + cluster.said(0, why) > 0, "{:#?}", cluster.log_of(2));
     let leader = cluster.leader();
@@ -124,7 +132,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
     let now = cluster.leader();
     let refused = cluster.visit(now, &RAISE).unwrap_err();
     assert!(refused.contains(&why), "{refused}");
-    assert_eq!(cluster.said(full, "can't mark the data directory for level 2"), 1);
+    assert_eq!(cluster.said(full, "can't mark the data directory for level 3"), 1);
 
     cluster.fill_disk(full, false);
     assert_eq!(cluster.visit(now, &RAISE), Ok(()));
@@ -146,10 +154,10 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
     cluster.run_ms(200);
     // Now all directories are marked, but the marks were asked for by an earlier layout.
     assert_eq!(cluster.config_of(slow).marked_level, Level::NEWEST);
-    assert_eq!(cluster.said(leader, "the cluster is at level 2"), 0);
+    assert_eq!(cluster.said(leader, "the cluster is at level 3"), 0);
     assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
     cluster.run_ms(100);
-    assert_eq!(cluster.said(leader, "the cluster is at level 2"), 1);
+    assert_eq!(cluster.said(leader, "the cluster is at level 3"), 1);
 }
 
 /// This happens with a copy of a data directory that is older than the rise of the level.

@@ -52,11 +52,11 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     // The upgrade fails until the restarted node is connected to all others.
     wait_until("the level rises", TIMEOUT, || {
         let (is_done, said) = hutong(&["cluster", "upgrade", "--bootstrap", &all]);
-        is_done && said.contains("the cluster is at level 2")
+        is_done && said.contains("the cluster is at level 3")
     });
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
-        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(2)));
+        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(3)));
     }
     wait_for_records(&running, RECORDS);
     for node in &mut nodes.all {
@@ -65,7 +65,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
         wait_for_records(&running, RECORDS);
     }
     let (_, said) = hutong(&["cluster", "status", "--bootstrap", &all]);
-    assert!(said.contains("level 2\n") && !said.contains("hutong cluster upgrade"), "{said}");
+    assert!(said.contains("level 3\n") && !said.contains("hutong cluster upgrade"), "{said}");
     running.stop_sending();
     let report = running.finish().unwrap();
     assert!(report.is_clean(), "{report}");

@@ -336,13 +336,13 @@ mod tests {
         assert_eq!(all.next_level(), None);
         all.level = Some(Level::FIRST);
         let said = all.next_level().unwrap();
-        assert!(said.starts_with("level 2 is there for all nodes: 'hutong cluster upgr"), "{said}");
+        assert!(said.starts_with("level 3 is there for all nodes: 'hutong cluster upgr"), "{said}");
         all.nodes[1].program = Some(Release::without_levels());
-        let said = "level 2 waits for release 0.2.0 or a later one on node 2";
+        let said = "level 3 waits for release 0.3.0 or a later one on node 2";
         assert_eq!(all.next_level().unwrap(), said);
         all.nodes[1].program = None;
         all.nodes[1].problem = Some("gone".into());
-        assert_eq!(all.next_level().unwrap(), "level 2 waits: node 2 is not reachable");
+        assert_eq!(all.next_level().unwrap(), "level 3 waits: node 2 is not reachable");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use hutong::model::release::{Level, Release};
 use hutong::shard::peers::visit::{self, Visit};
 
 use crate::connection::Reply;
-use crate::host::{Host, Place};
+use crate::host::Place;
 use crate::plan::{Plan, SECOND};
 use crate::random::Random;
 use crate::world::World;
@@ -20,7 +20,7 @@ const RISE_MAX: u64 = 20 * SECOND;
 pub struct Releases {
     /// Separate random numbers, so that runs without an older release don't change.
     random: Random,
-    /// The level that the cluster is formed at.
+    /// The level that the cluster is formed at. It is that of the older release, if there is one.
     pub formed: Level,
     /// When the operator next asks for the newest level, if it should.
     raise_at: Option<u64>,
@@ -31,17 +31,20 @@ pub struct Releases {
 }
 
 impl Releases {
-    /// The releases and levels for a seed. The older release has no security, and doesn't settle.
+    /// The releases and levels for a seed. The first release has no security, and doesn't settle.
     pub fn new(seed: u64, plan: &Plan) -> Releases {
         // Transactions can only begin after the rise.
-        let (needs_newest, within) = match plan.transactions {
+        let (needs_second, within) = match plan.transactions {
             Some(_) => (plan.secured, 3 * SECOND),
             None => (plan.secured || plan.settling.dwells, 60 * SECOND),
         };
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
-        let has_older = random.chance(40) && !needs_newest;
-        let formed = if has_older { Level::FIRST } else { Level::NEWEST };
-        let raise_at = has_older.then(|| random.below(within));
+        let formed = match random.below(100) {
+            0..30 if !needs_second => Level::FIRST,
+            30..60 => second().level,
+            _ => Level::NEWEST,
+        };
+        let raise_at = (formed < Level::NEWEST).then(|| random.below(within));
         Releases { random, formed, raise_at, stays_until: 0, has_risen: false }
     }
 
@@ -56,17 +59,26 @@ pub fn newest() -> Release {
     Release { name: "simulated".into(), ..Release::this() }
 }
 
+/// The release that brought level 2.
+fn second() -> Release {
+    Release { name: "second".into(), protocol: 8, level: Level(2) }
+}
+
 impl World {
+    fn is_any_marked(&self) -> bool {
+        self.hosts.iter().any(|host| host.disk.marked() > self.releases.formed)
+    }
+
     /// The release of a node's next process. It is never the older one if a data directory is
     /// marked, or may soon be.
     pub(crate) fn next_release(&mut self) -> Release {
-        let is_marked = |host: &Host| host.disk.marked() > Level::FIRST;
         let may_be_older = self.releases.may_rise()
-            && self.checks.consensus.level() == Level::FIRST
+            && self.checks.consensus.level() == self.releases.formed
             && self.now >= self.releases.stays_until
-            && !self.hosts.iter().any(is_marked);
+            && !self.is_any_marked();
         match may_be_older && self.releases.random.chance(50) {
-            true => Release::without_levels(),
+            true if self.releases.formed == Level::FIRST => Release::without_levels(),
+            true => second(),
             false => newest(),
         }
     }
@@ -105,8 +117,7 @@ impl World {
     /// operator then does what the log says, and starts that node with the newest one. An operator
     /// who wants transactions doesn't wait for that.
     fn upgrade_refused(&mut self) -> Result<(), String> {
-        let is_marked = |host: &Host| host.disk.marked() > Level::FIRST;
-        if !self.hosts.iter().any(is_marked) && self.plan.transactions.is_none() {
+        if !self.is_any_marked() && self.plan.transactions.is_none() {
             return Ok(());
         }
         for node in 0..self.hosts.len() {
