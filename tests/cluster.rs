@@ -24,6 +24,8 @@ mod last_node;
 mod leadership;
 #[path = "cluster/levels.rs"]
 mod levels;
+#[path = "cluster/lost_files.rs"]
+mod lost_files;
 #[path = "cluster/membership.rs"]
 mod membership;
 #[path = "cluster/older_copies.rs"]

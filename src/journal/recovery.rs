@@ -95,7 +95,7 @@ pub enum RecoverError {
          with index {later_index} follows at position {later}, so this one was on disk once. \
          Nothing was changed. If the node has others in its cluster, start it with this directory \
          as it is: they give it what is damaged. If it is alone, restore the segment file from a \
-         copy, or start it with an empty data directory"
+         copy"
     )]
     Damaged {
         group: GroupId,

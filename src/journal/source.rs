@@ -49,6 +49,8 @@ pub struct GroupFiles {
     pub dense: Vec<(DenseId, u64)>,
     /// The content of the vote file. Empty for a new group.
     pub vote: Vec<u8>,
+    /// The copy of the vote that lies outside the group's folder. Empty if there is none.
+    pub vote_copy: Vec<u8>,
     /// The content of the checkpoint file, if there is one.
     pub checkpoint: Option<Vec<u8>>,
     /// Set if the journal is damaged and the other nodes have trimmed what is damaged. Then none of
@@ -67,6 +69,7 @@ impl GroupFiles {
             last_segment_bytes: None,
             dense: Vec::new(),
             vote,
+            vote_copy: Vec::new(),
             checkpoint: None,
             wants_snapshot: false,
         }

@@ -6,6 +6,7 @@
 //! index: `dense` finds them.
 
 use std::collections::{VecDeque, vec_deque};
+use std::ops::Range;
 
 use crate::model::position::{Offset, Position};
 
@@ -128,6 +129,12 @@ impl Index {
     pub fn first_offset(&self) -> Option<Offset> {
         let recent = self.recent.front().map(|run| run.base_offset);
         self.landmarks.front().map(|landmark| landmark.offset).or(recent)
+    }
+
+    /// The first landmark at one of these offsets.
+    pub fn landmark_within(&self, offsets: Range<Offset>) -> Option<&Landmark> {
+        let at = self.landmarks.partition_point(|landmark| landmark.offset < offsets.start);
+        self.landmarks.get(at).filter(|landmark| landmark.offset < offsets.end)
     }
 
     /// The first known place behind an entry. If there is none, it stands for the log's `end`.

@@ -11,6 +11,9 @@ use crate::model::position::{Position, Term};
 /// The size of a vote file: two slots of one alignment unit each.
 pub const VOTE_FILE_BYTES: usize = 2 * ENTRY_ALIGN_BYTES;
 
+/// The size of a vote's copy: the used part of a slot.
+pub const VOTE_COPY_BYTES: usize = 64;
+
 const MAGIC: [u8; 4] = *b"HTV3";
 /// The magic of slots without `flushed`.
 const SECOND_MAGIC: [u8; 4] = *b"HTV2";
@@ -48,9 +51,28 @@ impl VoteFile {
         if file.iter().all(|byte| *byte == 0) {
             return Ok(VoteFile::default());
         }
-        Err("the vote file is damaged: neither of its two slots has a right checksum. \
-             A node that forgot its vote may elect two leaders, so it must not start"
-            .into())
+        Err("the vote file is damaged: neither of its two slots has a right checksum".into())
+    }
+
+    /// Reads the copy of a vote, which is also the beginning of its slot.
+    pub fn of_copy(bytes: &[u8]) -> Option<VoteFile> {
+        decode_slot(bytes.get(..VOTE_COPY_BYTES)?)
+    }
+
+    /// The least that a file has had which was ever written.
+    pub fn first() -> VoteFile {
+        let vote = Vote { term: Term(1), voted_for: None };
+        VoteFile { vote, sequence: 1, ..VoteFile::default() }
+    }
+
+    /// Whether the other state of the same file was written after this one.
+    pub fn is_older_than(&self, other: &VoteFile) -> bool {
+        self.sequence < other.sequence
+    }
+
+    /// A state without any promise, whose next write is newer than this one.
+    pub fn forgotten(self) -> VoteFile {
+        VoteFile { sequence: self.sequence, ..VoteFile::default() }
     }
 
     /// The next slot to write, as its place in the file and its bytes.
@@ -58,6 +80,13 @@ impl VoteFile {
         self.vote = vote;
         self.sequence += 1;
         let mut slot = [0; ENTRY_ALIGN_BYTES];
+        slot[..VOTE_COPY_BYTES].copy_from_slice(&self.copy());
+        (self.sequence % 2 * ENTRY_ALIGN_BYTES as u64, slot)
+    }
+
+    /// The bytes of this state, without the zeros that fill its slot.
+    pub fn copy(&self) -> [u8; VOTE_COPY_BYTES] {
+        let (vote, mut slot) = (self.vote, [0; VOTE_COPY_BYTES]);
         slot[0..4].copy_from_slice(&MAGIC);
         slot[8..16].copy_from_slice(&self.sequence.to_le_bytes());
         slot[16..24].copy_from_slice(&vote.term.0.to_le_bytes());
@@ -69,7 +98,7 @@ impl VoteFile {
         slot[48..56].copy_from_slice(&self.flushed.0.to_le_bytes());
         let crc = checksum(&slot[8..56]);
         slot[4..8].copy_from_slice(&crc.to_le_bytes());
-        (self.sequence % 2 * ENTRY_ALIGN_BYTES as u64, slot)
+        slot
     }
 }
 

@@ -7,6 +7,7 @@
 //!                                cluster, or once the nodes have changed
 //! DIR/exposure.json              what the last start left open to other machines, if anything
 //! DIR/acls-on                    exists while this node's cluster has several nodes and ACLs
+//! DIR/votes                      a copy of each group's vote, which tells of lost folders
 //! DIR/group-N/                   for each group that this node has a replica of
 //! DIR/group-N/segment-%020d.journal   a segment, created in its full length
 //! DIR/group-N/spare-%020d.journal     a removed segment in full size, already written, for reuse
@@ -30,6 +31,7 @@ use nix::fcntl::{FallocateFlags, Flock, FlockArg, fallocate};
 
 use self::check::check;
 use self::facts::make_facts;
+use self::vote_copies::VoteCopies;
 use crate::config::Config;
 use crate::journal::source::GroupFiles;
 use crate::limits::{
@@ -37,6 +39,7 @@ use crate::limits::{
     SEGMENTS_AHEAD,
 };
 use crate::model::ids::{CATALOG_GROUP, DenseId, GroupId, SegmentId};
+use crate::replica::vote::VOTE_FILE_BYTES;
 use crate::runtime::aligned::{open_direct, sync_dir};
 use crate::runtime::{disk_room, known_nodes};
 use crate::shard::NodeAddress;
@@ -44,11 +47,12 @@ use crate::shard::peers::visit::Formation;
 
 mod check;
 mod facts;
+mod folders;
+pub mod vote_copies;
 
 pub use facts::{DirFacts, DirLevels, directory_text, mark, read_facts};
+pub use folders::Missing;
 
-/// The vote file has two slots of one block each.
-const VOTE_FILE_BYTES: usize = 8192;
 /// The number of last segments that may have unfinished writes after a process has ended. It
 /// includes the segments that were created ahead.
 const LAST_SEGMENTS: usize = (JOURNAL_WRITES_IN_FLIGHT_MAX * ENTRY_BYTES_MAX)
@@ -109,9 +113,8 @@ impl DataDir {
         let known = known_nodes::read(&path)?;
         check(&facts, known.as_deref(), config, &path)?;
         let dir = DataDir { path, facts, known, _lock: lock };
-        for group in dir.groups_here()? {
-            prepare_group(&dir.path, group)?;
-        }
+        dir.check_folders()?;
+        dir.prepare_groups(Missing::Make)?;
         Ok(dir)
     }
 
@@ -133,12 +136,13 @@ impl DataDir {
         Ok(DataDir { path, facts, known, _lock: lock })
     }
 
-    /// The groups that this node has a replica of, in ascending order.
+    /// The groups that this node has a replica of, or had one of that is lost, in ascending order.
     ///
     /// # Errors
     /// If the directory can't be listed.
     pub fn groups_here(&self) -> Result<Vec<GroupId>> {
         let mut groups: BTreeSet<GroupId> = self.facts.first_groups().collect();
+        groups.extend(VoteCopies::read(&self.path)?.groups());
         for name in names_in(&self.path)? {
             let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
             groups.extend(number.map(GroupId));
@@ -174,6 +178,11 @@ impl DataDir {
 /// If a system call fails.
 pub fn group_files(data_dir: &Path, group: GroupId) -> Result<GroupFiles> {
     let dir = group_dir(data_dir, group);
+    let copies = VoteCopies::read(data_dir)?;
+    let new = GroupFiles { vote_copy: copies.bytes(group).to_vec(), ..GroupFiles::new(group) };
+    if copies.of(group).is_some() && !dir.exists() {
+        return Ok(new);
+    }
     let (mut segments, mut dense) = (Vec::new(), Vec::new());
     for name in names_in(&dir)? {
         if let Some(segment) = segment_of_name(&name, "segment-") {
@@ -202,7 +211,6 @@ pub fn group_files(data_dir: &Path, group: GroupId) -> Result<GroupFiles> {
     };
     let last = segments.last().map(|last| segment_path(data_dir, group, *last));
     let last_segment_bytes = last.and_then(|path| disk_room::allocated(&path));
-    let new = GroupFiles::new(group);
     Ok(GroupFiles { segments, last_segment_bytes, dense, vote, checkpoint, ..new })
 }
 
@@ -245,9 +253,14 @@ pub fn prepare_group(data_dir: &Path, group: GroupId) -> Result<()> {
         let synced = File::open(dir.join(&name)).and_then(|file| file.sync_data());
         synced.with_context(|| format!("can't sync {shown}/{name}"))?;
     }
-    if !dir.join("vote").exists() {
-        replace_file(&dir, "vote", &[0; VOTE_FILE_BYTES])
-            .with_context(|| format!("can't make {shown}/vote"))?;
+    // A vote must not have to wait for disk space.
+    let mut vote = match fs::read(dir.join("vote")) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        read => read.with_context(|| format!("can't read {shown}/vote"))?,
+    };
+    if vote.len() < VOTE_FILE_BYTES {
+        vote.resize(VOTE_FILE_BYTES, 0);
+        replace_file(&dir, "vote", &vote).with_context(|| format!("can't make {shown}/vote"))?;
     }
     Ok(())
 }

@@ -12,11 +12,12 @@ use rustc_hash::FxHashMap;
 use crate::journal::page::Page;
 use crate::model::ids::{GroupId, SegmentId, WriteId};
 use crate::model::time::Time;
+use crate::replica::vote::VoteFile;
 use crate::runtime::direct_file::DirectFile;
 use crate::runtime::executor::spawn_local;
 use crate::runtime::journal_files::{Durability, FileKey};
 use crate::runtime::journal_page::JournalPage;
-use crate::runtime::segment_files::failure;
+use crate::runtime::segment_files::{FileJob, failure};
 use crate::runtime::shard_io::ShardIo;
 use crate::shard::input::{Input, IoFailure};
 
@@ -71,8 +72,12 @@ pub fn write_journal(
 pub fn write_vote(io: &Rc<ShardIo>, group: GroupId, at: u64, page: JournalPage) {
     let io = io.clone();
     spawn_local(async move {
+        let vote = VoteFile::of_copy(page.bytes());
         let written = write_page(&io, FileKey::Vote(group), at, page).await;
         let result = written.map(|_| ());
+        if let Some(vote) = vote.filter(|_| result.is_ok()) {
+            io.helper.send(FileJob::CopyVote { group, vote }, io.mailbox());
+        }
         io.inbox.push(Input::VoteWritten { group, result });
     })
     .detach();

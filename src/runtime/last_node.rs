@@ -11,7 +11,7 @@ use crate::journal::source::GroupFiles;
 use crate::model::ids::NodeId;
 use crate::runtime::aligned::sync_dir;
 use crate::runtime::data_dir::{
-    DataDir, GONE, dense_of_name, group_dir, names_in, prepare_group, replace_file, segment_of_name,
+    DataDir, GONE, Missing, dense_of_name, group_dir, names_in, replace_file, segment_of_name,
 };
 use crate::runtime::known_nodes;
 use crate::runtime::segment_source::DirSource;
@@ -29,7 +29,7 @@ impl Recovery {
     /// Reads a data directory, and locks it.
     ///
     /// # Errors
-    /// If a node uses it, if the cluster has no other nodes, or if its data can't be trusted.
+    /// If a node uses it, if there is nothing to recover from, or if its data can't be trusted.
     pub fn prepare(path: &Path) -> Result<Recovery> {
         let dir = DataDir::open_stopped(path)?;
         let files = files_of(&dir)?;
@@ -53,7 +53,7 @@ impl Recovery {
     /// If a system call fails.
     pub fn carry_out(&self) -> Result<()> {
         let path = self.dir.path();
-        let Some((catalog, others)) = self.alone.groups.split_last() else { return Ok(()) };
+        let Some((last, others)) = self.alone.groups.split_last() else { return Ok(()) };
         others.iter().try_for_each(|group| write_group(path, group))?;
         let known = self.dir.known_nodes().unwrap_or_default();
         // The node's own address comes from its command line.
@@ -66,7 +66,7 @@ impl Recovery {
         let own = known.iter().find(|address| address.node == self.node());
         known_nodes::write(path, &[own.cloned().unwrap_or(nobody)])
             .with_context(|| format!("can't write {}/nodes.json", path.display()))?;
-        write_group(path, catalog)
+        write_group(path, last)
     }
 }
 
@@ -82,14 +82,15 @@ pub fn fence_copy(dir: &DataDir) -> Result<()> {
         return Ok(());
     }
     let alone = begin_anew(dir, |node, source| node.copied(&files, source, dir.facts().directory))?;
-    alone.groups.iter().try_for_each(|group| write_group(dir.path(), group))
+    // A start refuses a copy with lost files. New votes would hide the loss from it.
+    let mut groups = alone.groups.iter().filter(|_| alone.losses.is_empty());
+    groups.try_for_each(|group| write_group(dir.path(), group))
 }
 
 fn files_of(dir: &DataDir) -> Result<Vec<GroupFiles>> {
-    let groups = dir.groups_here()?;
     // The writes of a killed process must reach the disk first.
-    groups.iter().try_for_each(|group| prepare_group(dir.path(), *group))?;
-    groups.into_iter().map(|group| dir.group_files(group)).collect()
+    dir.prepare_groups(Missing::Leave)?;
+    dir.groups_here()?.into_iter().map(|group| dir.group_files(group)).collect()
 }
 
 fn begin_anew(

@@ -23,8 +23,9 @@ use crate::journal::page::align_up;
 use crate::model::ids::{GroupId, SegmentId};
 use crate::model::position::Position;
 use crate::model::release::Level;
+use crate::replica::vote::VoteFile;
 use crate::runtime::aligned::{AlignedMemory, open_direct, sync_dir};
-use crate::runtime::data_dir::{group_dir, replace_file, segment_path};
+use crate::runtime::data_dir::{group_dir, replace_file, segment_path, vote_copies};
 use crate::runtime::dense_files::DenseFiles;
 use crate::runtime::dense_worker::DenseWorker;
 use crate::runtime::mesh::ShardMail;
@@ -61,6 +62,8 @@ pub enum FileJob {
     RemoveGroup { group: GroupId, checkpoint: Bytes },
     /// Save the nodes of the cluster. Has no answer.
     RememberNodes { nodes: Vec<NodeAddress> },
+    /// Save the copy of a vote that is on disk. Has no answer.
+    CopyVote { group: GroupId, vote: VoteFile },
     /// Mark the data directory for a level.
     Mark { level: Level },
     /// Report the size of the disk and its free space.
@@ -123,9 +126,10 @@ impl FileHelper {
             self.dense.note_segment(group, segment);
         }
         let thread = match &job {
-            FileJob::Checkpoint { .. } | FileJob::Mark { .. } | FileJob::MeasureDisk => {
-                &self.checkpoints
-            }
+            FileJob::Checkpoint { .. }
+            | FileJob::CopyVote { .. }
+            | FileJob::Mark { .. }
+            | FileJob::MeasureDisk => &self.checkpoints,
             // The file exists, and isn't removed before the answer has come.
             FileJob::Grow { bytes, .. } if bytes.start > 0 => &self.parts,
             // These jobs must stay in order, since a group may be deleted and made again.
@@ -215,6 +219,13 @@ fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option
         FileJob::RememberNodes { nodes } => {
             if let Err(error) = known_nodes::write(data_dir, &nodes) {
                 tracing::warn!("can't keep the nodes of the cluster: {error}");
+            }
+            None
+        }
+        FileJob::CopyVote { group, vote } => {
+            // An older copy does no harm, and a full disk is reported elsewhere.
+            if let Err(error) = vote_copies::write(data_dir, &[(group, vote)]) {
+                tracing::debug!("can't copy the vote of group {group}: {error}");
             }
             None
         }

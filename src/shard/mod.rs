@@ -30,7 +30,7 @@ use crate::metadata::Catalog;
 use crate::model::ids::{CATALOG_SHARD, ConnectionId, DIALED_CONNECTION, GroupId};
 use crate::model::time::{Now, Time};
 use crate::shard::boundary::input::Input;
-use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::output::Output;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::audit::Reported;
 use crate::shard::clients::access::checks::Checks;
@@ -171,7 +171,7 @@ impl<P: Page> Shard<P> {
             groups.push(opened.group);
             catalog = opened.catalog.unwrap_or(catalog);
             let notes = opened.notes.into_iter();
-            outputs.extend(notes.map(|line| Output::Log { level: LogLevel::Info, line }));
+            outputs.extend(notes.map(|(level, line)| Output::Log { level, line }));
         }
         let mut peers = Peers::new(&config, own_groups(&config, &catalog, &files), now.time);
         if config.shard == CATALOG_SHARD {

@@ -5,7 +5,7 @@ use crate::rig::Cluster;
 use crate::rig::clients::Outcome;
 
 /// Produces this many more records.
-fn produce(cluster: &mut Cluster, from: i64, count: i64) {
+pub fn produce(cluster: &mut Cluster, from: i64, count: i64) {
     let leader = cluster.leader();
     for number in from..from + count {
         assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
@@ -15,7 +15,7 @@ fn produce(cluster: &mut Cluster, from: i64, count: i64) {
 }
 
 /// Three nodes with ten records each. Returns the leader and the two other nodes.
-fn three() -> (Cluster, usize, [usize; 2]) {
+pub fn three() -> (Cluster, usize, [usize; 2]) {
     let mut cluster = Cluster::start(3);
     cluster.create_topic("t", 1);
     produce(&mut cluster, 0, 10);

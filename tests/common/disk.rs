@@ -18,7 +18,9 @@ pub struct Disk {
     pub segments: Vec<SegmentId>,
     /// The last segment, if only a part of its file has disk space, and the size of that part.
     part: Option<(SegmentId, u64)>,
-    vote: Vec<u8>,
+    pub vote: Vec<u8>,
+    /// The copy of the vote, which lies outside the group's folder.
+    vote_copy: Vec<u8>,
     pub checkpoint: Option<Vec<u8>>,
     /// Blocks that the disk can't read until they are written again.
     lost: BTreeSet<(u64, u64)>,
@@ -135,6 +137,19 @@ impl Disk {
     #[allow(dead_code, reason = "not every rig has tools")]
     pub fn replace(&mut self, vote: &[u8], checkpoint: &[u8]) {
         (self.vote, self.checkpoint) = (vote.to_vec(), Some(checkpoint.to_vec()));
+        self.vote_copy.clear();
+    }
+
+    /// Replaces the group's folder by that of another disk.
+    #[allow(dead_code, reason = "not every rig loses files")]
+    pub fn put_folder(&mut self, other: Disk) {
+        *self = Disk { vote_copy: std::mem::take(&mut self.vote_copy), ..other };
+    }
+
+    /// This disk with the vote file of another one.
+    #[allow(dead_code, reason = "not every rig loses files")]
+    pub fn with_vote_of(self, other: &Disk) -> Disk {
+        Disk { vote: other.vote.clone(), ..self }
     }
 
     /// The files that a node finds when it starts.
@@ -144,6 +159,7 @@ impl Disk {
             last_segment_bytes: self.part.map(|(_, bytes)| bytes),
             dense: self.dense.iter().map(|(file, bytes)| (*file, bytes.len() as u64)).collect(),
             vote: self.vote.clone(),
+            vote_copy: self.vote_copy.clone(),
             checkpoint: self.checkpoint.clone(),
             ..GroupFiles::new(GroupId(0))
         }
@@ -181,6 +197,7 @@ impl Disk {
             Output::WriteVote { group, at, page } => {
                 self.vote.resize(2 * BLOCK, 0);
                 self.vote[at as usize..at as usize + BLOCK].copy_from_slice(page.bytes());
+                self.vote_copy = page.bytes().to_vec();
                 Input::VoteWritten { group, result: Ok(()) }
             }
             Output::CreateSegment { group, segment, header } => {

@@ -159,7 +159,8 @@ impl Broker {
         self.child.is_some()
     }
 
-    fn try_start(&mut self) -> Result<Duration, String> {
+    /// Like `restart`, but returns its last words if it refuses to start.
+    pub fn try_start(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
         let wait_ready = self.begin();
         let is_ready = wait_ready.recv_timeout(READY_TIMEOUT);

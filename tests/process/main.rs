@@ -34,6 +34,7 @@ mod footprint;
 mod full_disk;
 mod kills;
 mod logins;
+mod lost_files;
 mod membership;
 mod metrics;
 mod page;

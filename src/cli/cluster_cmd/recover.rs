@@ -22,6 +22,8 @@ use crate::runtime::last_node::Recovery;
                   would be a second cluster that goes another way.\n\n\
                   Start the node as before afterwards. Others join it with empty data directories \
                   and new numbers: see 'hutong cluster add --help'.\n\n\
+                  A node without others needs this command if it has lost files, and you have no \
+                  copy of them. It then goes on with what is left.\n\n\
                   Example:\n\n  \
                   hutong cluster recover /var/lib/hutong --give-up-other-nodes"
 )]
@@ -32,6 +34,9 @@ pub struct RecoverArgs {
     /// Confirm that the other nodes are lost for good, with all that only they had
     #[arg(long)]
     give_up_other_nodes: bool,
+    /// Confirm that the files are lost for good that a node without others lacks
+    #[arg(long)]
+    give_up_lost_records: bool,
 }
 
 /// `hutong cluster recover`.
@@ -40,6 +45,35 @@ pub struct RecoverArgs {
 /// If it isn't confirmed, or isn't possible.
 pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
     let recovery = Recovery::prepare(&args.dir)?;
+    let alone = recovery.alone();
+    let losses = alone.losses.iter().map(|(group, loss)| format!("group {group}: {loss}"));
+    let losses: Vec<String> = losses.collect();
+    let (done, owners) = match alone.gone.is_empty() {
+        true => (confirm_losses(args, &recovery, &losses.join("; "))?, "the lost files"),
+        false => (confirm_nodes(args, &recovery)?, "other nodes"),
+    };
+    recovery.carry_out()?;
+    print(&done)?;
+    losses.iter().try_for_each(|loss| print(&format!("{loss}\n")))?;
+    if !alone.emptied.is_empty() {
+        print(&format!(
+            "{owners} alone had partitions of these topics, which begin anew, empty: {}\n",
+            alone.emptied_in_words()
+        ))?;
+    }
+    if !alone.emptied_homes.is_empty() {
+        print(&format!(
+            "{owners} alone had {} of the {} journals that store consumer groups and \
+             transactional ids: those that 'hutong group list' lacks have lost their offsets\n",
+            alone.emptied_homes.len(),
+            alone.homes
+        ))?;
+    }
+    Ok(())
+}
+
+/// Checks that the other nodes were given up. Returns what to say when that is done.
+fn confirm_nodes(args: &RecoverArgs, recovery: &Recovery) -> anyhow::Result<String> {
     let (node, alone) = (recovery.node(), recovery.alone());
     let gone: Vec<String> = alone.gone.iter().map(ToString::to_string).collect();
     let gone = format!("{} {}", if gone.len() == 1 { "node" } else { "nodes" }, gone.join(", "));
@@ -50,27 +84,28 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
              directories. If that is what you want, say --give-up-other-nodes"
         );
     }
-    recovery.carry_out()?;
-    print(&format!(
+    Ok(format!(
         "node {node} is a cluster of its own now, with {} in {}\n\
          start it as before; never start {gone} again with the old data directories\n\
          'hutong cluster add' gives it others, with new numbers and empty data directories\n",
         plural(alone.topics, "topic"),
         plural(alone.groups.len(), "group"),
-    ))?;
-    if !alone.emptied.is_empty() {
-        print(&format!(
-            "other nodes alone had partitions of these topics, which begin anew, empty: {}\n",
-            alone.emptied_in_words()
-        ))?;
+    ))
+}
+
+/// The same for the lost files of a node without others.
+fn confirm_losses(args: &RecoverArgs, recovery: &Recovery, losses: &str) -> anyhow::Result<String> {
+    if !args.give_up_lost_records {
+        bail!(
+            "nothing was changed: {losses}. The records in these files would be lost for good, and \
+             new records would get their offsets. If that is what you want, say \
+             --give-up-lost-records"
+        );
     }
-    if !alone.emptied_homes.is_empty() {
-        print(&format!(
-            "other nodes alone had {} of the {} journals that store consumer groups and \
-             transactional ids: those that 'hutong group list' lacks have lost their offsets\n",
-            alone.emptied_homes.len(),
-            alone.homes
-        ))?;
-    }
-    Ok(())
+    Ok(format!(
+        "node {} goes on with what is left, with {}\n\
+         stop all clients, then start the node as before\n",
+        recovery.node(),
+        plural(recovery.alone().topics, "topic"),
+    ))
 }

@@ -165,7 +165,7 @@ fn problem(group: GroupId, state: &GroupState) -> Option<BadPlace> {
         (Err(why), ..) => why.clone(),
         (_, Err(why), _) => format!("group {group}: {why}"),
         (.., Some(why)) => format!("group {group}: the checkpoint is damaged: {why}"),
-        _ => return None,
+        _ => format!("group {group}: {}", state.loss?),
     };
     Some(BadPlace::of_group(group, why))
 }

@@ -17,6 +17,7 @@ use crate::runtime::segment_source::DirSource;
 use crate::shard::log::checkpoint;
 use crate::shard::log::entry::{AppendedEntry, ControlItem};
 use crate::shard::log::partitions::Partitions;
+use crate::shard::start::loss::{Loss, loss_of};
 use crate::shard::start::open::{Replayed, replay_group};
 
 /// A data directory that no process uses. None can, as long as this value lives.
@@ -34,6 +35,8 @@ pub struct GroupState {
     pub partitions: Partitions,
     /// Where the journal ends, or why the node wouldn't start with it.
     pub recovered: Result<Recovered, String>,
+    /// The part of its files that the node once had.
+    pub loss: Option<Loss>,
     entries: VecDeque<AppendedEntry>,
     catalog: Option<Catalog>,
 }
@@ -98,7 +101,8 @@ impl Stopped {
             apply_commands(&mut catalog, &group.entries);
         }
         // Without the catalog's journal, all topics would seem to be deleted.
-        let is_known = groups.first().is_some_and(|group| group.recovered.is_ok());
+        let is_known =
+            groups.first().is_some_and(|group| group.recovered.is_ok() && group.loss.is_none());
         for group in &mut groups {
             group.apply_rest(is_known.then_some(&catalog));
         }
@@ -116,6 +120,7 @@ impl Stopped {
             vote: VoteFile::decode(&files.vote).map(|file| file.vote),
             checkpoint: self.checkpoint(&files),
             partitions: Partitions::default(),
+            loss: replayed.as_ref().ok().and_then(|found| loss_of(&files, found)),
             recovered: Err(String::new()),
             entries: VecDeque::new(),
             catalog: None,

@@ -111,7 +111,9 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     for (state, checked) in states.iter().zip(&mut checked) {
         let mut settled = Settled::open(state, &catalog, &mut stopped.source());
         checked.settled = Blocks::read(&mut settled, None, &mut stopped.source());
-        checked.bad = checked.bad.take().or(checked.settled.bad.take());
+        let group = checked.group;
+        let loss = state.loss.map(|it| BadPlace::of_group(group, format!("group {group}: {it}")));
+        checked.bad = checked.bad.take().or(loss).or(checked.settled.bad.take());
     }
     if let Some(remote) = &remote {
         check_kept(remote, checked.iter().filter_map(|group| group.compared.as_ref()))?;

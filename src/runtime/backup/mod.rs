@@ -36,7 +36,7 @@ use crate::journal::source::GroupFiles;
 use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId};
 use crate::model::position::{LogIndex, Term};
 use crate::runtime::data_dir::{
-    DirFacts, GONE, group_dir, group_files, names_in, random, read_facts,
+    DirFacts, GONE, group_dir, group_files, names_in, random, read_facts, vote_copies,
 };
 use crate::runtime::known_nodes;
 use crate::runtime::segment_source::DirSource;
@@ -100,11 +100,7 @@ impl Backup {
         let from = fs::canonicalize(from).with_context(|| format!("can't open {shown}"))?;
         let facts = read_facts(&from)?
             .ok_or_else(|| anyhow!("{shown} is no data directory: it has no hutong.json"))?;
-        let known = known_nodes::read(&from)?;
-        let is_alone = match known {
-            Some(known) => known.iter().all(|address| address.node.0 == facts.node_id),
-            None => facts.nodes == [facts.node_id],
-        };
+        let is_alone = facts.is_alone(known_nodes::read(&from)?.as_deref());
         let target = Target::make(&from, facts.segment_bytes, to)?;
         Ok(Backup { from, facts, is_alone, target })
     }
@@ -350,6 +346,8 @@ impl Backup {
             self.target.write(&dir, "vote", &group.vote)?;
             self.target.write(&dir, "checkpoint", &group.checkpoint)?;
         }
+        vote_copies::renew(path, alone.groups.iter().map(|group| group.group))
+            .map_err(|error| self.target.failed(&error))?;
         // The command line says where the node is.
         let host = String::new();
         let own = NodeAddress { node: node.node, host, port: 0, directory };

@@ -12,6 +12,7 @@ use crate::metadata::placement::replicas;
 use crate::model::ids::{GroupId, NodeId};
 use crate::model::release::{self, Level};
 use crate::runtime::disk_room;
+use crate::shard::NodeAddress;
 use crate::shard::peers::visit::Formation;
 
 /// The directory format of releases without levels. They open no other format.
@@ -90,6 +91,14 @@ impl DirFacts {
     /// The nodes that formed the cluster, in ascending order.
     pub fn formed(&self) -> Vec<NodeId> {
         self.nodes.iter().copied().map(NodeId).collect()
+    }
+
+    /// Whether the node has no others, by the nodes that it last knew.
+    pub fn is_alone(&self, known: Option<&[NodeAddress]>) -> bool {
+        match known {
+            Some(known) => known.iter().all(|address| address.node.0 == self.node_id),
+            None => self.nodes == [self.node_id],
+        }
     }
 
     /// The groups that this node starts with, in ascending order. Group 0 is on every node.

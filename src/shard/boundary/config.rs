@@ -77,6 +77,11 @@ pub struct ShardConfig {
 }
 
 impl ShardConfig {
+    /// Whether this node knows of no other at its start.
+    pub fn is_alone(&self) -> bool {
+        self.nodes.iter().all(|address| address.node == self.node)
+    }
+
     /// Whether this node has never seen a layout of its cluster. Then it is new or has lost its
     /// disk.
     pub fn knows_no_directory(&self) -> bool {

@@ -174,6 +174,15 @@ impl<P: Page> Log<P> {
         }
     }
 
+    /// Whether the vote file on disk says how much of the journal is on disk. If it doesn't, it is
+    /// written.
+    pub fn note_flushed_first(&mut self) -> bool {
+        if self.journal.flush_position() != self.vote_file.flushed {
+            self.votes.waiting.get_or_insert((self.vote_file.vote, 0));
+        }
+        self.votes.out.is_none() && self.votes.waiting.is_none()
+    }
+
     /// The next write of the vote file, if there is one and no other is under way: where, and what.
     pub fn poll_vote(&mut self) -> Option<(u64, P)> {
         let (vote, count) = self.votes.waiting.take_if(|_| self.votes.out.is_none())?;

@@ -353,6 +353,7 @@ impl<P: Page> Group<P> {
     pub fn unreachable(&mut self, node: NodeId) {
         self.log.replica.unreachable(node);
         self.catch_ups.forget(node);
+        self.snapshots.forget_wish(node);
     }
 }
 

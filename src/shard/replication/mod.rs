@@ -41,6 +41,8 @@ pub struct Group<P> {
     lag: Lag,
     /// Set while the group is being filled from a snapshot.
     pub filling: Option<Box<Filling>>,
+    /// At how many checks in a row records were found to lie in segments that don't exist.
+    pub lacked_segments: u8,
 }
 
 impl<P> Deref for Group<P> {
@@ -63,6 +65,7 @@ impl<P: Page> Group<P> {
             fitness: Fitness::default(),
             lag: Lag::default(),
             filling: None,
+            lacked_segments: 0,
         }
     }
 

@@ -6,7 +6,7 @@
 //! earlier producers. The journals don't change, and the next start is like any other.
 //!
 //! A copy of a node's data directory starts in the same way: it knows nothing of what other nodes
-//! did after it was made.
+//! did after it was made. So does a node without others that has lost files.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +15,22 @@ use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::placement::home_of_consumer_group;
 use crate::metadata::{Catalog, Command, Layout};
 use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId, PartitionKey};
-use crate::model::position::{Chain, Offset, Term};
+use crate::model::position::{Chain, Offset, Position, Term};
 use crate::model::release::Level;
-use crate::replica::vote::{VOTE_FILE_BYTES, VoteFile};
+use crate::replica::vote::VOTE_FILE_BYTES;
 use crate::replica::{Members, Vote};
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::transactions::{apply_edges, apply_group_records, apply_records};
 use crate::shard::start::fence::fence;
+use crate::shard::start::loss::{Loss, loss_of, vote_of};
 use crate::shard::start::open::{Replayed, replay_group};
 use crate::transactions::{self, KnownEnds};
 
 /// How many terms are skipped. The other nodes may have led in later terms than this node knows.
 /// Clients that have seen those terms ignore a leader with an earlier one.
-const TERMS_LEFT_OUT: u64 = 1000;
+pub(super) const TERMS_LEFT_OUT: u64 = 1000;
 
 /// The settings that were fixed when the data directory was created.
 #[derive(Clone, Copy, Debug)]
@@ -45,11 +46,13 @@ pub struct LastNode<'a> {
 /// The new state of the node as a cluster of its own.
 #[derive(Debug)]
 pub struct Alone {
-    /// The new files of each group. Group 0 comes last. As long as its files are the old ones, the
-    /// whole operation can be repeated.
+    /// The new files of each group. As long as those of the last one are the old ones, the whole
+    /// operation can be repeated. That is group 0, or one with a loss if the node had no others.
     pub groups: Vec<GroupAlone>,
     /// The other nodes. Their ids are never used again.
     pub gone: Vec<NodeId>,
+    /// The groups whose files have less than they once had.
+    pub losses: BTreeMap<GroupId, Loss>,
     pub topics: usize,
     /// Topics with partitions that this node had no copy of. These partitions are empty now.
     pub emptied: Vec<String>,
@@ -78,13 +81,16 @@ impl LastNode<'_> {
     /// change any file.
     ///
     /// # Errors
-    /// A message, if the cluster has no other nodes, or if a file can't be trusted.
+    /// A message, if the node has neither others nor lost files, or if a file can't be trusted.
     pub fn alone(
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
     ) -> Result<Alone, String> {
-        self.begin_anew(files, source, |layout| layout.with_only(self.node))
+        self.begin_anew(files, source, |layout, has_losses| match layout.nodes.len() {
+            1 if has_losses => Ok(Layout { epoch: layout.epoch + 1, ..layout.clone() }),
+            _ => layout.with_only(self.node),
+        })
     }
 
     /// Does the same for a copy of a node's data directory, also if that node had no others.
@@ -98,7 +104,7 @@ impl LastNode<'_> {
         source: &mut dyn SegmentSource,
         directory: u128,
     ) -> Result<Alone, String> {
-        self.begin_anew(files, source, |layout| {
+        self.begin_anew(files, source, |layout, _| {
             let mut next = match layout.nodes.len() {
                 1 => Layout { epoch: layout.epoch + 1, ..layout.clone() },
                 _ => layout.with_only(self.node)?,
@@ -115,15 +121,16 @@ impl LastNode<'_> {
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
-        next_layout: impl FnOnce(&Layout) -> Result<Layout, String>,
+        next_layout: impl FnOnce(&Layout, bool) -> Result<Layout, String>,
     ) -> Result<Alone, String> {
         let (mut settled, mut commands, mut ends) = (BTreeMap::new(), vec![], KnownEnds::default());
         // A group that was still being filled from a snapshot has no usable data.
         let is_here = |files: &&GroupFiles| {
             files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
         };
+        let mut losses = BTreeMap::new();
         for files in files.iter().filter(is_here) {
-            let replayed = replay_group(self.node, self.segment_bytes, files, source)?;
+            let Some(replayed) = self.what_is_left(files, source, &mut losses)? else { continue };
             let applied = settle(self.node, replayed, &mut commands, &mut ends).map_err(|entry| {
                 format!("group {}: {entry}. Use the release that has written it", files.group)
             });
@@ -134,6 +141,7 @@ impl LastNode<'_> {
         let found = catalog_group.catalog.take();
         let mut catalog =
             found.unwrap_or_else(|| Catalog::new(self.groups, self.formed, self.formed_level));
+        let next_layout = |layout: &Layout| next_layout(layout, !losses.is_empty());
         let gone = leave_alone(&mut catalog, commands, self.node, next_layout)?;
         let term = last_term(files, &settled);
         let all = (0..catalog.groups()).map(GroupId);
@@ -158,7 +166,37 @@ impl LastNode<'_> {
             alone.groups.push(GroupAlone { group, vote, checkpoint, is_new });
         }
         alone.groups.rotate_left(1);
-        Ok(alone)
+        if alone.gone.is_empty() {
+            alone.groups.sort_by_key(|group| losses.contains_key(&group.group));
+        }
+        Ok(Alone { losses, ..alone })
+    }
+
+    /// Reads a group, and notes what it has lost. `None` if that is everything.
+    fn what_is_left(
+        &self,
+        files: &GroupFiles,
+        source: &mut dyn SegmentSource,
+        losses: &mut BTreeMap<GroupId, Loss>,
+    ) -> Result<Option<Replayed>, String> {
+        let group = files.group;
+        let refusal = |why| match group {
+            CATALOG_GROUP => why,
+            _ => format!("{why}. To give the group up, move the folder group-{group} away"),
+        };
+        let found = replay_group(self.node, self.segment_bytes, files, source).map_err(refusal)?;
+        // Each change of members is soon followed by a checkpoint.
+        let mut items = found.entries.iter().flat_map(|entry| &entry.control);
+        let had_one =
+            !found.has_checkpoint() && items.any(|it| matches!(it, ControlItem::Members(_)));
+        let Some(loss) = loss_of(files, &found).or(had_one.then_some(Loss::Checkpoint)) else {
+            return Ok(Some(found));
+        };
+        if loss == Loss::Journal {
+            return Err(refusal(format!("group {group}: {loss}")));
+        }
+        losses.insert(group, loss);
+        Ok(Some(found).filter(|found| found.recovered.last.index.0 > 0))
     }
 }
 
@@ -176,8 +214,18 @@ impl Alone {
         }
         let (topics, homes) = (catalog.topic_count(), catalog.layout().formed_groups);
         let emptied_homes = new.iter().copied().filter(|group| group.0 < homes).collect();
-        let (groups, has_records) = (Vec::new(), false);
-        Alone { groups, gone, topics, emptied, emptied_in_part, homes, emptied_homes, has_records }
+        let (groups, losses, has_records) = (Vec::new(), BTreeMap::new(), false);
+        Alone {
+            groups,
+            gone,
+            losses,
+            topics,
+            emptied,
+            emptied_in_part,
+            homes,
+            emptied_homes,
+            has_records,
+        }
     }
 
     /// The topics in `emptied`, as a list for people.
@@ -344,7 +392,7 @@ fn forget_unknown(checkpoint: &mut Checkpoint, catalog: &Catalog) {
 
 /// The latest term in any group that this node knows of.
 fn last_term(files: &[GroupFiles], settled: &BTreeMap<GroupId, Checkpoint>) -> Term {
-    let votes = files.iter().filter_map(|files| VoteFile::decode(&files.vote).ok());
+    let votes = files.iter().map(|files| vote_of(files).unwrap_or_else(|known| known));
     let entries = settled.values().map(|settled| settled.applied.term);
     votes.map(|file| file.vote.term).chain(entries).max().unwrap_or_default()
 }
@@ -354,7 +402,8 @@ fn last_term(files: &[GroupFiles], settled: &BTreeMap<GroupId, Checkpoint>) -> T
 fn vote_file(files: Option<&GroupFiles>, last: Term) -> Vec<u8> {
     let mut file = files.map_or_else(Vec::new, |files| files.vote.clone());
     file.resize(VOTE_FILE_BYTES, 0);
-    let mut state = VoteFile::decode(&file).unwrap_or_default();
+    let mut state = files.map(|it| vote_of(it).unwrap_or_else(|known| known)).unwrap_or_default();
+    state.flushed = Position(0);
     let vote = Vote { term: Term(last.0 + TERMS_LEFT_OUT), voted_for: None };
     let (at, slot) = state.next(vote);
     file[at as usize..at as usize + slot.len()].copy_from_slice(&slot);

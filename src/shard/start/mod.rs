@@ -2,4 +2,5 @@
 
 mod fence;
 pub mod last_node;
+pub mod loss;
 pub mod open;

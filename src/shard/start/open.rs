@@ -17,6 +17,7 @@ use crate::model::time::Time;
 use crate::replica::vote::VoteFile;
 use crate::replica::{Descriptor, Members, Replica, ReplicaStart};
 use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::LogParts;
 use crate::shard::log::checkpoint::{self, Checkpoint, CheckpointState};
 use crate::shard::log::entry::{AppendedEntry, ControlItem};
@@ -27,6 +28,7 @@ use crate::shard::log::settled::Settled;
 use crate::shard::repair::at_start::{Believed, DamageAtStart};
 use crate::shard::replication::Group;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
+use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
 use crate::transactions;
 
 /// A group that was recovered.
@@ -35,7 +37,7 @@ pub struct Opened<P> {
     /// For group 0, the catalog in its checkpoint.
     pub catalog: Option<Catalog>,
     /// Lines for the log.
-    pub notes: Vec<String>,
+    pub notes: Vec<(LogLevel, String)>,
 }
 
 /// Recovers one group.
@@ -50,7 +52,8 @@ pub fn open_group<P: Page>(
     let mut opened = open_journal(config, files, source)?;
     let (group, mut settled) = (files.group, Settled::new(Shelf::open(files, source)));
     for (file, why) in &settled.shelf.unreadable {
-        opened.notes.push(format!("group {group}: dense file {file} can't be read: {why}"));
+        let line = format!("group {group}: dense file {file} can't be read: {why}");
+        opened.notes.push((LogLevel::Info, line));
     }
     if !opened.group.is_filling() {
         settled.adopt(&opened.group.partitions);
@@ -65,23 +68,47 @@ fn open_journal<P: Page>(
     source: &mut dyn SegmentSource,
 ) -> Result<Opened<P>, String> {
     let group = files.group;
-    let vote_file = VoteFile::decode(&files.vote).map_err(|why| format!("group {group}: {why}"))?;
-    let marker = files.checkpoint.as_deref().filter(|file| is_marker(file));
-    if marker.is_some() || files.wants_snapshot {
-        return Ok(open_filling(config, files, vote_file, marker));
+    if files.checkpoint.as_deref().is_some_and(is_marker) {
+        let why = "what this node had of it was given up";
+        return Ok(open_filling(config, files, LogLevel::Info, why));
     }
+    if files.wants_snapshot {
+        let why = "the other nodes have let go of what is damaged here";
+        return Ok(open_filling(config, files, LogLevel::Info, why));
+    }
+    let found = match replay_group(config.node, config.segment_bytes, files, source) {
+        Ok(found) => found,
+        // Without the vote file, the remains of entries that were cut off look like damage.
+        Err(_) if vote_of(files).is_err() && !config.is_alone() => {
+            return Ok(open_filling(config, files, LogLevel::Error, &Loss::Vote.to_string()));
+        }
+        Err(why) => return Err(refusal(config, group, &why)),
+    };
+    let members = members_at_start(config, group, &found);
+    let mut notes = notes(group, found.raft.len(), found.recovered.cut);
+    let lacks_members = lacks_members(config, group, &found, &members);
+    match loss_of(files, &found).or(lacks_members.then_some(Loss::Checkpoint)) {
+        None => {}
+        Some(loss) if !lacks_members && is_harmless(config, loss, &members) => {
+            notes.push((LogLevel::Error, format!("group {group}: {loss}; it goes on without")));
+        }
+        Some(loss) if config.is_alone() => {
+            return Err(refusal(config, group, &format!("group {group}: {loss}")));
+        }
+        Some(loss) => return Ok(open_filling(config, files, LogLevel::Error, &loss.to_string())),
+    }
+    let vote_file = vote_of(files).unwrap_or_else(|known| known);
     let Replayed {
         applied,
         catalog,
         partitions,
         consumer_groups,
         transactions,
-        members,
         entries,
         raft,
         recovered,
-    } = replay_group(config.node, config.segment_bytes, files, source)?;
-    let notes = notes(group, raft.len(), recovered.cut);
+        ..
+    } = found;
     let last_bytes = files.last_segment_bytes.unwrap_or(config.segment_bytes);
     let mut journal = Journal::new(
         group,
@@ -91,12 +118,6 @@ fn open_journal<P: Page>(
         config.journal_cache_bytes,
     );
     journal.prepare_segments();
-    let control = entries.iter().flat_map(|entry| &entry.control);
-    let found = control.filter_map(|item| match item {
-        ControlItem::Members(members) => Some(members.clone()),
-        _ => None,
-    });
-    let members = known_members(config, group, members).at_start(found.collect());
     let mut replica = start_replica(config, group, &vote_file, members, applied, raft);
     if replica.is_alone() {
         replica.campaign();
@@ -114,6 +135,46 @@ fn open_journal<P: Page>(
         entries,
     });
     Ok(Opened { group, catalog, notes })
+}
+
+/// Adds the folder and the cure to the reason why a group can't be opened.
+fn refusal(config: &ShardConfig, group: GroupId, why: &str) -> String {
+    let cure = match config.is_alone() {
+        true => CURE_ALONE,
+        false => "If other nodes have the group, move the folder away, and they fill a new one",
+    };
+    format!("{why}. The folder is {}/group-{group}. {cure}", config.data_directory)
+}
+
+/// Whether a group had better go on with a loss than wait for a snapshot.
+fn is_harmless(config: &ShardConfig, loss: Loss, members: &Members) -> bool {
+    match loss {
+        // The only voter can't elect two leaders.
+        Loss::Vote => members.voters == [config.node],
+        // No leader could be elected to send a snapshot. Of two voters, the other one has all that
+        // is committed, and gives no vote to a shorter journal.
+        Loss::Tail { .. } => !config.is_alone() && members.voters.len() <= 2,
+        Loss::Folder | Loss::Journal | Loss::Checkpoint => false,
+    }
+}
+
+/// Whether only a lost checkpoint could tell the members. A group that was added has its first ones
+/// there, and a node that was left alone its last ones.
+fn lacks_members(config: &ShardConfig, group: GroupId, found: &Replayed, known: &Members) -> bool {
+    !found.has_checkpoint()
+        && match config.is_alone() {
+            true => known.voters != [config.node] && found.recovered.last.index.0 > 0,
+            false => group.0 >= config.groups,
+        }
+}
+
+fn members_at_start(config: &ShardConfig, group: GroupId, found: &Replayed) -> Members {
+    let control = found.entries.iter().flat_map(|entry| &entry.control);
+    let changes = control.filter_map(|item| match item {
+        ControlItem::Members(members) => Some(members.clone()),
+        _ => None,
+    });
+    known_members(config, group, found.members.clone()).at_start(changes.collect())
 }
 
 /// A group's members in its checkpoint. If it has none, they are the ones that it was formed with.
@@ -144,14 +205,16 @@ fn start_replica(
 }
 
 /// Opens a group that must be filled from a snapshot. Either the node stopped while that was in
-/// progress, which a marker shows, or the group's journal is damaged. Only the group's vote still
-/// counts.
+/// progress, which a marker shows, or the group's files are damaged or lost. Only the group's vote
+/// still counts, unless that is lost, too.
 fn open_filling<P: Page>(
     config: &ShardConfig,
     files: &GroupFiles,
-    vote_file: VoteFile,
-    marker: Option<&[u8]>,
+    level: LogLevel,
+    why: &str,
 ) -> Opened<P> {
+    let marker = files.checkpoint.as_deref().filter(|file| is_marker(file));
+    let vote_file = vote_of(files).unwrap_or_else(VoteFile::forgotten);
     let (id, cache_bytes) = (files.group, config.journal_cache_bytes);
     let segments = Segments::new(config.segment_bytes, SegmentId(0), SegmentId(0));
     let tail = JournalTail { append: Position(0), last_crc: 0 };
@@ -170,12 +233,8 @@ fn open_filling<P: Page>(
         entries: VecDeque::new(),
     });
     group.filling = Some(Box::new(Filling::found(&files.segments, marker)));
-    let why = match marker {
-        Some(_) => "what this node had of it was given up",
-        None => "the other nodes have let go of what is damaged here",
-    };
     let note = format!("group {id}: {why}: it takes no part in the group until it has a snapshot");
-    Opened { group, catalog: None, notes: vec![note] }
+    Opened { group, catalog: None, notes: vec![(level, note)] }
 }
 
 /// Continues with a group that has been filled from a snapshot. It begins after the snapshot's
@@ -214,6 +273,13 @@ pub struct Replayed {
     raft: Vec<(Term, Descriptor)>,
     /// Where the journal ends.
     pub recovered: Recovered,
+}
+
+impl Replayed {
+    /// Whether a checkpoint was read. Each one has the members.
+    pub fn has_checkpoint(&self) -> bool {
+        self.applied.index.0 > 0 || !self.members.voters.is_empty()
+    }
 }
 
 /// Reads a group's checkpoint and all later entries of its journal. It doesn't change any file.
@@ -286,7 +352,7 @@ pub fn damage_at_start(
     let recovered = recover(config.node, segment_bytes, files, applied, source, visit);
     let Err(RecoverError::Damaged { later: proof, .. }) = recovered else { return None };
     let (group, segments) = (files.group, files.segments.clone());
-    let VoteFile { vote, truncation, .. } = VoteFile::decode(&files.vote).ok()?;
+    let VoteFile { vote, truncation, .. } = vote_of(files).ok()?;
     let term = vote.term;
     Some(DamageAtStart { group, segments, segment_bytes, believed, proof, term, truncation })
 }
@@ -311,7 +377,7 @@ fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
     Ok(Checkpoint::before_all(Members::default()))
 }
 
-fn notes(group: GroupId, replayed: usize, cut: Option<Cut>) -> Vec<String> {
+fn notes(group: GroupId, replayed: usize, cut: Option<Cut>) -> Vec<(LogLevel, String)> {
     let mut notes = Vec::new();
     if replayed > 0 {
         notes.push(format!("group {group}: read {replayed} journal entries behind the checkpoint"));
@@ -323,7 +389,7 @@ fn notes(group: GroupId, replayed: usize, cut: Option<Cut>) -> Vec<String> {
             cut.entries, cut.bytes, cut.position
         ));
     }
-    notes
+    notes.into_iter().map(|line| (LogLevel::Info, line)).collect()
 }
 
 /// Adds the journal's entries to the partitions they belong to.

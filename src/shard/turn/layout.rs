@@ -21,6 +21,7 @@ use crate::model::position::{Position, Term};
 use crate::model::release::Level;
 use crate::model::time::{Now, Time};
 use crate::replica::Members;
+use crate::replica::members::Step;
 use crate::shard::Shard;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::input::IoFailure;
@@ -146,8 +147,8 @@ impl<P: Page> Shard<P> {
                 // The catalog gave this node the group, so it already knows the node's data
                 // directory.
                 opened.group.log.replica.has_heard_all();
-                for line in opened.notes {
-                    self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+                for (level, line) in opened.notes {
+                    self.outputs.push_back(Output::Log { level, line });
                 }
                 self.groups.insert(opened.group);
                 self.control.fill_group(group, &mut self.groups);
@@ -201,6 +202,13 @@ impl<P: Page> Shard<P> {
             }
             let has_all = |node| peers.is_up(node) && group.replica.has_all(node);
             if let Some(step) = members.step_towards(wanted, node, has_all) {
+                // Without the voter that goes, the rest might have no majority to fill the other.
+                let is_empty =
+                    |it: &NodeId| step != Step::Remove(*it) && group.snapshots.needs(*it);
+                let goes = |it: &NodeId| step == Step::Remove(*it);
+                if members.voters.iter().any(goes) && members.voters.iter().any(is_empty) {
+                    continue;
+                }
                 let next = members.after(step);
                 group.log.control.push(ControlItem::Members(next));
                 self.again = true;

@@ -17,6 +17,7 @@ mod inputs;
 pub mod layout;
 pub mod leaders;
 pub mod level;
+mod lost_segments;
 mod node_facts;
 pub mod nodes;
 mod repairs;

@@ -50,6 +50,11 @@ impl<P: Page> Shard<P> {
             return;
         }
         self.remind_of_level();
+        self.look_for_lost_segments(now);
+        // A node without others has no check of leaders, at which this is done otherwise.
+        if !self.cluster.has_others() {
+            self.groups.iter_mut().for_each(|group| group.log.note_flushed());
+        }
         let catalog = &self.control.catalog;
         self.upkeep.clocks.retain(|node| catalog.layout().nodes.contains_key(&node));
         self.outputs.extend(self.upkeep.look_at_clock(now));

@@ -201,7 +201,7 @@ impl Cluster {
     /// Starts a node without its journal, because the others have already trimmed its damaged
     /// entries.
     pub fn restart_without_journal(&mut self, node: usize) {
-        self.start_from(node, true);
+        self.start_from(node, true).expect("it opens");
     }
 
     /// Sends a request to a node, as a node that isn't open does.

@@ -6,7 +6,7 @@
 
 pub mod clients;
 #[path = "../../common/disk.rs"]
-mod disk;
+pub mod disk;
 mod disks;
 mod journals;
 pub mod mending;

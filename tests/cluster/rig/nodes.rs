@@ -154,10 +154,15 @@ impl Cluster {
 
     /// Starts a node with the data on its disk.
     pub fn restart(&mut self, node: usize) {
-        self.start_from(node, false);
+        self.try_restart(node).expect("it opens");
     }
 
-    pub(super) fn start_from(&mut self, node: usize, wants_snapshot: bool) {
+    /// The same for a node that may refuse its data.
+    pub fn try_restart(&mut self, node: usize) -> Result<(), String> {
+        self.start_from(node, false)
+    }
+
+    pub(super) fn start_from(&mut self, node: usize, wants_snapshot: bool) -> Result<(), String> {
         let now = self.clocks();
         let this = &mut self.nodes[node];
         assert!(this.shard.is_none(), "it was killed");
@@ -169,8 +174,8 @@ impl Cluster {
         files.iter_mut().for_each(|files| files.wants_snapshot = wants_snapshot);
         this.config.seed += 1;
         let config = this.config.clone();
-        let opened = Shard::open(config, files, &mut Disks(this), now);
-        this.shard = Some(opened.expect("it opens"));
+        this.shard = Some(Shard::open(config, files, &mut Disks(this), now)?);
+        Ok(())
     }
 
     /// Kills a node. Its writes in progress are lost.

@@ -172,7 +172,7 @@ impl World {
             }
             Output::Log { line, .. } => {
                 self.trace.event(self.now, &[5], || format!("  {place:?} says: {line}"));
-                consensus::alarm(place.node, &line)
+                consensus::alarm(place.node, &line, self.losses.has_hit(place.node))
             }
             Output::Admit { .. } | Output::Audit(_) => Ok(()),
             Output::Ready => self.ready(place),

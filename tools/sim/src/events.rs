@@ -52,6 +52,8 @@ pub enum Event {
     Damage,
     /// A node's disk is lost with all data.
     Wipe,
+    /// Files of a group are lost, or replaced by older copies.
+    Lose,
     /// A wall clock is changed.
     Step,
     /// A node learns that a client has disconnected.

@@ -9,7 +9,7 @@
 //! - `events` and `world` are the main loop.
 //! - `host`, `node`, `disk` and `network` are the simulated machines.
 //! - `carry` and `storage` do the driver's part.
-//! - `faults`, `rot` and `membership` have the faults, and add and remove nodes.
+//! - `faults`, `rot`, `losses` and `membership` have the faults, and add and remove nodes.
 //! - `dense` has the files of settled records, the jobs on them, and their faults.
 //! - `access` has the settings of runs with security.
 //! - `clients`, `replies` and `group_replies` are the load.
@@ -29,6 +29,7 @@ pub mod faults;
 pub mod group_replies;
 pub mod host;
 pub mod lie;
+mod losses;
 pub mod membership;
 pub mod network;
 pub mod node;
@@ -126,6 +127,8 @@ pub struct Report {
     pub changes: u64,
     pub groups_moved: u64,
     pub wipes: u64,
+    /// How often files of a group were lost, or replaced by older copies.
+    pub losses: u64,
     /// How often the cluster's level rose.
     pub rises: u64,
     /// Logins by SASL that were accepted or refused.
@@ -163,6 +166,7 @@ impl Report {
         self.changes += other.changes;
         self.groups_moved += other.groups_moved;
         self.wipes += other.wipes;
+        self.losses += other.losses;
         self.rises += other.rises;
         self.logins += other.logins;
         self.access_changes += other.access_changes;

@@ -45,6 +45,8 @@ pub enum Lie {
     ForgetsCommit,
     /// A node that has lost its disk comes back with an empty one under the same identity.
     KeepsPlace,
+    /// A node doesn't know which groups it had. So it takes a lost folder for a new one.
+    ForgetsGroups,
     /// Some members of consumer groups get the partitions of another member.
     GivesTwice,
     /// While there are faults, members of the classic protocol get no errors for their heartbeats.

@@ -156,10 +156,10 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
         "{seeds} seeds of {nodes} nodes passed: {simulated:.0} s simulated in {seconds:.1} s \
          ({:.0} times real time), {} crashes, {} clean stops, {} failed disks, {} rotten bits, {} \
          entries mended, {} groups given up, {} changes of members, {} groups moved, {} disks \
-         lost, {} network troubles, {} elections, {} requests, {} records acknowledged, {} \
-         fetched, {} journal reads, {} checkpoints, {} snapshots, {} segments removed, {} group \
-         assignments, {} group commits, {} live switches of a group's protocol, {} rises of the \
-         level, {} logins, {} changes of access, {}; trace {:016x}",
+         lost, {} losses of files, {} network troubles, {} elections, {} requests, {} records \
+         acknowledged, {} fetched, {} journal reads, {} checkpoints, {} snapshots, {} segments \
+         removed, {} group assignments, {} group commits, {} live switches of a group's protocol, \
+         {} rises of the level, {} logins, {} changes of access, {}; trace {:016x}",
         simulated / seconds,
         total.crashes,
         total.clean_stops,
@@ -170,6 +170,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
         total.changes,
         total.groups_moved,
         total.wipes,
+        total.losses,
         total.cuts,
         total.elections,
         total.requests,

@@ -287,7 +287,7 @@ impl World {
 
     /// Whether everything else is intact. The cluster survives the loss of one disk, but not of
     /// several.
-    fn may_lose_a_disk(&self) -> bool {
+    pub(crate) fn may_lose_a_disk(&self) -> bool {
         let mut nodes = self.layout().nodes.keys().map(|node| &self.hosts[node.0 as usize]);
         let is_whole = |host: &Host| {
             let shards = host.node.iter().flat_map(|process| &process.shards);
@@ -303,8 +303,11 @@ impl World {
             && self.operations.removed_at.is_none_or(|at| at + FORGOTTEN < self.now)
     }
 
-    /// The number of nodes that hold a group. 0 if its members are changing, or if a disk was lost.
+    /// The number of nodes that hold a group. 0 if its members are changing, or if a copy was lost.
     pub(crate) fn copies_at_rest(&self, group: GroupId) -> usize {
+        if self.losses.lost.is_some_and(|(_, lost)| lost == group) {
+            return 0;
+        }
         if !self.plan.has_changes() {
             return (0..self.hosts.len()).filter(|node| holds(&self.plan, *node, group)).count();
         }

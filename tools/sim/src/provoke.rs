@@ -35,6 +35,7 @@ impl Plan {
                 self.unseat_leaders();
                 (self.groups, self.wipe_at) = (3, 5 * SECOND);
             }
+            Lie::ForgetsGroups => self.faults_for = 30 * SECOND,
             Lie::ForgetsCommit | Lie::GivesTwice => {
                 (self.consumer_groups, self.modern_groups) = (2, 1);
             }

@@ -114,6 +114,10 @@ impl World {
         self.report.checkpoints += 1;
         if awaits_snapshot {
             self.report.snapshots += 1;
+            if self.losses.lost == Some((node, group)) {
+                // The node removes no segments for the entries that it has lost.
+                self.checks.consensus.lost(node, group);
+            }
             self.checks.compaction.repaired.insert((node, group));
         }
     }

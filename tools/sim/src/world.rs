@@ -21,6 +21,7 @@ use crate::disk::Disk;
 use crate::events::{Event, Events};
 use crate::host::{Host, Place};
 use crate::lie::Lie;
+use crate::losses::Losses;
 use crate::membership::Operations;
 use crate::network::Network;
 use crate::node::{holds, node_ids};
@@ -85,6 +86,7 @@ pub struct World {
     /// The releases of the nodes, and the cluster's level.
     pub releases: Releases,
     pub backup: Option<Backup>,
+    pub losses: Losses,
 }
 
 impl World {
@@ -133,6 +135,7 @@ impl World {
             operations: Operations::default(),
             releases: Releases::new(options.seed, &plan),
             backup: Backup::plan(options, &plan),
+            losses: Losses::new(options.seed, options.lie),
             plan,
         };
         let nodes = node_ids(&world.plan);
@@ -208,6 +211,7 @@ impl World {
             self.events.push(at, event);
         }
         self.events.push(plan.wipe_at, Event::Wipe);
+        self.events.push(self.losses.first_at(), Event::Lose);
         self.events.push(plan.faults_for, Event::Heal);
     }
 
@@ -332,6 +336,7 @@ impl World {
             Event::Rot => self.rot(),
             Event::Damage => self.damage_dense(),
             Event::Wipe => return self.wipe(),
+            Event::Lose => return self.lose_files(),
             Event::Step => self.set_clock(),
             Event::Pause => self.pause_node(),
             Event::Cut => self.cut(),

@@ -63,6 +63,12 @@ mod membership {
     fn coming_back_without_a_disk_under_the_old_name() {
         is_caught(Lie::KeepsPlace, 3);
     }
+
+    #[test]
+    fn taking_a_lost_folder_for_a_new_one() {
+        assert!(is_caught(Lie::ForgetsGroups, 1).contains("starts after"));
+        is_caught(Lie::ForgetsGroups, 3);
+    }
 }
 
 /// Bugs of a coordinator of consumer groups.

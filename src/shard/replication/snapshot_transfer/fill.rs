@@ -481,13 +481,16 @@ impl<P: Page> Group<P> {
             && filling.has_journal()
             && filling.waiting.is_empty()
             && flushed >= until;
-        if is_all && filling.may_write_checkpoint(now) && !self.following.is_closed() {
+        let may_finish = is_all && filling.may_write_checkpoint(now) && !self.following.is_closed();
+        // A start compares the journal with the vote file, which is still about the old journal.
+        if may_finish && self.log.note_flushed_first() {
             let filling = self.filling_mut();
             filling.stage = Stage::Finishing;
             let bytes = Bytes::copy_from_slice(&filling.checkpoint);
             self.log.checkpoint.begin();
             work.push(FillWork::WriteCheckpoint { position: until, bytes });
         }
+        work.extend(self.log.poll_vote().map(|(at, page)| FillWork::WriteVote { at, page }));
     }
 
     fn write_waiting(&mut self) -> Result<(), String> {

@@ -14,6 +14,7 @@ use crate::model::position::{Chain, LogIndex, Position, Term};
 use crate::model::time::Time;
 use crate::replica::Members;
 use crate::shard::boundary::output::{LogLevel, Part};
+use crate::shard::log::entry::ControlItem;
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::Group;
@@ -90,6 +91,8 @@ struct Sending {
     settled_bytes: u64,
     /// Whether the log already says that the member is offered a snapshot.
     is_told: bool,
+    /// The entry that must be committed first, if the member has lost its vote.
+    proof: Option<LogIndex>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,6 +127,7 @@ impl Sending {
             sent_bytes: 0,
             settled_bytes: 0,
             is_told: false,
+            proof: None,
         }
     }
 
@@ -186,6 +190,11 @@ impl Snapshots {
                 self.members.insert(node, Sending::new(stage, nothing, None, now));
             }
         }
+    }
+
+    /// A member can't be reached. It may come back with less than it has reported.
+    pub fn forget_wish(&mut self, node: NodeId) {
+        self.members.retain(|of, it| *of != node || !matches!(it.stage, Stage::Wanting(_)));
     }
 
     /// Whether to take a checkpoint of the applied entries now. That is so if a member waits for a
@@ -417,7 +426,7 @@ impl<P: Page> Group<P> {
                 self.log.replica.hear_of_term(from, term);
                 Vec::new()
             }
-            Standing::Empty { given_up, .. } => {
+            Standing::Empty { term, given_up } => {
                 let offered = self.snapshots.members.get(&from).map(|sending| sending.stage);
                 match offered {
                     // The member is still giving up its own journal.
@@ -425,6 +434,7 @@ impl<P: Page> Group<P> {
                         self.snapshots.heard(from, now);
                     }
                     Some(Stage::Damaged(_)) => {}
+                    _ if term == Term(0) => self.want_confirmed(from, now),
                     _ => self.want_anew(from, given_up, now),
                 }
                 self.catch_up(now)
@@ -456,6 +466,25 @@ impl<P: Page> Group<P> {
         // A member with a slow disk may get several offers before it can take one.
         if let Some(wanting) = self.snapshots.members.get_mut(&from) {
             wanting.is_told = last.is_some_and(|last| matches!(last.stage, Stage::Offered(_)));
+        }
+    }
+
+    /// Prepares a snapshot for a member that has lost its vote. The member may have helped to elect
+    /// a later leader, and can't tell. So the snapshot must reach to an entry that is appended from
+    /// now on. Its commit without the member proves that no later leader exists.
+    fn want_confirmed(&mut self, from: NodeId, now: Time) {
+        let last = self.reach().last.index;
+        let waits = |it: &&Sending| matches!(it.stage, Stage::Wanting(_));
+        let known = self.snapshots.members.get(&from).filter(waits).and_then(|it| it.proof);
+        let proof = known.unwrap_or(LogIndex(last.0 + 1));
+        self.want_anew(from, Some(proof), now);
+        if let Some(wanting) = self.snapshots.members.get_mut(&from) {
+            wanting.proof = Some(proof);
+        }
+        if last < proof && self.is_serving() && !self.changes_members() {
+            // The same members once more: nodes of every release apply that as no change.
+            let members = self.log.replica.group_members().clone();
+            self.log.control.push(ControlItem::Members(members));
         }
     }
 

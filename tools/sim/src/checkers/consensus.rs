@@ -31,13 +31,18 @@ const ALARMS: [&str; 3] = [
     "differs from its leader's",
 ];
 
-/// Handles a log line of a node. In these runs, no disk is ever replaced by an older copy, so no
-/// node may report missing data.
+/// Parts of the log lines in which a node reports that it has lost files.
+const LOSSES: [&str; 4] =
+    ["older than the rest", "segments are missing", "is missing in", "its checkpoint is missing"];
+
+/// Handles a log line of a node. In these runs, no whole disk is ever replaced by an older copy, so
+/// no node may report missing data. Only a node that `has_lost` files may report that.
 ///
 /// # Errors
 /// If the line is such a report.
-pub fn alarm(node: usize, line: &str) -> Result<(), String> {
-    match ALARMS.iter().any(|alarm| line.contains(alarm)) {
+pub fn alarm(node: usize, line: &str, has_lost: bool) -> Result<(), String> {
+    let mut alarms = ALARMS.iter().chain(LOSSES.iter().filter(|_| !has_lost));
+    match alarms.any(|alarm| line.contains(alarm)) {
         true => Err(format!("consensus: node {node}: {line}")),
         false => Ok(()),
     }

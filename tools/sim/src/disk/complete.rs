@@ -8,7 +8,7 @@ use hutong::limits::ENTRY_ALIGN_BYTES;
 use hutong::model::ids::{GroupId, SegmentId};
 use hutong::model::position::Position;
 use hutong::model::release::Level;
-use hutong::replica::vote::VOTE_FILE_BYTES;
+use hutong::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
 use hutong::shard::input::{Input, IoFailure};
 
 use crate::disk::{Disk, Done, Files, Journal, Operation};
@@ -43,6 +43,7 @@ impl Disk {
             }
             Operation::Vote { group, at, page } => {
                 self.apply_vote(group, at, page.bytes());
+                self.vote_copies.insert(group, page.bytes()[..VOTE_COPY_BYTES].to_vec());
                 Some(Done { group, input: Input::VoteWritten { group, result: Ok(()) } })
             }
             Operation::Read { group, read, segment, at, bytes } => {

@@ -165,6 +165,7 @@ impl Disk {
                 }
             }
             Lie::ForgetsVote => {
+                self.vote_copies.clear();
                 for files in self.groups.values_mut() {
                     files.vote.clear();
                 }
@@ -205,6 +206,7 @@ impl Disk {
     /// Loses all data and all operations in progress.
     pub fn wipe(&mut self) {
         self.groups.clear();
+        self.vote_copies.clear();
         self.dense = DenseFiles::default();
         self.known_nodes.clear();
         self.operations.clear();

@@ -9,6 +9,7 @@
 mod begin;
 mod complete;
 mod faults;
+pub mod losses;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -36,6 +37,8 @@ const UNSURE_BYTES: u64 = 64 << 10;
 pub struct Disk {
     segment_bytes: u64,
     groups: BTreeMap<u32, Files>,
+    /// The copy of each group's vote, which lies outside its folder.
+    pub vote_copies: BTreeMap<GroupId, Vec<u8>>,
     pub dense: DenseFiles,
     /// Whether checkpoints fit on the full disk. A node leaves room for them, but other programs
     /// may take it.
@@ -145,6 +148,7 @@ impl Disk {
         Disk {
             segment_bytes,
             groups: groups.map(|group| (group, Files::default())).collect(),
+            vote_copies: BTreeMap::new(),
             dense: DenseFiles::default(),
             has_room_for_checkpoints: false,
             known_nodes: Vec::new(),
@@ -185,13 +189,6 @@ impl Disk {
     /// Adds groups without any data.
     pub fn begin_with(&mut self, groups: &[GroupId]) {
         self.groups.extend(groups.iter().map(|group| (group.0, Files::default())));
-    }
-
-    /// Adds the files that a group has on another disk now.
-    pub fn copy_group(&mut self, from: &Disk, group: GroupId) {
-        self.groups.insert(group.0, from.groups[&group.0].clone());
-        let dense = from.dense.files.iter().filter(|((of, _), _)| *of == group);
-        self.dense.files.extend(dense.map(|(name, bytes)| (*name, bytes.clone())));
     }
 
     /// Replaces a group's vote and checkpoint while no process runs. The group may be new.
@@ -242,6 +239,7 @@ impl Disk {
             segments: files.segments.keys().copied().map(SegmentId).collect(),
             dense: self.dense.list(group),
             vote: files.vote.clone(),
+            vote_copy: self.vote_copies.get(&group).cloned().unwrap_or_default(),
             checkpoint: files.checkpoint.clone(),
             ..GroupFiles::new(group)
         }

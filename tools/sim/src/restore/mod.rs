@@ -69,7 +69,7 @@ impl World {
                 && group.journal.is_at_rest()
         });
         if is_committed && !host.is_damaged() && !host.disk.is_given_up(id) {
-            backup.disk.copy_group(&host.disk, id);
+            backup.disk.put_folder(id, host.disk.folder(id));
             backup.left.pop();
             backup.next_at = self.now + backup.random.around(backup.pause);
             backup.ended = backup.left.is_empty().then(|| host.clocks(self.now));

@@ -1,0 +1,192 @@
+//! Tests each file and folder of a data directory: missing, empty, and from an older copy than the
+//! rest. A node has all of its records then, or says that it hasn't. It never uses an offset twice.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use hutong::kafka::record_batch::{Producer, batches, build_batch};
+
+use crate::broker::{Broker, Scratch, wait_until};
+use crate::nodes::Nodes;
+use crate::raw::RawClient;
+use crate::records::{create_topic, read_partition};
+use crate::released::unpack;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    Missing,
+    Empty,
+    Older,
+}
+
+fn hutong(args: &[&str], dir: &Path) -> (bool, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+    let Output { status, stdout, stderr } = command.args(args).arg(dir).output().unwrap();
+    (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
+}
+
+fn remove(path: &Path) {
+    let _ = fs::remove_dir_all(path).or_else(|_| fs::remove_file(path));
+    assert!(!path.exists());
+}
+
+fn copy(from: &Path, to: &Path) {
+    remove(to);
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+/// All files and folders below a directory, relative to it.
+fn paths(top: &Path, below: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(top.join(below)).into_iter().flatten();
+    let found = entries.map(|entry| below.join(entry.unwrap().file_name()));
+    found.flat_map(|path| [paths(top, &path), vec![path]].concat()).collect()
+}
+
+/// Writes a record to both partitions of a node with one shard. Returns their offsets.
+fn produce(broker: &Broker) -> [i64; 2] {
+    let mut client = RawClient::connect(&broker.address());
+    [0, 1].map(|partition| {
+        let batch = build_batch(&[(None, b"value")], 1, Producer::NONE);
+        let (error, offset) = client.produce("t", partition, batch);
+        assert_eq!(error, 0);
+        offset
+    })
+}
+
+/// A node with two groups, and two records in each. `old` gets a copy with one, and `whole` with
+/// both.
+fn filled(flags: &[&str], old: &Path, whole: &Path) -> Broker {
+    let mut broker =
+        Broker::start(1, &[&["--groups", "2", "--segment-bytes", "32MiB"], flags].concat());
+    create_topic(&broker.address(), "t", 2);
+    assert_eq!(produce(&broker), [0, 0]);
+    assert!(broker.stop().0.success());
+    copy(&broker.data_dir(), old);
+    broker.restart();
+    assert_eq!(produce(&broker), [1, 1]);
+    assert!(broker.stop().0.success());
+    copy(&broker.data_dir(), whole);
+    broker
+}
+
+#[test]
+fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
+    let scratch = Scratch::new();
+    let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
+    let mut broker = filled(&["--cluster-level", "2"], &old, &whole);
+    let (dir, mut refused) = (broker.data_dir(), Vec::new());
+    for path in paths(&whole, Path::new("")) {
+        for fault in [Fault::Missing, Fault::Empty, Fault::Older] {
+            copy(&whole, &dir);
+            remove(&dir.join(&path));
+            match fault {
+                Fault::Missing => {}
+                Fault::Empty if whole.join(&path).is_dir() => {
+                    fs::create_dir(dir.join(&path)).unwrap()
+                }
+                Fault::Empty => fs::write(dir.join(&path), b"").unwrap(),
+                Fault::Older => copy(&old.join(&path), &dir.join(&path)),
+            }
+            let what = format!("{} {fault:?}", path.display());
+            let said_before = broker.said().len();
+            if let Err(said) = broker.try_start() {
+                let top = path.iter().next().unwrap().to_str().unwrap();
+                assert!(said.lines().last().unwrap().contains(top), "{what}: {said}");
+                refused.push(what);
+                continue;
+            }
+            let mut client = RawClient::connect(&broker.address());
+            for partition in [0, 1] {
+                let (error, _, _, records) = client.fetch("t", partition, 1);
+                if error != 0 || batches(&records).count() != 1 {
+                    assert!(fault == Fault::Older && what.contains("segment"), "{what}");
+                    wait_until(&what, TIMEOUT, || broker.said()[said_before..].contains("ERROR"));
+                }
+            }
+            assert_eq!(produce(&broker), [2, 2], "{what}");
+            broker.kill();
+        }
+    }
+    for fault in ["Missing", "Empty", "Older"] {
+        for folder in ["group-0", "group-1"] {
+            assert!(refused.contains(&format!("{folder} {fault}")), "{refused:?}");
+        }
+    }
+}
+
+#[test]
+fn a_lone_node_goes_on_without_a_folder_once_its_records_are_given_up() {
+    let scratch = Scratch::new();
+    let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
+    let mut broker = filled(&[], &old, &whole);
+    let (dir, recover) = (broker.data_dir(), ["cluster", "recover", "--give-up-lost-records"]);
+    remove(&dir.join("group-0"));
+    let (is_done, said) = hutong(&recover, &dir);
+    assert!(!is_done && said.contains("group 0, which has the catalog, isn't here"), "{said}");
+
+    copy(&whole, &dir);
+    remove(&dir.join("group-1"));
+    assert!(broker.try_start().unwrap_err().contains("'hutong cluster recover'"));
+    assert!(!dir.join("group-1").exists(), "it can be moved back");
+    let (is_done, said) = hutong(&["journal", "verify"], &dir);
+    assert!(!is_done && said.contains("group 1: its files are missing"), "{said}");
+    let (is_done, said) = hutong(&recover[..2], &dir);
+    assert!(!is_done && said.contains("group 1: its files") && said.contains(recover[2]), "{said}");
+    assert!(broker.try_start().is_err(), "nothing was given up");
+    let (is_done, said) = hutong(&recover, &dir);
+    assert!(is_done && said.contains("empty: t (partition"), "{said}");
+    broker.restart();
+    let mut offsets = produce(&broker);
+    offsets.sort_unstable();
+    assert_eq!(offsets, [0, 2]);
+
+    broker.kill();
+    copy(&whole, &dir);
+    copy(&old.join("group-1"), &dir.join("group-1"));
+    assert!(hutong(&recover, &dir).0);
+    broker.restart();
+    assert_eq!(produce(&broker).iter().sum::<i64>(), 1 + 2);
+}
+
+#[test]
+fn a_missing_folder_is_noticed_in_a_directory_without_copies_of_votes() {
+    let mut broker = Broker::start(2, &[]);
+    broker.kill();
+    let dir = broker.data_dir();
+    remove(&dir);
+    unpack("ff60e78/lone.tar.zst", &dir);
+    remove(&dir.join("group-1"));
+    let said = broker.try_start().unwrap_err();
+    assert!(said.contains("group-1 is missing"), "{said}");
+}
+
+#[test]
+fn a_node_of_a_cluster_is_filled_again_without_any_of_its_folders() {
+    let mut nodes = Nodes::start(3, &["--cluster-level", "2"]);
+    let all = nodes.all.iter().map(Broker::address).collect::<Vec<_>>().join(",");
+    create_topic(&all, "t", 3);
+    let lines = Scratch::new();
+    fs::write(lines.path.join("lines"), "one\ntwo\n").unwrap();
+    for partition in ["0", "1", "2"] {
+        let command = ["produce", "t", "-p", partition, "--bootstrap", &all];
+        let (is_done, said) = hutong(&command, &lines.path.join("lines"));
+        assert!(is_done, "{said}");
+    }
+    let (emptied, groups) = (&mut nodes.all[0], ["group-0", "group-1", "group-2"]);
+    emptied.kill();
+    groups.iter().for_each(|group| remove(&emptied.data_dir().join(group)));
+    emptied.spawn();
+    let count = |node: &Broker, line| node.said().matches(line).count();
+    wait_until("it is filled", TIMEOUT, || count(emptied, "goes on from the snapshot of") >= 3);
+    assert_eq!(count(emptied, "its files are missing"), 3, "{}", emptied.said());
+    emptied.kill();
+    emptied.restart();
+    nodes.all[1].kill();
+    for partition in 0..3 {
+        assert_eq!(read_partition(&all, "t", partition).len(), 2);
+    }
+}

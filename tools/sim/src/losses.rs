@@ -1,0 +1,180 @@
+//! A node comes back with files of a group that are missing, or older than the rest.
+//!
+//! A node without others must refuse to start, and the operator puts the files back. A node of a
+//! cluster gets them from the others, under all other faults. A group survives one such loss at a
+//! time, so the next one waits until all replicas are whole. An older copy only counts once the
+//! node has noted something later, since nothing else could tell it from a crash.
+
+use std::collections::BTreeSet;
+
+use hutong::journal::format::SEGMENT_HEADER_BYTES;
+use hutong::model::ids::GroupId;
+use hutong::model::position::Position;
+use hutong::shard::replication::Group;
+
+use crate::disk::losses::Folder;
+use crate::events::Event;
+use crate::lie::Lie;
+use crate::membership::held;
+use crate::node::{Life, Node};
+use crate::plan::{RARE, SECOND};
+use crate::random::Random;
+use crate::releases;
+use crate::world::{Phase, World};
+
+/// The state of these faults.
+#[derive(Debug)]
+pub struct Losses {
+    /// Separate random numbers, so that runs without such faults don't change.
+    random: Random,
+    /// The mean time between two losses.
+    every: u64,
+    /// The folder that is lost next.
+    old: Option<Old>,
+    /// The replica that isn't filled again yet.
+    pub lost: Option<(usize, GroupId)>,
+}
+
+/// An older copy of a folder. Its journal ends at `end` at the latest.
+#[derive(Debug)]
+struct Old {
+    node: usize,
+    group: GroupId,
+    folder: Folder,
+    end: Position,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    MissingFolder,
+    MissingVote,
+    OlderFolder,
+    OlderVote,
+    /// All files but the vote are older.
+    OlderJournal,
+}
+
+impl Losses {
+    /// A third of the seeds loses files.
+    pub fn new(seed: u64, lie: Lie) -> Losses {
+        let mut random = Random::new(seed ^ 0x6c6f_7373_6573);
+        let loses = lie == Lie::ForgetsGroups || (lie == Lie::Honest && random.chance(33));
+        Losses { random, every: if loses { 4 * SECOND } else { RARE }, old: None, lost: None }
+    }
+
+    /// Whether a node lacks files now.
+    pub fn has_hit(&self, node: usize) -> bool {
+        self.lost.is_some_and(|(hit, _)| hit == node)
+    }
+
+    /// When the first copy is made.
+    pub fn first_at(&self) -> u64 {
+        self.every / 2
+    }
+}
+
+impl World {
+    /// Copies a folder. The next time, loses that folder or a part of it.
+    ///
+    /// # Errors
+    /// If a node without others starts without its records.
+    pub(crate) fn lose_files(&mut self) -> Result<(), String> {
+        if self.phase != Phase::Faults {
+            return Ok(());
+        }
+        let is_back = |(node, group): &mut (usize, GroupId)| {
+            let host = &self.hosts[*node];
+            let is_here = host.disk.groups_here().any(|it| it == *group);
+            !is_here || held(host, *group).is_some_and(Group::is_current)
+        };
+        self.losses.lost.take_if(is_back);
+        let is_whole = self.losses.lost.is_none() && self.may_lose_a_disk();
+        let pause = if is_whole { self.losses.every } else { SECOND / 4 };
+        self.events.push(self.now + self.losses.random.around(pause), Event::Lose);
+        if !is_whole {
+            return Ok(());
+        }
+        let old = self.losses.old.take().filter(|old| self.can_spare(old.node, old.group));
+        let Some(old) = old else {
+            self.losses.old = self.copy_a_folder();
+            return Ok(());
+        };
+        self.lose(&old)
+    }
+
+    fn copy_a_folder(&mut self) -> Option<Old> {
+        let node = self.losses.random.below(self.hosts.len() as u64) as usize;
+        let host = &self.hosts[node];
+        let groups: Vec<GroupId> = host.disk.groups_here().collect();
+        let group = (!groups.is_empty()).then(|| self.losses.random.pick(&groups))?;
+        let end = held(host, group)?.journal.append_position();
+        Some(Old { node, group, folder: host.disk.folder(group), end })
+    }
+
+    /// Whether the other replicas of a group can elect a leader without a snapshot.
+    fn can_spare(&self, node: usize, group: GroupId) -> bool {
+        let replicas = || self.hosts.iter().filter_map(|host| held(host, group));
+        let applied = replicas().map(|it| it.applied().end).max();
+        let are_even = replicas().all(|it| Some(it.journal.flush_position()) >= applied);
+        let has_others = self.copies_at_rest(group) > 2 && are_even;
+        held(&self.hosts[node], group).is_some() && (!self.is_cluster() || has_others)
+    }
+
+    fn lose(&mut self, old: &Old) -> Result<(), String> {
+        use Kind::{MissingFolder, MissingVote, OlderFolder, OlderJournal, OlderVote};
+        let Old { node, group, .. } = *old;
+        let disk = &self.hosts[node].disk;
+        let Some(flushed) = disk.outdates(group, &Folder::default()) else { return Ok(()) };
+        let mut kinds = vec![MissingFolder, MissingVote];
+        if disk.outdates(group, &old.folder).is_some() {
+            kinds.push(OlderVote);
+            if flushed.0 > old.end.0 + SEGMENT_HEADER_BYTES {
+                kinds.extend([OlderFolder, OlderJournal]);
+            }
+        }
+        let kind = self.losses.random.pick(&kinds);
+        self.trace.event(self.now, &[65, node as u64, u64::from(group.0)], || {
+            format!("node {node} loses files of group {group}: {kind:?}")
+        });
+        self.report.losses += 1;
+        self.crash(node)?;
+        let disk = &mut self.hosts[node].disk;
+        let whole = disk.folder(group);
+        let left = match kind {
+            MissingFolder => Folder::default(),
+            MissingVote => whole.clone().with_vote_of(&Folder::default()),
+            OlderFolder => old.folder.clone(),
+            OlderVote => whole.clone().with_vote_of(&old.folder),
+            OlderJournal => old.folder.clone().with_vote_of(&whole),
+        };
+        disk.put_folder(group, left);
+        if self.lie == Lie::ForgetsGroups {
+            disk.vote_copies.clear();
+        }
+        self.losses.lost = Some((node, group));
+        if self.is_cluster() {
+            self.checks.durability.wiped(node);
+            self.checks.compaction.repaired.insert((node, group));
+            return Ok(());
+        }
+        match self.try_to_start(node) {
+            Ok(()) if matches!(kind, MissingVote | OlderVote) => Ok(()),
+            Ok(()) => {
+                Err(format!("durability: node {node} starts after {kind:?} of group {group}"))
+            }
+            Err(why) if why.contains(&format!("group-{group}")) => {
+                self.hosts[node].disk.put_folder(group, whole);
+                Ok(())
+            }
+            Err(why) => Err(format!("a refusal doesn't name the folder of group {group}: {why}")),
+        }
+    }
+
+    /// Opens a node's shards, and drops them before they do anything.
+    fn try_to_start(&mut self, node: usize) -> Result<(), String> {
+        let (now, formed_level) = (self.clocks(node), self.releases.formed);
+        let life = Life { now, seed: 0, release: releases::newest(), formed_level };
+        let host = &mut self.hosts[node];
+        Node::start(&self.plan, node, host.shards, &mut host.disk, &BTreeSet::new(), life).map(drop)
+    }
+}
