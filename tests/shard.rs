@@ -105,10 +105,14 @@ fn a_full_queue_pauses_reading_until_there_is_room() {
 
 #[test]
 fn a_full_queue_that_expires_resumes_by_itself() {
-    let flood = "produce 1 acks=0 bytes=4194304 timeout=100\n".repeat(16);
+    let written = "produce 1 acks=0 bytes=4194304\n".repeat(8);
+    let queued = "produce 1 acks=3 bytes=4194304 timeout=100\n".repeat(8);
     check(
-        &format!("{flood} produce 1 acks=3 timeout=500\n wait 100\n wait 500"),
-        "1: paused\n 1: resumed\n 1: REQUEST_TIMED_OUT",
+        &format!("{written}{queued} produce 1 acks=3 timeout=500\n wait 100\n wait 500"),
+        &format!(
+            "1: paused\n{} 1: resumed\n 1: REQUEST_TIMED_OUT",
+            "1: REQUEST_TIMED_OUT\n".repeat(8)
+        ),
     );
 }
 

@@ -7,6 +7,7 @@
 //!
 //! A young journal gets its segment 0 in parts, each of which is filled with zeros at once.
 
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
@@ -195,10 +196,8 @@ fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option
         }
         FileJob::Remove { group, segment } => {
             let path = segment_path(data_dir, group, segment);
-            if let Err(error) = remove_segment(data_dir, ring, group, segment) {
-                tracing::warn!("can't remove {}: {error}", path.display());
-            }
-            None
+            let removed = remove_segment(data_dir, ring, group, segment);
+            warn_if_failed(format_args!("remove {}", path.display()), removed)
         }
         FileJob::Checkpoint { group, position, bytes } => {
             let dir = group_dir(data_dir, group);
@@ -211,16 +210,11 @@ fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option
             Some(ShardMail::GroupCreated { group, result })
         }
         FileJob::RemoveGroup { group, checkpoint } => {
-            if let Err(error) = group_dirs::remove(data_dir, group, &checkpoint) {
-                tracing::warn!("can't delete group {group}: {error:#}");
-            }
-            None
+            let removed = group_dirs::remove(data_dir, group, &checkpoint);
+            warn_if_failed(format_args!("delete group {group}"), removed)
         }
         FileJob::RememberNodes { nodes } => {
-            if let Err(error) = known_nodes::write(data_dir, &nodes) {
-                tracing::warn!("can't keep the nodes of the cluster: {error}");
-            }
-            None
+            warn_if_failed("keep the nodes of the cluster", known_nodes::write(data_dir, &nodes))
         }
         FileJob::CopyVote { group, vote } => {
             // An older copy does no harm, and a full disk is reported elsewhere.
@@ -239,6 +233,14 @@ fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option
             Some(ShardMail::DiskMeasured { space })
         }
     }
+}
+
+/// The end of a job for which no shard waits.
+fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option<ShardMail> {
+    if let Err(error) = result {
+        tracing::warn!("can't {job}: {error:#}");
+    }
+    None
 }
 
 /// Calls `make`. If the disk is full, the spares give way, and it is called once more.

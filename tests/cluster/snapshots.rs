@@ -148,20 +148,22 @@ fn a_snapshot_brings_records_offsets_producers_and_the_catalog() {
 fn a_node_that_dies_while_it_is_brought_up_begins_again() {
     let mut cluster = cluster(3);
     while_one_is_away(&mut cluster, 3);
-    let (mut marked, mut milliseconds) = (0, 0);
+    cluster.restart(0);
+    let is_marked = (0..5000).any(|_| {
+        cluster.run_ms(1);
+        cluster.is_marked(0)
+    });
+    assert!(is_marked);
+    cluster.kill(0);
     // Each time, the node runs a millisecond longer, until it has the whole snapshot.
-    loop {
-        cluster.restart(0);
-        cluster.run_ms(milliseconds);
-        let is_marked = cluster.is_marked(0);
-        cluster.kill(0);
+    let mut marked = 0;
+    while cluster.is_marked(0) {
+        assert!(marked < 1000, "it never gets the whole snapshot");
         cluster.run_ms(50);
-        if marked > 0 && !is_marked {
-            break;
-        }
-        marked += u32::from(is_marked);
-        // With a marker on disk, the node asks for the snapshot itself, which is faster.
-        milliseconds = if marked == 1 { 0 } else { milliseconds + 1 };
+        cluster.restart(0);
+        cluster.run_ms(marked);
+        cluster.kill(0);
+        marked += 1;
     }
     assert!(marked > 10, "it died {marked} times in the middle");
     cluster.restart(0);

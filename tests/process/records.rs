@@ -7,6 +7,8 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaError::MessageConsumption;
+use rdkafka::error::RDKafkaErrorCode::BrokerTransportFailure;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -77,8 +79,9 @@ pub fn read_partition(bootstrap: &str, topic: &str, partition: i32) -> Vec<(i64,
                 let text = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
                 read.push((message.offset(), text));
             }
+            // librdkafka reports each node that is down, and goes on with the others.
+            None | Some(Err(MessageConsumption(BrokerTransportFailure))) => {}
             Some(Err(error)) => panic!("partition {partition}: {error}"),
-            None => {}
         }
     }
     read

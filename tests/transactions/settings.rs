@@ -23,6 +23,8 @@ const UPGRADE: i8 = 1;
 const DOWNGRADE: i8 = 2;
 const BROKER: i8 = 4;
 const REFUSED: Result<(), ErrorCode> = Err(ErrorCode::INVALID_UPDATE_VERSION);
+/// The epoch of the features begins at the level.
+const FIRST_EPOCH: i64 = Level::NEWEST.0 as i64;
 
 /// The `transaction.version` and the epoch of the features, on which all nodes must agree.
 fn told(cluster: &mut Cluster) -> (i16, i64) {
@@ -102,13 +104,13 @@ fn the_version_goes_both_ways_while_a_transaction_is_open() {
         assert_eq!(update(cluster, &[(VERSION, way, to)]), REFUSED);
     }
     assert_eq!(update(cluster, &[(VERSION, DOWNGRADE, 1), ("none", UPGRADE, 1)]), REFUSED);
-    assert_eq!(told(cluster), (2, 2));
+    assert_eq!(told(cluster), (2, FIRST_EPOCH));
     update(cluster, &[(VERSION, DOWNGRADE, 1)]).unwrap();
-    assert_eq!(told(cluster), (1, 3));
+    assert_eq!(told(cluster), (1, FIRST_EPOCH + 1));
     producer.commit(cluster);
     assert_eq!(cluster.committed(FAR), ["a"]);
     update(cluster, &[(VERSION, UPGRADE, 2)]).unwrap();
-    assert_eq!(told(cluster), (2, 4));
+    assert_eq!(told(cluster), (2, FIRST_EPOCH + 2));
 }
 
 #[test]
@@ -126,7 +128,7 @@ fn the_version_outlasts_a_reset_of_all_settings_and_a_restart() {
         assert_eq!(Catalog::decode(&snapshot).as_ref(), Ok(cluster.catalog()));
     }
     cluster.restart_all();
-    assert_eq!(told(cluster), (1, 3));
+    assert_eq!(told(cluster), (1, FIRST_EPOCH + 1));
 }
 
 #[test]

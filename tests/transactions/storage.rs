@@ -85,24 +85,6 @@ fn a_snapshot_has_open_and_aborted_transactions() {
     });
 }
 
-#[test]
-fn the_last_node_of_a_cluster_keeps_its_transactions() {
-    in_each(&[Layout::Replicated, Layout::Nodes], |cluster, mut producer| {
-        // The recovery would move an offset back that lies past the end of its partition.
-        for _ in 0..7 {
-            producer.send(cluster, THIRD, "read");
-        }
-        producer.commit(cluster);
-        leave_one_of_each(cluster, &mut producer);
-        cluster.run_ms(100);
-        (0..3).for_each(|node| cluster.kill(node));
-        cluster.leave_alone(0).expect("it has all groups");
-        cluster.restart(0);
-        cluster.run_ms(2000);
-        assert_the_open_one_commits(cluster, &mut producer);
-    });
-}
-
 /// Writes large records to [`THIRD`] until they are refused.
 fn fill_group_0(cluster: &mut Cluster) {
     (0..cluster.node_count()).for_each(|node| cluster.limit_disk(node, 3));

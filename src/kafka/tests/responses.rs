@@ -28,7 +28,7 @@ fn api_versions_lists_the_table_and_no_tagged_fields() {
         assert!(body.is_empty());
         assert_eq!(read, response);
         assert_eq!(read.api_keys.len(), APIS.len());
-        assert_eq!((read.api_keys[0].min_version, read.api_keys[0].max_version), (0, 12));
+        assert_eq!((read.api_keys[0].min_version, read.api_keys[0].max_version), (0, 13));
         if version >= 3 {
             assert_eq!(out.last(), Some(&0), "no tagged fields");
         }

@@ -45,7 +45,8 @@ impl fmt::Display for Loss {
             ),
             Loss::Journal => f.write_str("all of its segments are missing"),
             Loss::Checkpoint => f.write_str(
-                "its checkpoint is missing or damaged, and the journal alone doesn't tell its state",
+                "its checkpoint is missing or damaged, and the journal alone doesn't tell its \
+                 state",
             ),
         }
     }

@@ -98,17 +98,7 @@ fn open_journal<P: Page>(
         Some(loss) => return Ok(open_filling(config, files, LogLevel::Error, &loss.to_string())),
     }
     let vote_file = vote_of(files).unwrap_or_else(|known| known);
-    let Replayed {
-        applied,
-        catalog,
-        partitions,
-        consumer_groups,
-        transactions,
-        entries,
-        raft,
-        recovered,
-        ..
-    } = found;
+    let Replayed { applied, recovered, .. } = found;
     let last_bytes = files.last_segment_bytes.unwrap_or(config.segment_bytes);
     let mut journal = Journal::new(
         group,
@@ -118,7 +108,7 @@ fn open_journal<P: Page>(
         config.journal_cache_bytes,
     );
     journal.prepare_segments();
-    let mut replica = start_replica(config, group, &vote_file, members, applied, raft);
+    let mut replica = start_replica(config, group, &vote_file, members, applied, found.raft);
     if replica.is_alone() {
         replica.campaign();
     }
@@ -126,15 +116,15 @@ fn open_journal<P: Page>(
         id: group,
         journal,
         replica,
-        partitions,
-        consumer_groups,
-        transactions,
+        partitions: found.partitions,
+        consumer_groups: found.consumer_groups,
+        transactions: found.transactions,
         vote_file,
         applied,
         checkpoint: CheckpointState::new(applied.end).every(config.checkpoint_bytes),
-        entries,
+        entries: found.entries,
     });
-    Ok(Opened { group, catalog, notes })
+    Ok(Opened { group, catalog: found.catalog, notes })
 }
 
 /// Adds the folder and the cure to the reason why a group can't be opened.
