@@ -19,7 +19,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 from nodes import Nodes
-from stored import Stored, client, everything
+from stored import PASSWORDS, Stored, client, everything
 
 
 def differences(wanted: Stored, found: Stored) -> Iterator[str]:
@@ -43,6 +43,15 @@ def aborted(wanted: Stored) -> Stored:
     return after
 
 
+def raise_level(nodes: Nodes) -> None:
+    """With ACLs on, that takes a login. So a stored user gets the right for a moment."""
+    password = nodes.work / "password"
+    password.write_text(PASSWORDS["alice"])
+    nodes.tool("acl", "allow", "alice", "alter", "--cluster")
+    nodes.tool("cluster", "upgrade", "--user", "alice", "--password-file", str(password), at=nodes.with_login)
+    nodes.tool("acl", "remove", "alice", "--cluster")
+
+
 def main(hutong: str, shape: str) -> None:
     here = Path(__file__).parent
     wanted = json.loads(gzip.decompress((here / f"{shape}.json.gz").read_bytes()))
@@ -56,7 +65,7 @@ def main(hutong: str, shape: str) -> None:
             wrong = list(differences(wanted, everything(nodes))) if is_young else []
             # A new producer of its id aborts the open transaction, unless its timeout has done that.
             Producer(client(nodes, {"transactional.id": unfinished["id"]})).init_transactions(120)
-            nodes.tool("cluster", "upgrade")
+            raise_level(nodes)
             time.sleep(2)
             nodes.restart()
             wrong += [f"after the abort, {it}" for it in differences(aborted(wanted), everything(nodes))]

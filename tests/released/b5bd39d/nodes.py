@@ -77,8 +77,9 @@ class Nodes:
         self.stop(signal.SIGTERM)
         self.start()
 
-    def tool(self, *command: str, lines: str | None = None) -> str:
-        done = subprocess.run([self.hutong, *command, "--bootstrap", self.at], input=lines, capture_output=True, text=True, timeout=120)
+    def tool(self, *command: str, lines: str | None = None, at: str | None = None) -> str:
+        words = [self.hutong, *command, "--bootstrap", at or self.at]
+        done = subprocess.run(words, input=lines, capture_output=True, text=True, timeout=120)
         assert done.returncode == 0, (command, done.stderr)
         return done.stdout
 
