@@ -1,7 +1,8 @@
 //! Every limit and size in one place, checked against each other at compile time.
 //!
 //! Each queue of the broker has its limit here. The memory that a client can make the broker hold
-//! follows from these limits and from the flags of `hutong serve`, and from nothing else.
+//! follows from these limits and from the flags of `hutong serve`, and from nothing else. Under a
+//! memory limit, `config/memory` lowers those of [`MemorySizes`].
 
 use std::time::Duration;
 
@@ -127,10 +128,8 @@ pub const DENSE_BLOCK_BYTES: usize = 1 << 20;
 /// How many dense files are merged into one.
 pub const DENSE_MERGE_FILES: usize = 8;
 
-/// How many blocks a shard reads for consumers at the same time.
-pub const DENSE_READS_MAX: usize = 32;
-
-/// The memory in which a shard keeps the blocks that consumers have read last.
+/// The memory in which a shard keeps the blocks that consumers have read last. It reads no more
+/// blocks at the same time than fit in here.
 pub const DENSE_CACHE_BYTES: usize = 32 << 20;
 
 /// How many ranges or partitions a question about settled records names.
@@ -152,10 +151,17 @@ pub const COMPACTION_KEY_BYTES: usize = 29;
 pub const COMPACTION_KEYS_DEFAULT: usize = (64 << 20) / COMPACTION_KEY_BYTES;
 
 /// How many bytes of requests may wait for the writer of a shard. Beyond that, the shard stops
-/// reading from connections that send more.
+/// reading from connections that send more, until half is gone.
 pub const REQUEST_QUEUE_BYTES_MAX: usize = 32 << 20;
-/// Reading resumes once no more than this is left.
-pub const REQUEST_QUEUE_BYTES_RESUME: usize = REQUEST_QUEUE_BYTES_MAX / 2;
+
+/// A shard's memory for incomplete frames that are small.
+pub const SMALL_FRAMES_BYTES_MAX: usize = 64 << 20;
+/// A shard's memory for incomplete frames with their own buffers.
+pub const LARGE_FRAMES_BYTES_MAX: usize = 192 << 20;
+/// How many bytes of read buffers a thread keeps for reuse.
+pub const SPARE_BUFFERS_BYTES_MAX: usize = 32 << 20;
+/// How much freed memory the allocator keeps, instead of returning it and paging it in again.
+pub const ALLOCATOR_KEPT_BYTES_MAX: usize = 256 << 20;
 
 /// How many produce requests of a shard may wait for a position or a deadline.
 pub const PENDING_RESPONSES_MAX: usize = 1 << 20;
@@ -287,12 +293,10 @@ pub const GIVEN_MEMBER_IDS_MAX: usize = 10_000;
 pub const CONSUMER_GROUP_BYTES_MAX: usize = 8 << 20;
 
 /// How much memory the members and assignments of all consumer groups of one Raft group may take.
-/// Requests that would add to that are refused, and all others continue.
+/// Requests that would add to that are refused, and all others continue. New members are accepted
+/// up to half of it. The rest is for existing members, whose metadata and assignments may grow when
+/// their groups rebalance.
 pub const CONSUMER_GROUPS_BYTES_MAX: usize = 512 << 20;
-
-/// New members are accepted up to this amount. The rest is for existing members, whose metadata and
-/// assignments may grow when their groups rebalance.
-pub const NEW_MEMBERS_BYTES_MAX: usize = CONSUMER_GROUPS_BYTES_MAX / 2;
 
 /// How many milliseconds a node's time of day may differ from the other nodes'. Beyond that, the
 /// node deletes nothing by its age.
@@ -441,6 +445,62 @@ pub const AUDIT_EVENTS_MAX: usize = 16_384;
 /// The largest file with certificates, keys, a password or client properties, and the largest key
 /// set of an identity provider.
 pub const SECURITY_FILE_BYTES_MAX: usize = 1 << 20;
+
+/// The limits that depend on the memory which a node may use. All are in bytes, except where the
+/// name says otherwise. [`MemorySizes::DEFAULT`] names the constant that explains each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemorySizes {
+    // For each shard.
+    pub request_queue: usize,
+    pub small_frames: usize,
+    pub large_frames: usize,
+    pub spare_buffers: usize,
+    pub unsent: usize,
+    pub fetch_response: usize,
+    pub long_poll_partitions: usize,
+    pub dense_cache: usize,
+    /// The reads for consumers that may be under way. If it is set, they also wait while more than
+    /// `unsent` is unread, since each response has at least one whole batch.
+    pub consumer_reads: Option<usize>,
+    pub settled_gather: usize,
+    pub peer_unsent: usize,
+    // For each group.
+    pub unwritten: usize,
+    /// Producers wait while a leader has this much that isn't committed, since its cache must keep
+    /// all of that.
+    pub uncommitted: usize,
+    pub peer_queue: usize,
+    pub consumer_groups: usize,
+    pub staged_offsets: usize,
+    // For each thread that settles.
+    pub settle: usize,
+    /// In huge pages, disk buffers are faster, but can take twice their size.
+    pub has_huge_pages: bool,
+}
+
+impl MemorySizes {
+    /// The sizes of a node without a memory limit.
+    pub const DEFAULT: MemorySizes = MemorySizes {
+        request_queue: REQUEST_QUEUE_BYTES_MAX,
+        small_frames: SMALL_FRAMES_BYTES_MAX,
+        large_frames: LARGE_FRAMES_BYTES_MAX,
+        spare_buffers: SPARE_BUFFERS_BYTES_MAX,
+        unsent: SHARD_UNSENT_BYTES_MAX,
+        fetch_response: FETCH_RESPONSE_BYTES_MAX,
+        long_poll_partitions: LONG_POLL_PARTITIONS_MAX,
+        dense_cache: DENSE_CACHE_BYTES,
+        consumer_reads: None,
+        settled_gather: SETTLED_GATHER_BYTES,
+        peer_unsent: PEER_UNSENT_BYTES_MAX,
+        unwritten: JOURNAL_UNWRITTEN_BYTES_MAX as usize,
+        uncommitted: usize::MAX,
+        peer_queue: PEER_QUEUE_BYTES_MAX,
+        consumer_groups: CONSUMER_GROUPS_BYTES_MAX,
+        staged_offsets: STAGED_OFFSETS_BYTES_MAX,
+        settle: SETTLE_BYTES_MAX,
+        has_huge_pages: true,
+    };
+}
 
 // How a young journal grows.
 
@@ -602,7 +662,7 @@ const _: () = {
     assert!(PARTITIONS_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES < LONG_POLL_PARTITIONS_MAX);
     assert!(2 * CONSUMER_GROUP_BYTES_MAX < GROUP_FRAME_BYTES_MAX);
-    assert!(2 * CONSUMER_GROUP_BYTES_MAX < NEW_MEMBERS_BYTES_MAX);
+    assert!(2 * CONSUMER_GROUP_BYTES_MAX < CONSUMER_GROUPS_BYTES_MAX / 2);
     assert!(GROUP_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(PRODUCE_DECOMPRESSED_BYTES_MAX >= RECORD_BATCH_BYTES_MAX as u64);
     assert!(FETCH_RESPONSE_BYTES_SHORT <= FETCH_RESPONSE_BYTES_MAX);

@@ -217,6 +217,7 @@ fn the_doctor_speaks_json_and_leaves_nothing_behind() {
         "kernel.version",
         "kernel.io_uring",
         "limit.memlock",
+        "limit.memory",
         "limit.open_files",
         "cpu.layout",
         "cpu.quota",

@@ -45,6 +45,8 @@ mod segment_end;
 mod settled;
 #[path = "cluster/slow_disks.rs"]
 mod slow_disks;
+#[path = "cluster/small_memory.rs"]
+mod small_memory;
 #[path = "cluster/snapshots.rs"]
 mod snapshots;
 #[path = "cluster/strangers.rs"]

@@ -157,7 +157,11 @@ const CORE: &[&str] = &[
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("io_uring::", &["runtime"], "the core does no I/O"),
     ("async_task", &["runtime"], "only the executor makes tasks"),
-    ("std::fs", &["runtime", "cli", "config"], "the core does no I/O; config reads one file"),
+    (
+        "std::fs",
+        &["runtime", "cli", "config"],
+        "the core does no I/O; config reads settings and limits",
+    ),
     ("std::net", &["runtime", "cli", "config"], "the core has no sockets; config reads addresses"),
     ("std::thread", &["runtime", "cli"], "the core runs on the thread that drives it"),
     ("std::os", &["runtime", "cli"], "the core knows no system"),

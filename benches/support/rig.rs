@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
 use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
 use hutong::model::release::{Level, Release};
 use hutong::model::time::{Now, Time, Wallclock};
@@ -228,6 +228,7 @@ fn config(journal_cache_bytes: usize) -> ShardConfig {
         data_directory: "/data".into(),
         segment_bytes: 128 << 20,
         journal_cache_bytes,
+        memory: MemorySizes::DEFAULT,
         scrub_bytes_per_second: 0,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         journal_bytes: u64::MAX,

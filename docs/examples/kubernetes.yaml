@@ -103,6 +103,8 @@ spec:
             timeoutSeconds: 3
           resources:
             requests: {cpu: "2", memory: 2Gi}
+            # The node sizes its caches and queues by this.
+            limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

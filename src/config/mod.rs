@@ -16,18 +16,21 @@ use crate::config::peers::Peer;
 use crate::config::security::{PASSWORD_VARIABLE, Security};
 use crate::config::settling::Settling;
 use crate::limits::{
-    ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, NODE_ID_MAX,
+    ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, NODE_ID_MAX,
     SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
-    TOPIC_PARTITIONS_MAX,
+    SHARDS_MAX, TOPIC_PARTITIONS_MAX,
 };
 use crate::model::ids::NodeId;
 use crate::model::release::Level;
 use crate::security::secret::Secret;
 
 mod byte_size;
+mod cgroups;
 mod cpus;
 mod file;
+mod fit;
 pub mod listeners;
+mod memory;
 mod options;
 mod page;
 pub mod peers;
@@ -38,7 +41,9 @@ pub mod settling;
 pub mod text_file;
 
 pub use byte_size::ByteSize;
+pub use cgroups::ContainerLimits;
 pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
+pub use fit::Given;
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
 pub use page::PageConfig;
 
@@ -78,6 +83,10 @@ pub struct Config {
     pub segment_bytes: Option<u64>,
     pub settling: Settling,
     pub journal_cache_bytes: usize,
+    pub memory: MemorySizes,
+    /// They take effect by [`Config::with_shards`] and [`Config::fit_memory`].
+    pub limits: ContainerLimits,
+    pub given: Given,
     /// For all shards together. 0 turns the scrub off.
     pub scrub_bytes_per_second: u64,
     /// Whether `--io-memory` was given, which has no effect any more.
@@ -118,7 +127,7 @@ impl Config {
         if std::env::var_os(presets::CONTAINER_VARIABLE).is_some_and(|value| value == "1") {
             raw = raw.for_container();
         }
-        Config::new(raw, &allowed_cpus()?)
+        Ok(Config { limits: ContainerLimits::of_process(), ..Config::new(raw, &allowed_cpus()?)? })
     }
 
     /// Validates settings. `allowed` are the CPUs that this process may use.
@@ -132,6 +141,7 @@ impl Config {
         let (shards, cpus) =
             placement(raw.shards, raw.cpus.as_deref(), raw.no_pin == Some(true), allowed)?;
         let settling = Settling::new(&raw)?;
+        let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
         let page = PageConfig::new(&raw)?;
         let peers = peers::checked(raw.peers, node_id, shards)?;
         let own = peers.iter().find(|peer| peer.node == node_id);
@@ -159,6 +169,9 @@ impl Config {
             segment_bytes: segment_bytes(raw.segment_bytes)?,
             settling,
             journal_cache_bytes: journal_cache_bytes(raw.journal_cache)?,
+            memory: MemorySizes::DEFAULT,
+            limits: ContainerLimits::default(),
+            given,
             scrub_bytes_per_second: raw
                 .scrub_per_second
                 .map_or(SCRUB_BYTES_PER_SECOND_DEFAULT, |size| size.0),

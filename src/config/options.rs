@@ -92,7 +92,8 @@ pub struct RawConfig {
     #[arg(long, value_name = "LIST")]
     pub listener_security_protocol_map: Option<String>,
 
-    /// Shards, each with a CPU, a port and journals of its own [default: one for each CPU allowed]
+    /// Shards, each with a CPU, a port and journals of its own [default: one for each CPU allowed;
+    /// fewer if the data directory was made under a limit of CPU time or memory]
     #[arg(long, value_name = "N")]
     pub shards: Option<u16>,
 
@@ -127,12 +128,12 @@ pub struct RawConfig {
     pub journal_bytes: Option<ByteSize>,
 
     /// Memory of this node for the keys that it compacts, 29 bytes each; more keys take more
-    /// rounds [default: 64MiB]
+    /// rounds [default: 64MiB, or less under a memory limit]
     #[arg(long, value_name = "SIZE")]
     pub compaction_memory: Option<ByteSize>,
 
     /// Memory of each shard for the newest part of its journals, from which consumers that keep
-    /// up are served [default: 48MiB]
+    /// up are served [default: 48MiB, or less under a memory limit]
     #[arg(long, value_name = "SIZE")]
     pub journal_cache: Option<ByteSize>,
 

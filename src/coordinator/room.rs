@@ -7,11 +7,10 @@
 use super::classic::{Context, Join};
 use super::live::Coordinator;
 use super::modern::{ErrorKind, GroupError, Heartbeat, ModernState};
-use crate::limits::{CONSUMER_GROUPS_BYTES_MAX, NEW_MEMBERS_BYTES_MAX};
 
-/// Whether a member may join, or take more memory than before, if `held_bytes` are taken already.
-pub(super) fn has_room(held_bytes: usize, is_new: bool) -> bool {
-    held_bytes < if is_new { NEW_MEMBERS_BYTES_MAX } else { CONSUMER_GROUPS_BYTES_MAX }
+/// Whether a member may join, or take more memory than before. New members get half of the room.
+pub(super) fn has_room(context: Context<'_>, is_new: bool) -> bool {
+    context.held_bytes < context.settings.held_bytes_max / if is_new { 2 } else { 1 }
 }
 
 impl Coordinator {
@@ -27,7 +26,7 @@ impl Coordinator {
         group: &str,
         request: &Heartbeat<'_>,
     ) -> Result<(), GroupError> {
-        if has_room(context.held_bytes, true) {
+        if has_room(context, true) {
             return Ok(());
         }
         let Some(said) = request.subscription() else { return Ok(()) };
@@ -35,12 +34,13 @@ impl Coordinator {
         let member = state.filter(|state| is_member(state, request.member_id, request.instance_id));
         // Equal subscriptions in a group are stored once.
         let is_kept = member.is_some_and(|state| state.subscription(&said).is_some());
-        if is_kept || (member.is_some() && has_room(context.held_bytes, false)) {
+        if is_kept || (member.is_some() && has_room(context, false)) {
             return Ok(());
         }
         let message = format!(
-            "The consumer groups of this coordinator take more than {NEW_MEMBERS_BYTES_MAX} bytes \
-             already, and no members are added to them."
+            "The consumer groups of this coordinator take more than {} bytes already, and no \
+             members are added to them.",
+            context.settings.held_bytes_max / 2
         );
         Err(GroupError::new(ErrorKind::GroupMaxSizeReached, message))
     }
@@ -57,7 +57,7 @@ impl Coordinator {
             let said = said.protocols.iter().map(|(name, metadata)| (name, &metadata[..]));
             said.eq(join.protocols.iter().map(|(name, metadata)| (name, &metadata[..])))
         });
-        says_the_same || has_room(context.held_bytes, !is_member)
+        says_the_same || has_room(context, !is_member)
     }
 }
 

@@ -6,7 +6,6 @@ use super::modern::TopicPartition;
 use super::outbox::Then;
 use super::record::Record;
 use super::registry::LiveGroup;
-use crate::limits::STAGED_OFFSETS_BYTES_MAX;
 
 impl Coordinator {
     /// Whether a producer may stage offsets of these partitions for this member.
@@ -59,7 +58,9 @@ impl Coordinator {
         record: Record,
     ) -> Result<(), Fault> {
         self.check_count(context, record.group())?;
-        if context.store.staged_bytes() + self.unapplied_bytes() >= STAGED_OFFSETS_BYTES_MAX {
+        if context.store.staged_bytes() + self.unapplied_bytes()
+            >= context.settings.staged_bytes_max
+        {
             return Err(Fault::Loading);
         }
         self.outbox.propose(record, Then::Answer(caller, Answer::Done));

@@ -54,6 +54,8 @@ pub struct Journal<P> {
     append: Position,
     /// The end of the last requested write. Entries behind it are only in the cache.
     written: Position,
+    /// How many bytes may wait behind `written`.
+    unwritten_bytes_max: u64,
     last_crc: u32,
     outputs: VecDeque<JournalOutput<P>>,
     /// Set after a truncation. Writes from this one on wait until all earlier ones are done. Two
@@ -147,6 +149,7 @@ impl<P: Page> Journal<P> {
             flush: Flush::new(tail.append),
             append: tail.append,
             written: tail.append,
+            unwritten_bytes_max: JOURNAL_UNWRITTEN_BYTES_MAX,
             last_crc: tail.last_crc,
             outputs: VecDeque::new(),
             after_cut: None,
@@ -156,12 +159,17 @@ impl<P: Page> Journal<P> {
         }
     }
 
+    /// The same journal with another limit for the entries that wait in memory for their writes.
+    pub fn with_unwritten_max(self, bytes: usize) -> Journal<P> {
+        Journal { unwritten_bytes_max: bytes as u64, ..self }
+    }
+
     /// Whether an entry of `bytes` bytes (aligned) can be appended now.
     ///
     /// # Errors
     /// What the entry has to wait for.
     pub fn room(&self, bytes: usize) -> Result<(), Blocked> {
-        if self.append.0 - self.written.0 >= JOURNAL_UNWRITTEN_BYTES_MAX {
+        if self.append.0 - self.written.0 >= self.unwritten_bytes_max {
             return Err(Blocked::Disk);
         }
         self.due(bytes).map(|_| ()).ok_or(Blocked::NoSegment)

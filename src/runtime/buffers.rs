@@ -5,16 +5,16 @@
 //! When the core drops the last of them, the buffer returns to the pool of the thread on which it
 //! was dropped.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
+
+use crate::limits::SPARE_BUFFERS_BYTES_MAX;
 
 /// The size of the smallest class. Smaller requests get a buffer of this size.
 const CLASS_BYTES_MIN: usize = 64 << 10;
 /// The size doubles from class to class, from 64 KiB to 4 MiB. Larger buffers aren't kept.
 const CLASSES: usize = 7;
-/// How many bytes a thread keeps for reuse.
-const KEPT_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Default)]
 struct Pool {
@@ -24,6 +24,12 @@ struct Pool {
 
 thread_local! {
     static POOL: RefCell<Pool> = RefCell::default();
+    static KEPT_BYTES_MAX: Cell<usize> = const { Cell::new(SPARE_BUFFERS_BYTES_MAX) };
+}
+
+/// Sets how many bytes the calling thread keeps for reuse.
+pub fn keep_at_most(bytes: usize) {
+    KEPT_BYTES_MAX.set(bytes);
 }
 
 /// Initialized memory of at least the requested size. It returns to the pool when it is dropped.
@@ -83,7 +89,7 @@ impl Drop for ReadBuffer {
         // A thread that is ending no longer has a pool. Then the memory is freed.
         let _ = POOL.try_with(|pool| {
             let mut pool = pool.borrow_mut();
-            if pool.kept_bytes + memory.len() <= KEPT_BYTES_MAX {
+            if pool.kept_bytes + memory.len() <= KEPT_BYTES_MAX.get() {
                 pool.kept_bytes += memory.len();
                 pool.kept[class].push(memory);
             }

@@ -165,6 +165,15 @@ impl Connection {
         wake(&self.writer);
     }
 
+    /// Shows each page that the responses for a client keep alive. Nodes have their own limit.
+    pub fn unread_pages(&self, mut show: impl FnMut(&JournalPage)) {
+        for part in self.queue.borrow().iter().filter(|_| !self.to_node.get()) {
+            if let Part::Page { page, .. } = part {
+                show(page);
+            }
+        }
+    }
+
     /// Closes the connection once everything that is queued has left.
     pub fn close(&self, now: Time) {
         self.closing.set(true);
@@ -282,7 +291,7 @@ impl Connection {
             if let Some(total) = cut.reserve {
                 // The client isn't to blame for this wait, so it doesn't count.
                 self.half_frame_since.set(None);
-                let reservation = io.budgets.reserve(total).await;
+                let reservation = io.budgets.reserve(total, self.to_node.get()).await;
                 partial.grant(total, reservation);
                 self.half_frame_since.set(Some(io.clock.time()));
             }

@@ -12,7 +12,8 @@
 //! others waiting. The memory of a large frame stays reserved until the core has handled the frame.
 //! That can take a while if an earlier request waits, or the queue is full. A connection that waits
 //! for the large budget may hold part of the small one, but never the other way round. So no two
-//! connections can wait for each other.
+//! connections can wait for each other. Other nodes have their own budget for large frames, since
+//! a full queue may only get shorter once their messages are read.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -23,7 +24,7 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 
 use crate::kafka::frame::{FrameError, LENGTH_BYTES, frame_at, whole_frames};
-use crate::limits::{FRAME_BYTES_MAX, STRANGER_FRAME_BYTES_MAX};
+use crate::limits::{FRAME_BYTES_MAX, MemorySizes, STRANGER_FRAME_BYTES_MAX};
 use crate::runtime::buffers::ReadBuffer;
 
 /// The most bytes in one read.
@@ -40,45 +41,46 @@ const CARRIED_FRAME_BYTES_MAX: usize = 64 << 10;
 const FREE_FRAME_BYTES_MAX: usize = 4 << 10;
 /// Once this much of a large frame has arrived, memory is reserved for the whole frame.
 const LARGE_FRAME_BEGUN_BYTES: usize = CARRIED_FRAME_BYTES_MAX / 2;
-/// The budget of a shard for small incomplete frames.
-const CARRIED_BUDGET_BYTES: usize = 64 << 20;
-/// The budget of a shard for incomplete frames with their own buffers.
-const LARGE_BUDGET_BYTES: usize = 192 << 20;
 
 /// Memory for incomplete frames, shared by the connections of a shard. Requests are served in
 /// order.
 #[derive(Debug)]
 pub struct Budget {
+    all: usize,
     left: Cell<usize>,
     waiting: RefCell<VecDeque<(u64, Waker)>>,
     tickets: Cell<u64>,
 }
 
-/// The two budgets of a shard.
+/// The budgets of a shard.
 #[derive(Debug)]
 pub struct Budgets {
     carried: Rc<Budget>,
     large: Rc<Budget>,
-}
-
-impl Default for Budgets {
-    fn default() -> Budgets {
-        Budgets {
-            carried: Budget::new(CARRIED_BUDGET_BYTES),
-            large: Budget::new(LARGE_BUDGET_BYTES),
-        }
-    }
+    large_of_nodes: Rc<Budget>,
 }
 
 impl Budgets {
+    /// Budgets of which nothing is taken.
+    pub fn new(memory: &MemorySizes) -> Budgets {
+        Budgets {
+            carried: Budget::new(memory.small_frames),
+            large: Budget::new(memory.large_frames),
+            large_of_nodes: Budget::new(memory.large_frames),
+        }
+    }
+
     /// Whether a connection waits for memory.
     pub fn is_contended(&self) -> bool {
-        self.carried.is_contended() || self.large.is_contended()
+        self.carried.is_contended()
+            || self.large.is_contended()
+            || self.large_of_nodes.is_contended()
     }
 
     /// Waits for and takes the memory that [`Cut::reserve`] requests.
-    pub async fn reserve(&self, bytes: usize) -> Reservation {
-        let budget = if bytes > CARRIED_FRAME_BYTES_MAX { &self.large } else { &self.carried };
+    pub async fn reserve(&self, bytes: usize, is_node: bool) -> Reservation {
+        let large = if is_node { &self.large_of_nodes } else { &self.large };
+        let budget = if bytes > CARRIED_FRAME_BYTES_MAX { large } else { &self.carried };
         budget.reserve(ReadBuffer::cost(bytes)).await
     }
 }
@@ -91,16 +93,11 @@ pub struct Reservation {
 }
 
 impl Budget {
-    /// A budget of this many bytes, which must be enough for the largest frame.
-    pub fn new(bytes: usize) -> Rc<Budget> {
-        assert!(bytes >= FRAME_BYTES_MAX + 4, "one frame must fit");
-        Budget::of_places(bytes)
-    }
-
-    /// A budget of something else than memory, for which connections wait in the same way.
-    pub fn of_places(places: usize) -> Rc<Budget> {
+    /// A budget of this many bytes, or of something else for which connections wait in that way.
+    pub fn new(all: usize) -> Rc<Budget> {
         Rc::new(Budget {
-            left: Cell::new(places),
+            all,
+            left: Cell::new(all),
             waiting: RefCell::default(),
             tickets: Cell::default(),
         })
@@ -111,8 +108,10 @@ impl Budget {
         !self.waiting.borrow().is_empty()
     }
 
-    /// Takes this many bytes. Waits behind all earlier requests.
+    /// Takes this many bytes. Waits behind all earlier requests. A frame that is larger than the
+    /// budget takes all of it.
     pub async fn reserve(self: &Rc<Self>, bytes: usize) -> Reservation {
+        let bytes = bytes.min(self.all);
         let ticket = self.tickets.get();
         self.tickets.set(ticket + 1);
         let mut place = Place { budget: self, ticket, queued: false };
@@ -300,6 +299,7 @@ impl Partial {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::LARGE_FRAMES_BYTES_MAX;
     use proptest::prelude::*;
 
     fn frame(len: usize, byte: u8) -> Vec<u8> {
@@ -310,7 +310,7 @@ mod tests {
 
     /// Feeds `bytes` in reads of the given sizes, and returns the bytes of all frames.
     fn feed(bytes: &[u8], mut sizes: impl Iterator<Item = usize>) -> Vec<u8> {
-        let budget = Budget::new(LARGE_BUDGET_BYTES);
+        let budget = Budget::new(LARGE_FRAMES_BYTES_MAX);
         let mut scratch = ReadBuffer::take(READ_BYTES + CARRIED_FRAME_BYTES_MAX);
         let (mut partial, mut out, mut at) = (Partial::default(), Vec::new(), 0);
         while at < bytes.len() {
@@ -329,7 +329,7 @@ mod tests {
             }
         }
         assert!(!partial.is_begun());
-        assert_eq!(budget.left.get(), LARGE_BUDGET_BYTES, "all memory came back");
+        assert_eq!(budget.left.get(), LARGE_FRAMES_BYTES_MAX, "all memory came back");
         out
     }
 
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_large_frame_that_was_only_announced_is_paid_for_as_a_small_one() {
-        let budget = Budget::new(LARGE_BUDGET_BYTES);
+        let budget = Budget::new(LARGE_FRAMES_BYTES_MAX);
         let mut scratch = ReadBuffer::take(READ_BYTES + CARRIED_FRAME_BYTES_MAX);
         let (mut partial, large) = (Partial::default(), frame(1 << 20, 1));
         let mut read = |partial: &mut Partial, from: usize, to: usize| {
@@ -376,6 +376,19 @@ mod tests {
         assert!(taken == sent);
         let too_large = frame(STRANGER_FRAME_BYTES_MAX + 1, 3);
         assert!(matches!(read(&too_large[..4]), Err(FrameError::TooLong { .. })));
+    }
+
+    #[test]
+    fn a_frame_larger_than_the_budget_is_read_alone_and_holds_up_no_other_node() {
+        use futures_lite::future::{block_on, poll_once};
+
+        let budgets = Budgets::new(&MemorySizes { large_frames: 4 << 20, ..MemorySizes::DEFAULT });
+        let reserve = |bytes, is_node| block_on(poll_once(budgets.reserve(bytes, is_node)));
+        let largest = reserve(FRAME_BYTES_MAX, false).expect("nothing else is taken");
+        assert!(reserve(1 << 20, false).is_none());
+        assert!(reserve(1 << 20, true).is_some());
+        drop(largest);
+        assert!(reserve(1 << 20, false).is_some());
     }
 
     #[test]

@@ -10,15 +10,15 @@ use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::Pid;
 
+use crate::limits::ALLOCATOR_KEPT_BYTES_MAX;
+
 /// How many files a shard has open besides its clients: its journals, and those it reads and makes.
 const DESCRIPTORS_OF_SHARD: u64 = 288;
 /// How many other descriptors a node needs: connections to other nodes, and connections that still
 /// have to prove that they come from one.
 const DESCRIPTORS_OF_NODE: u64 = 128;
-/// How much freed memory the allocator keeps, instead of returning it and paging it in again.
-const KEPT_MEMORY_BYTES: i32 = 256 << 20;
 /// The largest memory block that is taken from the kept memory. glibc allows no more.
-const KEPT_BLOCK_BYTES: i32 = 32 << 20;
+const KEPT_BLOCK_BYTES: usize = 32 << 20;
 /// How much longer than others the time slice of a thread of low priority is. Any amount will do.
 const SLICE_BEYOND_NANOS: u64 = 100_000;
 
@@ -104,11 +104,21 @@ fn thread_scheduling() -> Option<libc::sched_attr> {
 /// Tells the allocator to keep large blocks. Frames that don't fit the pools come from it. To page
 /// in a new megabyte costs as much as writing it.
 pub fn keep_large_blocks() {
+    keep_freed_memory(ALLOCATOR_KEPT_BYTES_MAX);
+}
+
+/// Like [`keep_large_blocks`], with another limit for the freed memory that the allocator keeps.
+pub fn keep_freed_memory(bytes: usize) {
     // SAFETY: mallopt changes two numbers of the allocator; no other thread runs yet.
     unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, KEPT_BLOCK_BYTES);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, KEPT_MEMORY_BYTES);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, KEPT_BLOCK_BYTES.min(bytes) as i32);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, bytes as i32);
     }
+}
+
+/// Gives this process no more huge pages. If a sandbox forbids that, it only takes more memory.
+pub fn refuse_huge_pages() {
+    let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
 /// What the kernel says of this process under a name such as `Seccomp`.

@@ -17,12 +17,13 @@ use crate::config::peers::Peer;
 use crate::config::{Config, CpuPlacement};
 use crate::journal::source::GroupFiles;
 use crate::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
+use crate::metadata::placement::REPLICAS_DEFAULT;
 use crate::model::ids::{ListenerId, ShardId, shard_of_group};
 use crate::model::release::{self, Release};
 use crate::runtime::access::{self, NodeSecurity, exposure};
 use crate::runtime::backup::first_start::check_first_start;
 use crate::runtime::clock::Clock;
-use crate::runtime::data_dir::{DataDir, random};
+use crate::runtime::data_dir::{DataDir, random, read_facts};
 use crate::runtime::driver::{Milestone, drive};
 use crate::runtime::executor::{choose_io, spawn_local, start_executor};
 use crate::runtime::host;
@@ -86,13 +87,18 @@ pub struct Started {
 ///
 /// # Errors
 /// A message that says why it could not start or continue.
-pub fn run(config: &Config, beside: impl FnOnce(Started)) -> Result<()> {
+pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     // This must happen before any thread starts, since threads inherit it.
     let signals = block_signals()?;
     end_process_on_panic();
-    host::keep_large_blocks();
+    host::keep_freed_memory(asked.limits.allocator_kept_bytes());
     host::raise_open_files();
-    choose_io(config.io)?;
+    choose_io(asked.io)?;
+    // If the file can't be read, `DataDir::open` says why.
+    let config = &asked.with_shards(match read_facts(&asked.data_dir) {
+        Ok(Some(facts)) => facts.shards,
+        _ => asked.shards_of_new_dir(asked.level_of_new_dir()),
+    });
 
     // A mistake in these files must not leave a new data directory behind.
     let security = NodeSecurity::start(config)?;
@@ -107,6 +113,7 @@ pub fn run(config: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let opened = DataDir::open(config, ask)?;
     let dir: &DataDir = Box::leak(Box::new(opened));
     tracing::info!("release {}", release::NAME);
+    let config = &fit_limits(asked, dir)?;
     check_first_start(dir, config, &security.tls)?;
     let doors = bind_listeners(config)?;
     let first = doors[0].addresses[0];
@@ -128,6 +135,23 @@ pub fn run(config: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let ended = wait(config, &inbox, &mailboxes, first, running);
     security.helpers.flush();
     ended
+}
+
+/// Returns the settings for this directory under the limits of the container, and logs them. Only
+/// now is the level of a cluster known that this node has joined.
+fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
+    let mut config = asked.with_shards(dir.facts().shards);
+    let is_alone = dir.facts().is_alone(dir.known_nodes());
+    // A node that has just joined has yet to get its groups.
+    let expected = if is_alone { 1 } else { REPLICAS_DEFAULT * usize::from(config.shards) };
+    match config.fit_memory(dir.groups_here()?.len().max(expected), is_alone) {
+        Ok(line) => line.into_iter().for_each(|line| tracing::info!("{line}")),
+        Err(warning) => tracing::warn!("{warning}"),
+    }
+    if !config.memory.has_huge_pages {
+        host::refuse_huge_pages();
+    }
+    Ok(config)
 }
 
 /// Binds the sockets of all listeners, and logs what the ready line doesn't say of them.
@@ -257,6 +281,7 @@ async fn run_shard(mut start: ShardStart) {
         shard,
         start.clock,
         start.connections_max,
+        &start.config.memory,
         JournalFiles::new(&start.data_dir, start.durability),
         start.helper,
         start.mailboxes,
@@ -318,6 +343,7 @@ fn shard_config(
         data_directory: config.data_dir.display().to_string(),
         segment_bytes: dir.facts().segment_bytes,
         journal_cache_bytes: config.journal_cache_bytes,
+        memory: config.memory,
         journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         compaction_keys: config.settling.compaction_keys,

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
-use crate::limits::HANDSHAKE_STEPS_MAX;
+use crate::limits::{HANDSHAKE_STEPS_MAX, MemorySizes};
 use crate::model::ids::{ConnectionId, ShardId};
 use crate::model::time::Time;
 use crate::runtime::access::AccessHelpers;
-use crate::runtime::buffers::ReadBuffer;
+use crate::runtime::buffers::{self, ReadBuffer};
 use crate::runtime::clock::Clock;
 use crate::runtime::connection::Connection;
 use crate::runtime::counters::Counters;
@@ -29,6 +29,7 @@ use crate::runtime::journal_page::JournalPage;
 use crate::runtime::logging::Complaints;
 use crate::runtime::mesh::{Post, ShardMail};
 use crate::runtime::metrics::{Question, ShardReport};
+use crate::runtime::read_task::ReadGate;
 use crate::runtime::segment_files::FileHelper;
 use crate::runtime::strangers::Strangers;
 use crate::runtime::tls::NodeTls;
@@ -61,6 +62,8 @@ pub struct ShardIo {
     pub complaints: Complaints,
     /// The memory for incomplete frames.
     pub budgets: Budgets,
+    /// Only a node that is short of memory has one.
+    pub read_gate: Option<ReadGate>,
     /// The buffer into which all connections read, one at a time.
     pub scratch: RefCell<ReadBuffer>,
     pub connections: RefCell<FxHashMap<ConnectionId, Rc<Connection>>>,
@@ -84,28 +87,31 @@ pub struct ShardIo {
     /// Questions of the metrics that wait for an answer.
     questions: RefCell<Vec<Question>>,
     connections_made: Cell<u64>,
-    stopping: Cell<bool>,
+    pub stopping: Cell<bool>,
     listeners: RefCell<Vec<Waker>>,
     next_sweep: Cell<Time>,
 }
 
 impl ShardIo {
-    /// Combines the parts.
+    /// Combines the parts, on the shard's own thread.
     pub fn new(
         shard: ShardId,
         clock: Clock,
         connections_max: usize,
+        memory: &MemorySizes,
         files: JournalFiles,
         helper: FileHelper,
         mailboxes: Vec<flume::Sender<ShardMail>>,
     ) -> Rc<ShardIo> {
+        buffers::keep_at_most(memory.spare_buffers);
         Rc::new(ShardIo {
             shard,
             clock,
             inbox: Inbox::default(),
             counters: Counters::default(),
             complaints: Complaints::new(clock),
-            budgets: Budgets::default(),
+            budgets: Budgets::new(memory),
+            read_gate: ReadGate::of(memory),
             scratch: RefCell::new(ReadBuffer::take(READ_BYTES)),
             connections: RefCell::default(),
             to_nodes: Cell::new(0),
@@ -113,7 +119,7 @@ impl ShardIo {
             descriptors_max: host::descriptors_for_clients(mailboxes.len()),
             strangers: RefCell::default(),
             tls: RefCell::default(),
-            handshakes: Budget::of_places(HANDSHAKE_STEPS_MAX),
+            handshakes: Budget::new(HANDSHAKE_STEPS_MAX),
             access: RefCell::default(),
             files,
             syncs: SyncQueue::default(),

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 use crate::config::Io;
+use crate::limits::MemorySizes;
 use crate::model::ids::{ListenerId, ShardId};
 use crate::runtime::clock::Clock;
 use crate::runtime::driver::{Core, Milestone, drive};
@@ -46,8 +47,15 @@ pub fn serve_alone<C: Core>(
     let executor = start_executor("sink", cpu, move || async move {
         let files = JournalFiles::new(no_files, Durability::Dsync);
         let mailboxes = vec![mailbox];
-        let io =
-            ShardIo::new(ShardId(0), Clock::start(), CONNECTIONS_MAX, files, helper, mailboxes);
+        let io = ShardIo::new(
+            ShardId(0),
+            Clock::start(),
+            CONNECTIONS_MAX,
+            &MemorySizes::DEFAULT,
+            files,
+            helper,
+            mailboxes,
+        );
         spawn_local(receive_mail(io.clone(), mail)).detach();
         accept_clients(&io, ListenerId::default(), sockets.into_iter().flatten().collect());
         let mut reason = None;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use nix::sys::socket::{getsockopt, sockopt};
 
-use crate::config::{Config, ConfigError, JournalSync, RawConfig};
-use crate::limits::FRAME_BYTES_MAX;
+use crate::config::{Config, ConfigError, ContainerLimits, JournalSync, RawConfig};
+use crate::limits::{FRAME_BYTES_MAX, MemorySizes};
 use crate::model::ids::{GroupId, ListenerId, NodeId, ShardId};
 use crate::model::release::Level;
 use crate::runtime::clock::Clock;
@@ -69,6 +69,7 @@ impl EchoShard {
                 ShardId(0),
                 Clock::start(),
                 connections_max,
+                &MemorySizes::DEFAULT,
                 JournalFiles::new(dir.path(), durability),
                 FileHelper::start(dir.path(), SEGMENT_BYTES, 0).unwrap(),
                 vec![mailbox],
@@ -394,6 +395,23 @@ fn a_data_dir_has_the_groups_of_its_node_and_stays_with_its_cluster() {
 /// Opens a data directory that doesn't join a cluster.
 fn open_dir(config: &Config) -> anyhow::Result<DataDir> {
     DataDir::open(config, |_| unreachable!("it doesn't join"))
+}
+
+#[test]
+fn a_data_dir_stores_the_shards_that_limits_gave_it_if_the_cluster_s_level_allows() {
+    for (level, stored) in [(Level(2), None), (Level(3), Some(2))] {
+        let dir = temp_dir("limited");
+        let raw = RawConfig { data_dir: Some(dir.clone()), ..RawConfig::default() };
+        let free = Config::new(raw, &[0, 1, 2, 3]).unwrap();
+        let limits = ContainerLimits { memory: None, cpus: Some(2.5) };
+        let nodes = vec![NodeId(1)];
+        let formation = Formation { nodes, groups: 1, segment_bytes: SEGMENT_BYTES, level };
+        let own = NodeAddress { node: NodeId(0), host: "a".into(), port: 9092, directory: 7 };
+        let joining = Config { join: true, limits, ..free.clone() };
+        drop(DataDir::open(&joining, |_| Ok((formation, vec![own]))).unwrap());
+        assert_eq!(open_dir(&free).unwrap().facts().shards.map(u16::from), stored);
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
 }
 
 #[test]

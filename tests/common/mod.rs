@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, ENTRY_BYTES_MAX, PRODUCER_EPOCH_MAX};
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, ENTRY_BYTES_MAX, MemorySizes, PRODUCER_EPOCH_MAX};
 use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
 use hutong::model::position::Term;
 use hutong::model::release::{Level, Release};
@@ -67,6 +67,7 @@ pub fn config() -> ShardConfig {
         data_directory: "/data".into(),
         segment_bytes: 64 << 20,
         journal_cache_bytes: 16 << 20,
+        memory: MemorySizes::DEFAULT,
         scrub_bytes_per_second: 0,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         journal_bytes: u64::MAX,

@@ -2,7 +2,7 @@
 //! output if the test fails.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -28,6 +28,9 @@ pub struct Broker {
     port: u16,
     /// The network namespace of its process, or `None` for that of the test.
     namespace: Option<Namespace>,
+    /// The file `cgroup.procs` of the control group for its process, if that isn't the test's.
+    cgroup: Option<PathBuf>,
+    /// With 0, the broker decides.
     shards: u16,
     /// `{port}` stands for the port, so that `--listeners` can name it.
     flags: Vec<String>,
@@ -70,6 +73,21 @@ impl Broker {
         panic!("found no free ports");
     }
 
+    /// Starts a broker in a control group. It decides its number of shards, which must be one.
+    pub fn start_in_cgroup(cgroup: &Path, flags: &[&str]) -> Broker {
+        let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), free_ports(1));
+        let mut broker = Broker::new(address, Scratch::new(), Vec::new()).with_flags(flags);
+        (broker.cgroup, broker.shards) = (Some(cgroup.join("cgroup.procs")), 0);
+        broker.restart();
+        broker
+    }
+
+    /// Restarts it in the control group of the test.
+    pub fn restart_without_cgroup(&mut self) -> Duration {
+        self.cgroup = None;
+        self.restart()
+    }
+
     /// Starts the broker again after it was killed or stopped. Returns how long it took until it
     /// was ready.
     pub fn restart(&mut self) -> Duration {
@@ -92,7 +110,7 @@ impl Broker {
     fn new(listen: SocketAddr, dir: Scratch, flags: Vec<String>) -> Broker {
         let (host, port) = (listen.ip(), listen.port());
         let (namespace, child, lines) = (None, None, Arc::default());
-        Broker { host, port, namespace, shards: 1, flags, dir, child, lines }
+        Broker { host, port, namespace, cgroup: None, shards: 1, flags, dir, child, lines }
     }
 
     /// A node of a cluster, not started yet. The node at index `number` listens on the port at that
@@ -187,6 +205,13 @@ impl Broker {
             // SAFETY: between fork and exec only one system call is made.
             unsafe {
                 command.pre_exec(move || namespace.enter());
+            }
+        }
+        if let Some(path) = &self.cgroup {
+            let mut members = fs::File::options().write(true).open(path).unwrap();
+            // SAFETY: as above. 0 stands for the process that writes it.
+            unsafe {
+                command.pre_exec(move || members.write_all(b"0"));
             }
         }
         let flags = self.flags.iter().map(|flag| flag.replace("{port}", &self.port.to_string()));
@@ -332,7 +357,7 @@ fn serve_at(data_dir: &Path, listen: Option<SocketAddr>, shards: u16) -> Command
         .arg("--data-dir")
         .arg(data_dir)
         .args(listen.map(|listen| format!("--listen={listen}")))
-        .args(["--shards", &shards.to_string()])
+        .args((shards > 0).then(|| format!("--shards={shards}")))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());

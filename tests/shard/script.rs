@@ -51,7 +51,7 @@ use hutong::journal::page::{MemoryPage, Page};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::frame::next_frame;
 use hutong::kafka::record_batch::{self, Producer, build_batch};
-use hutong::limits::CHECKPOINT_JOURNAL_BYTES;
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes};
 use hutong::model::ids::{
     ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId, WriteFor, WriteId,
 };
@@ -723,6 +723,7 @@ fn open(shards: u16, disk: &mut Disk, now: Now) -> Shard<MemoryPage> {
         data_directory: "/data".into(),
         segment_bytes: SEGMENT_BYTES,
         journal_cache_bytes: 1 << 20,
+        memory: MemorySizes::DEFAULT,
         scrub_bytes_per_second: 0,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         journal_bytes: u64::MAX,

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
 use super::super::output::{plural, printable};
 use super::report::Check;
-use crate::config::allowed_cpus;
+use crate::config::{ContainerLimits, allowed_cpus};
 
 /// Clock sources that are read without a system call.
 const FAST_CLOCKS: [&str; 5] =
@@ -95,7 +94,7 @@ fn ranges(numbers: &[usize]) -> String {
 /// How much CPU time the control groups of this process allow.
 fn quota(cpus: usize) -> Check {
     let name = "cpu.quota";
-    let Some(quota) = cgroup_quota() else {
+    let Some(quota) = ContainerLimits::of_process().cpus else {
         return Check::ok(name, "none").with(json!({ "cpus": null }));
     };
     let value = format!("{quota:.2} CPUs");
@@ -111,26 +110,6 @@ fn quota(cpus: usize) -> Check {
         Check::ok(name, value)
     };
     check.with(json!({ "cpus": quota }))
-}
-
-fn cgroup_quota() -> Option<f64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
-    let root = Path::new("/sys/fs/cgroup");
-    let group: PathBuf = root.join(own.trim_start_matches('/'));
-    // Each control group above this process can have a limit of its own. The smallest one counts.
-    let limits = group
-        .ancestors()
-        .take_while(|path| path.starts_with(root))
-        .filter_map(|path| parse_quota(&fs::read_to_string(path.join("cpu.max")).ok()?));
-    limits.min_by(f64::total_cmp)
-}
-
-/// Reads `cpu.max`, which holds a quota (or `max`) and a period, both in microseconds.
-fn parse_quota(text: &str) -> Option<f64> {
-    let (quota, period) = text.trim().split_once(' ')?;
-    let (quota, period): (f64, f64) = (quota.parse().ok()?, period.parse().ok()?);
-    (period > 0.0).then(|| quota / period)
 }
 
 /// The CPU's frequency governor. Most virtual machines have none, and then there is no check.
@@ -170,14 +149,6 @@ fn clock() -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn quotas_are_read() {
-        assert_eq!(parse_quota("150000 100000\n"), Some(1.5));
-        assert_eq!(parse_quota("max 100000\n"), None);
-        assert_eq!(parse_quota("1 0"), None);
-        assert_eq!(parse_quota(""), None);
-    }
 
     #[test]
     fn cpu_lists_are_short() {

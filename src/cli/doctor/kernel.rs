@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::super::output::{human_bytes, human_count};
 use super::report::Check;
-use crate::config::Io;
+use crate::config::{ByteSize, ContainerLimits, Io};
 use crate::runtime::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
 use crate::runtime::host::status_field;
 
@@ -63,6 +63,22 @@ pub fn io_uring(io: Io) -> Check {
         _ => Check::warn(name, cause, format!("the node {ON_EPOLL}; for io_uring, {cure}")),
     };
     check.with(json!({ "works": false, "errno": errno }))
+}
+
+/// How much memory the control groups of this process allow.
+pub fn memory() -> Check {
+    let (name, least) = ("limit.memory", ContainerLimits::least_memory());
+    let limit = ContainerLimits::of_process().memory;
+    let check = match limit {
+        None => Check::ok(name, "none"),
+        Some(bytes) if bytes >= least => Check::ok(name, human_bytes(bytes)),
+        Some(bytes) => {
+            let least = ByteSize(least);
+            let advice = format!("the kernel may kill a busy node: raise the limit to {least}");
+            Check::warn(name, human_bytes(bytes), advice)
+        }
+    };
+    check.with(json!({ "bytes": limit }))
 }
 
 fn may_lock_all() -> bool {

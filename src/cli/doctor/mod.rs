@@ -146,6 +146,7 @@ fn examine(directory: &Path, io: Io) -> Vec<Check> {
     let mut checks = kernel::version();
     checks.push(kernel::io_uring(io));
     checks.push(kernel::memlock(cpus.len(), io));
+    checks.push(kernel::memory());
     checks.push(kernel::open_files());
     checks.extend(cpu::checks(&cpus));
     checks.extend(storage::checks(directory, cpus.len()));

@@ -70,7 +70,7 @@ impl Classic<'_> {
         let is_new = group.member(join.replaces(group)).is_none();
         let is_held = !is_new && says <= before;
         if group.said_bytes() - before + says > CONSUMER_GROUP_BYTES_MAX
-            || !(is_held || has_room(context.held_bytes, is_new))
+            || !(is_held || has_room(context, is_new))
         {
             return Err(Fault::GroupFull);
         }

@@ -83,9 +83,7 @@ impl Classic<'_> {
         let before = group.assignment_bytes();
         group.assign(|member_id| assignments.remove(member_id).unwrap_or_default());
         let bytes = group.assignment_bytes();
-        if bytes > CONSUMER_GROUP_BYTES_MAX
-            || (bytes > before && !has_room(context.held_bytes, false))
-        {
+        if bytes > CONSUMER_GROUP_BYTES_MAX || (bytes > before && !has_room(context, false)) {
             return self.refuse_assignment(context, id);
         }
         group.storing = true;

@@ -10,7 +10,7 @@ use crate::coordinator::modern::{ErrorKind, GroupError, HeartbeatAnswer};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Caller(pub u64);
 
-/// Cluster-wide settings that limit what groups may do.
+/// The settings that limit what groups may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
     /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members.
@@ -21,6 +21,9 @@ pub struct GroupSettings {
     pub session_timeout_max: Duration,
     /// `group.max.size`: the most members of a group.
     pub members_max: usize,
+    /// The memory for the members of all groups of this coordinator, and for staged offsets.
+    pub held_bytes_max: usize,
+    pub staged_bytes_max: usize,
 }
 
 /// Why a request was refused.

@@ -17,6 +17,7 @@ use crate::coordinator::modern::{
     Env, ErrorKind, Heartbeat, ModernState, Partitions, Settings, Topics,
 };
 use crate::coordinator::record::Record;
+use crate::limits::MemorySizes;
 use crate::model::ids::TopicId;
 use crate::model::time::{Now, Wallclock};
 
@@ -30,6 +31,8 @@ const SETTINGS: GroupSettings = GroupSettings {
     session_timeout_min: Duration::ZERO,
     session_timeout_max: Duration::from_secs(60),
     members_max: 100,
+    held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
+    staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
 };
 
 /// A catalog with one topic, "a", which has four partitions.

@@ -9,7 +9,7 @@ use crate::dense::{Class, Storage};
 use crate::journal::format::{Entry, RunKind};
 use crate::journal::reader::Window;
 use crate::journal::source::SegmentSource;
-use crate::limits::{READ_CHUNK_BYTES, SETTLE_BYTES_MAX};
+use crate::limits::READ_CHUNK_BYTES;
 use crate::model::failure::IoFailure;
 use crate::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
 use crate::model::position::{Offset, Position};
@@ -40,6 +40,8 @@ pub struct Stretch {
     /// readers of the journal can begin at an entry that exists.
     pub limit: Position,
     pub segment_bytes: u64,
+    /// It also ends once its records take this much memory.
+    pub memory_bytes: usize,
 }
 
 /// How far a job has come.
@@ -142,7 +144,7 @@ impl Settle {
             return Ok(self.sort(self.last));
         };
         let (position, end) = (entry.header.position, entry.end());
-        let is_full = self.data.len() + size_of_val(&self.runs[..]) >= SETTLE_BYTES_MAX;
+        let is_full = self.data.len() + size_of_val(&self.runs[..]) >= self.stretch.memory_bytes;
         if position >= self.stretch.until || end >= self.stretch.limit || is_full {
             return Ok(self.sort(position));
         }

@@ -155,6 +155,7 @@ fn facts() -> DirFacts {
         nodes: vec![NODE.0, NODE.0 + 1],
         groups: 4,
         segment_bytes: SEGMENT_BYTES,
+        shards: None,
         levels: None,
     }
 }

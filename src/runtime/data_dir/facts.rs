@@ -1,6 +1,7 @@
 //! Reads and writes `hutong.json`: the settings that were fixed when a data directory was created.
 
 use std::fs;
+use std::num::NonZero;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -36,6 +37,9 @@ pub struct DirFacts {
     /// The number of groups that the cluster was formed with.
     pub groups: u32,
     pub segment_bytes: u64,
+    /// The default number of shards, if the limits of a container have decided it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards: Option<NonZero<u16>>,
     /// The levels. They are missing in a directory that releases without levels can open.
     #[serde(flatten, default, skip_serializing_if = "Option::is_none")]
     pub levels: Option<DirLevels>,
@@ -197,6 +201,7 @@ pub(super) fn make_facts(
         nodes: formation.nodes.iter().map(|node| node.0).collect(),
         groups: formation.groups,
         segment_bytes: formation.segment_bytes,
+        shards: config.shards_of_new_dir(formation.level),
         levels,
     };
     // This check comes first, because the segment size can't be reduced later.

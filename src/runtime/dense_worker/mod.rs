@@ -235,7 +235,8 @@ mod tests {
 
     fn job(group: GroupId, is_urgent: bool) -> Box<Job> {
         let at = Position(4096);
-        let stretch = Stretch { from: at, until: at, limit: at, segment_bytes: 1 << 20 };
+        let (segment_bytes, memory_bytes) = (1 << 20, 1 << 20);
+        let stretch = Stretch { from: at, until: at, limit: at, segment_bytes, memory_bytes };
         let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
         Box::new(Job::new(group, task, is_urgent))
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::limits::MemorySizes;
 use crate::model::ids::{NodeId, ShardId};
 use crate::model::release::{Level, Release};
 use crate::shard::boundary::access::AccessConfig;
@@ -44,6 +45,8 @@ pub struct ShardConfig {
     pub segment_bytes: u64,
     /// The memory for journal caches. The shard's groups share it evenly.
     pub journal_cache_bytes: usize,
+    /// The sizes of its other caches, and of its queues and jobs.
+    pub memory: MemorySizes,
     /// How many bytes the shard's journals keep together before their records are settled.
     pub journal_bytes: u64,
     /// How many keys one round of compaction can know.
@@ -110,6 +113,7 @@ pub(crate) mod tests {
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES_MIN,
             journal_cache_bytes: 1 << 20,
+            memory: MemorySizes::DEFAULT,
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
             scrub_bytes_per_second: 0,

@@ -14,6 +14,7 @@ use crate::journal::recovery::Truncation;
 use crate::journal::{Blocked, EntryStamp, Journal, JournalOutput};
 use crate::limits::{
     JOURNAL_ENTRIES_IN_FLIGHT_MAX, JOURNAL_WRITE_BYTES_ENOUGH, JOURNAL_WRITES_IN_FLIGHT_MAX,
+    MemorySizes,
 };
 use crate::metadata::Command;
 use crate::model::ids::{GroupId, PartitionKey, WriteId};
@@ -53,6 +54,7 @@ pub mod transactions;
 /// The log of a group.
 pub struct Log<P> {
     pub id: GroupId,
+    pub memory: MemorySizes,
     pub journal: Journal<P>,
     pub replica: Replica,
     pub partitions: Partitions,
@@ -101,6 +103,7 @@ struct Votes {
 
 /// What a log begins with.
 pub struct LogParts<P> {
+    pub memory: MemorySizes,
     pub id: GroupId,
     pub journal: Journal<P>,
     pub replica: Replica,
@@ -119,13 +122,14 @@ impl<P: Page> Log<P> {
         let append = parts.journal.append_position();
         Log {
             id: parts.id,
+            memory: parts.memory,
             progress: Progress {
                 append,
                 flush: append,
                 received: append,
                 commit: parts.applied.end,
             },
-            journal: parts.journal,
+            journal: parts.journal.with_unwritten_max(parts.memory.unwritten),
             replica: parts.replica,
             partitions: parts.partitions,
             settled: Settled::default(),
@@ -305,6 +309,19 @@ impl<P: Page> Log<P> {
         at.and_then(|at| self.entries.get(at)).is_some_and(|entry| {
             entry.end > self.progress.flush && entry.index > self.replica.committed_index()
         })
+    }
+
+    /// Whether producers must wait for the followers, because the entries that aren't committed
+    /// take too much memory.
+    pub fn is_too_far_ahead(&self) -> bool {
+        let Some(last) = self.entries.back() else { return false };
+        let is_far = |from: Position| last.end.0 - from.0 >= self.memory.uncommitted as u64;
+        is_far(self.applied.end) && {
+            // Entries that were committed in this turn aren't applied yet.
+            let committed = self.replica.committed_index();
+            let first = self.entries.partition_point(|entry| entry.index <= committed);
+            self.entries.get(first).is_some_and(|entry| is_far(entry.end))
+        }
     }
 
     /// When the oldest entry that isn't applied was appended.

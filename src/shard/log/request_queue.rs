@@ -9,7 +9,6 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use crate::limits::{REQUEST_QUEUE_BYTES_MAX, REQUEST_QUEUE_BYTES_RESUME};
 use crate::model::ids::PartitionKey;
 use crate::model::qos::Qos;
 use crate::model::time::Time;
@@ -235,12 +234,12 @@ pub struct Backlog {
 
 impl Backlog {
     /// Whether the shard must stop reading requests.
-    pub fn is_full(&self) -> bool {
-        self.bytes >= REQUEST_QUEUE_BYTES_MAX
+    pub fn is_full(&self, bytes_max: usize) -> bool {
+        self.bytes >= bytes_max
     }
 
     /// Whether the shard may read requests again.
-    pub fn has_room_again(&self) -> bool {
-        self.bytes <= REQUEST_QUEUE_BYTES_RESUME
+    pub fn has_room_again(&self, bytes_max: usize) -> bool {
+        self.bytes <= bytes_max / 2
     }
 }

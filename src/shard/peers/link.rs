@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::duplex::{HEAD_BYTES, Incoming, Kind, Outstanding, Serial, head};
-use crate::limits::{PEER_REQUESTS_MAX, PEER_UNSENT_BYTES_MAX};
+use crate::limits::PEER_REQUESTS_MAX;
 use crate::model::ids::{GroupId, NodeId, ShardId};
 use crate::model::position::Position;
 use crate::model::time::Time;
@@ -103,11 +103,12 @@ pub struct Link<P> {
     tail: Vec<u8>,
     answers: usize,
     unsent_bytes: usize,
+    unsent_bytes_max: usize,
 }
 
 impl<P> Link<P> {
     /// A new connection.
-    pub fn new(dialed: Option<Place>, now: Time) -> Link<P> {
+    pub fn new(dialed: Option<Place>, unsent_bytes_max: usize, now: Time) -> Link<P> {
         Link {
             dialed,
             peer: None,
@@ -127,6 +128,7 @@ impl<P> Link<P> {
             tail: Vec::new(),
             answers: 0,
             unsent_bytes: 0,
+            unsent_bytes_max,
         }
     }
 
@@ -175,7 +177,7 @@ impl<P> Link<P> {
 
     /// Whether the socket is so far behind that no further requests are sent for now.
     pub fn is_choked(&self) -> bool {
-        self.unsent_bytes > PEER_UNSENT_BYTES_MAX
+        self.unsent_bytes > self.unsent_bytes_max
     }
 
     /// Answers a request.

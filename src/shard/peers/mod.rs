@@ -83,6 +83,8 @@ pub struct Peers<P> {
     /// The epoch of the layout that this node follows. 0 if it has none yet.
     epoch: u64,
     links: BTreeMap<ConnectionId, Link<P>>,
+    /// How many bytes may wait for the socket of each link.
+    unsent_bytes_max: usize,
     /// The connection to each shard that has passed the handshake.
     up: BTreeMap<Place, ConnectionId>,
     dials: Dials,
@@ -125,6 +127,7 @@ impl<P> Peers<P> {
         let mut peers = Peers {
             hello: handshake::own_hello(config),
             mark_fails: false,
+            unsent_bytes_max: config.memory.peer_unsent,
             members: config
                 .formed
                 .iter()
@@ -222,7 +225,7 @@ impl<P> Peers<P> {
             // The shard doesn't need to be dialed any more.
             return self.closing.push((connection, Vec::new()));
         };
-        let mut link = Link::new(Some(place), now);
+        let mut link = Link::new(Some(place), self.unsent_bytes_max, now);
         // Only once: the other node may run another release when it is dialed again.
         let newest = match self.of_oldest.remove(&place) {
             true => PEER_PROTOCOL_OLDEST,
@@ -253,7 +256,7 @@ impl<P> Peers<P> {
 
     /// Another node or a tool has connected. `frame` is its first frame.
     pub fn adopt(&mut self, connection: ConnectionId, frame: Bytes, trust: Trust, now: Time) {
-        let mut link = Link::new(None, now);
+        let mut link = Link::new(None, self.unsent_bytes_max, now);
         link.trust = trust;
         self.metrics.received_bytes += frame.len() as u64;
         link.received.push(frame);

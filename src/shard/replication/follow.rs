@@ -11,7 +11,6 @@ use bytes::Bytes;
 
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
-use crate::limits::PEER_QUEUE_BYTES_MAX;
 use crate::model::ids::{NodeId, PartitionKey};
 use crate::model::position::{LogIndex, Position, Term};
 use crate::model::time::Now;
@@ -172,7 +171,10 @@ impl<P: Page> Group<P> {
             return Some(refused);
         }
         let following = &mut self.following;
-        if following.closed || following.waiting_bytes + payload.len() > PEER_QUEUE_BYTES_MAX {
+        // One message always fits, since an entry may be larger than the queue.
+        let is_full = following.waiting_bytes > 0
+            && following.waiting_bytes + payload.len() > self.log.memory.peer_queue;
+        if following.closed || is_full {
             return Some(refused);
         }
         following.waiting_bytes += payload.len();

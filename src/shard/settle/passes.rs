@@ -126,7 +126,8 @@ impl<P: Page> Settle<'_, P> {
         let settlers = keys.into_iter().filter_map(|key| self.settler(key));
         let settlers: Vec<Settler> = settlers.filter(|settler| settler.from < until).collect();
         let Some(from) = settlers.iter().map(|settler| settler.from).min() else { return };
-        let stretch = Stretch { from, until, limit, segment_bytes };
+        let memory_bytes = self.config.memory.settle;
+        let stretch = Stretch { from, until, limit, segment_bytes, memory_bytes };
         let settled = &mut self.group.log.settled;
         (settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
         let files = [(); 3].map(|()| settled.shelf.next_file());

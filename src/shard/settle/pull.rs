@@ -12,7 +12,7 @@ use crate::dense::jobs::copy::{Parcel, Store};
 use crate::dense::shelf::Flaw;
 use crate::dense::{Cleaned, Lane};
 use crate::journal::page::Page;
-use crate::limits::{SETTLED_GATHER_BYTES, SETTLED_QUESTION_ITEMS_MAX};
+use crate::limits::SETTLED_QUESTION_ITEMS_MAX;
 use crate::model::ids::{NodeId, PartitionKey};
 use crate::model::position::{Offset, Position};
 use crate::model::time::Time;
@@ -204,8 +204,8 @@ impl<P: Page> Settle<'_, P> {
                 offsets.start = offsets.start.max(next);
             }
         }
-        goes_on &=
-            visit.bytes < SETTLED_GATHER_BYTES / self.group_count && !visit.wanted.is_empty();
+        goes_on &= visit.bytes < self.config.memory.settled_gather / self.group_count
+            && !visit.wanted.is_empty();
         self.plan.pull.visit = Some(visit);
         if goes_on { self.ask() } else { self.end_visit() }
     }

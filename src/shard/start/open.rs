@@ -113,6 +113,7 @@ fn open_journal<P: Page>(
         replica.campaign();
     }
     let group = Group::new(LogParts {
+        memory: config.memory,
         id: group,
         journal,
         replica,
@@ -211,6 +212,7 @@ fn open_filling<P: Page>(
     let nothing = Chain { end: Position(SEGMENT_HEADER_BYTES), ..Chain::default() };
     let members = known_members(config, id, Members::default());
     let mut group = Group::new(LogParts {
+        memory: config.memory,
         id,
         journal: Journal::new(id, config.node, segments, tail, cache_bytes),
         replica: start_replica(config, id, &vote_file, members, nothing, Vec::new()),

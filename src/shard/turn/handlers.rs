@@ -33,6 +33,7 @@ impl<P: Page> Shard<P> {
 
     pub(crate) fn fetch_parts(&mut self) -> (&mut Fetches<P>, Parts<'_, P>) {
         let parts = Parts {
+            memory: &self.config.memory,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
             groups: &self.groups,
@@ -49,6 +50,7 @@ impl<P: Page> Shard<P> {
         Coordination {
             now,
             initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
+            memory: &self.config.memory,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
             groups: &mut self.groups,

@@ -34,7 +34,9 @@ impl<P: Page> Shard<P> {
     /// Handles the requests that have arrived, as long as there is room for them.
     pub(crate) fn take_requests(&mut self, now: Now) {
         self.backlog = self.groups.backlog();
-        if !self.queue_waiters.is_empty() && self.backlog.has_room_again() {
+        if !self.queue_waiters.is_empty()
+            && self.backlog.has_room_again(self.config.memory.request_queue)
+        {
             for connection in std::mem::take(&mut self.queue_waiters) {
                 self.connections.run(connection);
             }
@@ -67,7 +69,7 @@ impl<P: Page> Shard<P> {
         let mut going_on = !matches!(self.state, State::Stopping | State::Stopped);
         while going_on && let Some(mut read) = self.connections.take_read(connection) {
             loop {
-                if room == 0 || self.backlog.is_full() {
+                if room == 0 || self.backlog.is_full(self.config.memory.request_queue) {
                     self.queue_waiters.push(connection);
                     going_on = false;
                     break;
@@ -119,7 +121,8 @@ impl<P: Page> Shard<P> {
             return false;
         }
         let backlog = self.groups.backlog();
-        backlog.has_room_again() && backlog.requests < PENDING_RESPONSES_MAX
+        backlog.has_room_again(self.config.memory.request_queue)
+            && backlog.requests < PENDING_RESPONSES_MAX
     }
 
     /// Handles one request. If it can't be decoded, its connection is closed, as Kafka does. Nobody

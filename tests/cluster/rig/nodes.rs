@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
 use hutong::model::ids::{NodeId, ShardId};
 use hutong::model::release::{Level, Release};
 use hutong::shard::boundary::access::AccessConfig;
@@ -51,6 +51,7 @@ impl Cluster {
                 data_directory: "/data".into(),
                 segment_bytes: SEGMENT_BYTES,
                 journal_cache_bytes: 16 << 20,
+                memory: MemorySizes::DEFAULT,
                 scrub_bytes_per_second: 0,
                 checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
                 journal_bytes: u64::MAX,

@@ -9,6 +9,7 @@ mod stream;
 mod backups;
 mod kept;
 mod kills;
+mod limited;
 mod members;
 mod rot;
 mod tools;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hutong::journal::page::MemoryPage;
 use hutong::journal::source::GroupFiles;
-use hutong::limits::PRODUCER_EPOCH_MAX;
+use hutong::limits::{MemorySizes, PRODUCER_EPOCH_MAX};
 use hutong::metadata::placement::replicas;
 use hutong::model::ids::{CATALOG_GROUP, GroupId, NodeId, ShardId, shard_of_group};
 use hutong::model::release::{Level, Release};
@@ -104,6 +104,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         data_directory: "/sim".into(),
         segment_bytes: plan.segment_bytes,
         journal_cache_bytes: plan.journal_cache_bytes,
+        memory: MemorySizes::DEFAULT,
         journal_bytes: plan.settling.journal_bytes(node),
         compaction_keys: plan.settling.compaction_keys,
         scrub_bytes_per_second: plan.scrub_bytes_per_second,

@@ -11,6 +11,7 @@ use proptest::prelude::*;
 use super::super::*;
 use crate::coordinator::live::Coordinator;
 use crate::coordinator::record::CommittedOffset;
+use crate::limits::MemorySizes;
 use crate::model::ids::PartitionKey;
 use crate::model::time::{Time, Wallclock};
 
@@ -83,6 +84,8 @@ const SETTINGS: GroupSettings = GroupSettings {
     session_timeout_min: Duration::ZERO,
     session_timeout_max: Duration::from_secs(60),
     members_max: 100,
+    held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
+    staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
 };
 
 impl World {

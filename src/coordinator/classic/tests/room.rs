@@ -10,15 +10,18 @@ use super::script::NoTopics;
 use crate::coordinator::live::Coordinator;
 use crate::coordinator::modern::{Env, ErrorKind, Heartbeat, Partitions, Settings};
 use crate::limits::{
-    CONSUMER_GROUPS_BYTES_MAX, CONSUMER_GROUPS_MAX, GIVEN_MEMBER_IDS_MAX, NEW_MEMBERS_BYTES_MAX,
+    CONSUMER_GROUPS_BYTES_MAX, CONSUMER_GROUPS_MAX, GIVEN_MEMBER_IDS_MAX, MemorySizes,
 };
 use crate::model::time::{Time, Wallclock};
 
+const NEW_MEMBERS_BYTES_MAX: usize = CONSUMER_GROUPS_BYTES_MAX / 2;
 const SETTINGS: GroupSettings = GroupSettings {
     initial_rebalance_delay: Duration::ZERO,
     session_timeout_min: Duration::ZERO,
     session_timeout_max: Duration::from_secs(60),
     members_max: 100,
+    held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
+    staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
 };
 
 fn joining(group: &str, member_id: &str, metadata: &Bytes) -> Join {

@@ -24,6 +24,7 @@ use super::super::*;
 use crate::coordinator::live::Coordinator;
 use crate::coordinator::modern::{Env, Settings, Topics};
 use crate::coordinator::record::CommittedOffset;
+use crate::limits::MemorySizes;
 use crate::model::ids::{PartitionKey, TopicId};
 use crate::model::time::{Time, Wallclock};
 
@@ -132,6 +133,8 @@ impl Rig {
                 session_timeout_min: Duration::from_millis(10),
                 session_timeout_max: Duration::from_secs(60),
                 members_max: 3,
+                held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
+                staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
             },
             now: Now { time: Time(0), wallclock: Wallclock(0) },
             held: None,

@@ -25,7 +25,7 @@ use crate::journal::page::Page;
 use crate::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
-use crate::limits::{CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX};
+use crate::limits::{CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes};
 use crate::metadata::{Catalog, ConsumerGroupConfig};
 use crate::model::ids::GroupId;
 use crate::model::position::Term;
@@ -101,6 +101,7 @@ pub struct Coordination<'a, P> {
     pub now: Now,
     /// What the node was started with. A setting of the cluster overrides it.
     pub initial_rebalance_delay_ms: u32,
+    pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
     pub groups: &'a mut Groups<P>,
@@ -256,7 +257,7 @@ impl<P: Page> Coordination<'_, P> {
         decide: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T,
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
-        let settings = group_settings(config, self.initial_rebalance_delay_ms);
+        let settings = group_settings(config, self.initial_rebalance_delay_ms, self.memory);
         let modern = modern_settings(config);
         let topics = &Known(self.catalog, self.rights);
         let env = Env { now: self.now.time, topics, settings: &modern };
@@ -394,7 +395,11 @@ fn group_of<P: Page>(groups: &Groups<P>, home: GroupId) -> &Group<P> {
     groups.get(home).expect("coordinators go with their groups")
 }
 
-fn group_settings(config: &ConsumerGroupConfig, delay_ms: u32) -> GroupSettings {
+fn group_settings(
+    config: &ConsumerGroupConfig,
+    delay_ms: u32,
+    memory: &MemorySizes,
+) -> GroupSettings {
     let millis = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     GroupSettings {
         initial_rebalance_delay: millis(
@@ -405,6 +410,8 @@ fn group_settings(config: &ConsumerGroupConfig, delay_ms: u32) -> GroupSettings 
         members_max: usize::try_from(config.members_max)
             .unwrap_or(0)
             .min(CONSUMER_GROUP_MEMBERS_MAX),
+        held_bytes_max: memory.consumer_groups,
+        staged_bytes_max: memory.staged_offsets,
     }
 }
 

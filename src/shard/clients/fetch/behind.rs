@@ -9,7 +9,6 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::limits::FETCH_CHUNKS_MAX;
 use crate::model::ids::GroupId;
 use crate::model::position::Position;
 
@@ -59,8 +58,8 @@ impl Behind {
 
     /// Whether a fetch that has some records should be answered now, and not wait for another
     /// chunk.
-    pub fn is_enough(&self) -> bool {
-        self.is_full || self.chunks_read >= FETCH_CHUNKS_MAX
+    pub fn is_enough(&self, chunks_max: u32) -> bool {
+        self.is_full || self.chunks_read >= chunks_max
     }
 
     /// The chunk to read next for the waiting parts. `None` if no part waits.
@@ -103,6 +102,7 @@ impl Behind {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::FETCH_CHUNKS_MAX;
 
     const GROUP: GroupId = GroupId(0);
 
@@ -130,16 +130,16 @@ mod tests {
         let mut behind = Behind::default();
         assert_eq!(behind.next_read(), None);
         for _ in 0..FETCH_CHUNKS_MAX {
-            assert!(!behind.is_enough());
+            assert!(!behind.is_enough(FETCH_CHUNKS_MAX));
             behind.put(0, GROUP, Position(1), false);
             assert!(behind.next_read().is_some());
             assert_eq!(behind.give_up(), [0]);
         }
-        assert!(behind.is_enough());
+        assert!(behind.is_enough(FETCH_CHUNKS_MAX));
         let mut behind = Behind::default();
         behind.done(false);
-        assert!(!behind.is_enough());
+        assert!(!behind.is_enough(FETCH_CHUNKS_MAX));
         behind.done(true);
-        assert!(behind.is_enough());
+        assert!(behind.is_enough(FETCH_CHUNKS_MAX));
     }
 }

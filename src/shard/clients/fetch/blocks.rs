@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::dense::Block;
 use crate::journal::page::Page;
-use crate::limits::{DENSE_CACHE_BYTES, DENSE_READS_MAX};
+use crate::limits::DENSE_BLOCK_BYTES;
 use crate::model::ids::{DenseId, GroupId, PartitionKey};
 use crate::shard::boundary::output::Output;
 
@@ -34,18 +34,23 @@ pub struct Blocks<P> {
     /// The kept blocks, oldest first.
     order: VecDeque<Place>,
     kept_bytes: usize,
+    kept_bytes_max: usize,
+    reads_max: usize,
     waiters: BTreeMap<Place, Vec<Waiter>>,
     queued: VecDeque<BlockOf>,
     reads: BTreeMap<u64, BlockOf>,
     last_read: u64,
 }
 
-impl<P> Default for Blocks<P> {
-    fn default() -> Self {
+impl<P> Blocks<P> {
+    /// Keeps this many bytes, and reads as many at the same time.
+    pub fn new(bytes_max: usize) -> Self {
         Blocks {
             kept: BTreeMap::new(),
             order: VecDeque::new(),
             kept_bytes: 0,
+            kept_bytes_max: bytes_max,
+            reads_max: bytes_max.div_ceil(DENSE_BLOCK_BYTES),
             waiters: BTreeMap::new(),
             queued: VecDeque::new(),
             reads: BTreeMap::new(),
@@ -62,7 +67,8 @@ impl<P: Page> Blocks<P> {
 
     /// Reads a block. Without a waiter it is read ahead, but only if the disk isn't busy.
     pub fn read(&mut self, of: BlockOf, waiter: Option<Waiter>, outputs: &mut VecDeque<Output<P>>) {
-        if waiter.is_none() && (self.reads.len() >= DENSE_READS_MAX / 4 || self.get(&of).is_some())
+        if waiter.is_none()
+            && (self.reads.len() >= self.reads_max.div_ceil(4) || self.get(&of).is_some())
         {
             return;
         }
@@ -74,7 +80,7 @@ impl<P: Page> Blocks<P> {
     }
 
     fn begin_reads(&mut self, outputs: &mut VecDeque<Output<P>>) {
-        while self.reads.len() < DENSE_READS_MAX
+        while self.reads.len() < self.reads_max
             && let Some(of) = self.queued.pop_front()
         {
             self.last_read += 1;
@@ -96,7 +102,7 @@ impl<P: Page> Blocks<P> {
         self.begin_reads(outputs);
         if let Some(page) = page.filter(|page| of.block.is_intact(of.key, page.bytes())) {
             self.kept_bytes += page.bytes().len();
-            while self.kept_bytes > DENSE_CACHE_BYTES
+            while self.kept_bytes > self.kept_bytes_max
                 && let Some(oldest) = self.order.pop_front()
             {
                 self.kept_bytes -= self.kept.remove(&oldest).map_or(0, |it| it.bytes().len());

@@ -8,9 +8,7 @@ use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::fetch::{FETCH_TOPIC_IDS_FROM, READ_COMMITTED};
 use crate::kafka::header::RequestHeader;
-use crate::limits::{
-    FETCH_RESPONSE_BYTES_MAX, FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX, SHARD_UNSENT_BYTES_MAX,
-};
+use crate::limits::{FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX};
 use crate::metadata::PartitionPlacement;
 use crate::model::ids::{GroupId, PartitionKey, TopicId};
 use crate::model::position::{Offset, Position};
@@ -250,8 +248,9 @@ impl<P: Page> Job<P> {
         // Clients that don't read their responses still take up memory. So when the unread
         // responses of all clients are large, new responses become smaller. That limits the memory,
         // however many clients there are.
-        let crowded = parts.connections.unsent_bytes() > SHARD_UNSENT_BYTES_MAX;
-        let allowed = if crowded { FETCH_RESPONSE_BYTES_SHORT } else { FETCH_RESPONSE_BYTES_MAX };
+        let crowded = parts.connections.unsent_bytes() > parts.memory.unsent;
+        let allowed =
+            if crowded { FETCH_RESPONSE_BYTES_SHORT } else { parts.memory.fetch_response };
         let allowed = allowed.min(parts.quotas.fetch_bytes_max(ticket.connection));
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;

@@ -7,7 +7,6 @@
 use crate::journal::page::Page;
 use crate::kafka::control_batch::MARKER_BYTES;
 use crate::kafka::error_code::ErrorCode;
-use crate::limits::LONG_POLL_PARTITIONS_MAX;
 use crate::model::ids::{ConnectionId, GroupId, PartitionKey};
 use crate::model::time::Time;
 use crate::shard::clients::fetch::job::{JobPart, Purpose};
@@ -55,7 +54,7 @@ impl<P: Page> Fetches<P> {
             self.deadlines.insert((fetch.deadline, id));
             self.parked_of.insert(job.ticket.connection, id);
         }
-        if self.parked_parts > LONG_POLL_PARTITIONS_MAX {
+        if self.parked_parts > self.parked_parts_max {
             self.end_largest(now);
         }
     }
@@ -219,6 +218,7 @@ mod tests {
     use super::*;
     use crate::journal::page::MemoryPage;
     use crate::kafka::header::RequestHeader;
+    use crate::limits::{LONG_POLL_PARTITIONS_MAX, MemorySizes};
     use crate::model::position::Offset;
     use crate::shard::boundary::tickets::Ticket;
     use crate::shard::clients::fetch::job::{Asked, Fetch, Job};
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn of_too_much_that_is_waited_for_the_largest_request_is_answered_early() {
-        let mut fetches = Fetches::default();
+        let mut fetches = Fetches::new(&MemorySizes::DEFAULT);
         let half = LONG_POLL_PARTITIONS_MAX / 2;
         for (count, deadline) in [(1, 10), (half, 30), (half - 1, 20)] {
             wait(&mut fetches, count, Time(deadline));

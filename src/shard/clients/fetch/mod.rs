@@ -16,6 +16,7 @@ use crate::journal::page::Page;
 use crate::kafka::api::FETCH_INDEX;
 use crate::kafka::error_code::ErrorCode;
 use crate::kafka::header::RequestHeader;
+use crate::limits::{DENSE_BLOCK_BYTES, FETCH_CHUNKS_MAX, MemorySizes};
 use crate::metadata::access::quota::QuotaKey;
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::model::ids::{ConnectionId, GroupId, PartitionKey, ReadId};
@@ -66,6 +67,7 @@ pub struct Fetches<P> {
     parked_of: FxHashMap<ConnectionId, usize>,
     /// How many partitions all waiting jobs have together.
     parked_parts: usize,
+    parked_parts_max: usize,
     /// Waiting jobs that may have enough records now.
     ready: Vec<usize>,
     /// Waiting parts whose stable offset or log start may have moved.
@@ -89,6 +91,7 @@ const FULL_FETCH_EPOCHS: [i32; 2] = [0, -1];
 
 /// The parts of the shard that jobs need.
 pub struct Parts<'a, P> {
+    pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
     pub groups: &'a Groups<P>,
@@ -99,14 +102,16 @@ pub struct Parts<'a, P> {
     pub outputs: &'a mut VecDeque<Output<P>>,
 }
 
-impl<P> Default for Fetches<P> {
-    fn default() -> Self {
+impl<P> Fetches<P> {
+    /// Starts without jobs.
+    pub fn new(memory: &MemorySizes) -> Self {
         Fetches {
             jobs: Slab::new(),
             chunks: Chunks::default(),
-            blocks: Blocks::default(),
+            blocks: Blocks::new(memory.dense_cache),
             parked_on: FxHashMap::default(),
             parked_parts: 0,
+            parked_parts_max: memory.long_poll_partitions,
             deadlines: BTreeSet::new(),
             parked_of: FxHashMap::default(),
             ready: Vec::new(),
@@ -167,8 +172,21 @@ impl<P: Page> Fetches<P> {
         self.run(id, now, parts);
     }
 
+    /// Whether memory is short, and the jobs that wait for the disk could fill it. A job holds its
+    /// pages while it waits for the next. So each is then answered after one block or chunk.
+    fn is_crowded(&self, memory: &MemorySizes) -> bool {
+        let reading = self.jobs.len().saturating_sub(self.parked_of.len());
+        memory.consumer_reads.is_some() && reading * memory.fetch_response > memory.unsent
+    }
+
     /// Continues a job until it is answered, or waits for more records or for the disk.
     fn run(&mut self, id: usize, now: Time, parts: &mut Parts<'_, P>) {
+        if self.is_crowded(parts.memory)
+            && let Job { at: 0, purpose: Purpose::Fetch(fetch), .. } = &mut self.jobs[id]
+        {
+            fetch.bytes_max = fetch.bytes_max.min(DENSE_BLOCK_BYTES);
+            fetch.bytes_min = fetch.bytes_min.min(DENSE_BLOCK_BYTES / 2);
+        }
         while self.jobs[id].at < self.jobs[id].parts.len() {
             let at = self.jobs[id].at;
             self.jobs[id].at += 1;
@@ -188,11 +206,15 @@ impl<P: Page> Fetches<P> {
         {
             self.step_part(id, part, true, parts);
         }
+        let chunks_max = if self.is_crowded(parts.memory) { 1 } else { FETCH_CHUNKS_MAX };
         let job = &mut self.jobs[id];
         if job.reads.waiting > 0 {
             return false;
         }
-        if matches!(job.purpose, Purpose::Fetch(_)) && job.taken > 0 && job.behind.is_enough() {
+        if matches!(job.purpose, Purpose::Fetch(_))
+            && job.taken > 0
+            && job.behind.is_enough(chunks_max)
+        {
             for part in job.behind.give_up() {
                 self.keep_cursor(id, part);
             }
@@ -400,7 +422,9 @@ impl<P: Page> Fetches<P> {
     /// Requests the chunks that will be needed soon.
     fn read_ahead(&mut self, parts: &mut Parts<'_, P>) {
         while let Some(ahead) = self.chunks.next_ahead() {
-            let Some(group) = parts.groups.get(ahead.group) else { continue };
+            // In a crowd, the chunk would be evicted before it is used.
+            let group = parts.groups.get(ahead.group).filter(|_| !self.is_crowded(parts.memory));
+            let Some(group) = group else { continue };
             let journal = &group.journal;
             let position = journal.entry_start(ahead.position);
             // An entry that isn't flushed yet can't be read from disk. If an entry didn't fit into

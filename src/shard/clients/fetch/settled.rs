@@ -5,7 +5,7 @@ use crate::dense::Block;
 use crate::dense::shelf::Flaw;
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
-use crate::limits::{DENSE_BLOCK_BYTES, FETCH_RESPONSE_BYTES_MAX, READ_AHEAD_CHUNKS};
+use crate::limits::{DENSE_BLOCK_BYTES, READ_AHEAD_CHUNKS};
 use crate::model::time::Time;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::blocks::BlockOf;
@@ -62,7 +62,7 @@ impl<P: Page> Fetches<P> {
                 continue;
             }
             if !std::mem::take(&mut is_counted) {
-                if has_enough(purpose, *taken, reads, reader, &block) {
+                if has_enough(purpose, *taken, reads, reader, &block, parts.memory.fetch_response) {
                     return false;
                 }
                 reads.bytes += block.extent().1;
@@ -128,12 +128,13 @@ fn has_enough<P: Page>(
     reads: &Reads,
     reader: &PartitionReader<P>,
     block: &Block,
+    response_bytes_max: usize,
 ) -> bool {
     let Purpose::Fetch(fetch) = purpose else { return false };
     let is_served = taken >= fetch.bytes_min.max(1);
     let is_spent = reads.bytes >= fetch.bytes_max.max(1) && (is_served || reads.waiting > 0);
     is_spent
-        || (taken > 0 && reads.bytes >= 2 * FETCH_RESPONSE_BYTES_MAX)
+        || (taken > 0 && reads.bytes >= 2 * response_bytes_max)
         || (is_served && reader.bytes > 0 && block.bytes as usize > reader.room())
 }
 

@@ -77,8 +77,9 @@ pub fn append<P: Page>(
 ) {
     log.waits_for_room = false;
     loop {
-        // Offsets, commands and the ends of transactions never wait for the brake.
-        let is_held = log.settled.brake.holds(now.time);
+        // Offsets, commands and the ends of transactions never wait for the brake, nor for
+        // memory. They may be needed for the next commit.
+        let is_held = log.settled.brake.holds(now.time) || log.is_too_far_ahead();
         if (is_held || log.queue.is_empty()) && log.control.is_empty() {
             return;
         }

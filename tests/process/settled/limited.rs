@@ -1,0 +1,105 @@
+//! Tests a node under a memory limit. This needs root and the memory controller of cgroups; without
+//! them the test is skipped.
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kafka_protocol::messages::FetchRequest;
+
+use super::PATIENCE;
+use super::files::wait_until_trimmed;
+use super::stream::{COMPACTED, Client, PER_BATCH, Stream};
+use crate::broker::{Broker, wait_until};
+use crate::raw::{FETCH, RawClient, fetch, frame_of};
+use crate::skip::or_skip;
+
+const TOPICS: [&str; 4] = ["a", "b", "c", "d"];
+
+/// A control group with a memory limit and no swap. It is removed when this is dropped.
+struct Cgroup(PathBuf);
+
+impl Cgroup {
+    fn with_memory(bytes: u64) -> Result<Cgroup, String> {
+        let (top, limit, swap) = match Path::new("/sys/fs/cgroup/memory").is_dir() {
+            true => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.swappiness"),
+            false => ("/sys/fs/cgroup", "memory.max", "memory.swap.max"),
+        };
+        let path = Path::new(top).join(format!("hutong-test-{}", std::process::id()));
+        let failed = |error| format!("{}: {error}", path.display());
+        fs::create_dir(&path).map_err(failed)?;
+        let group = Cgroup(path.clone());
+        let mut file = fs::File::options().write(true).open(path.join(limit)).map_err(failed)?;
+        file.write_all(bytes.to_string().as_bytes()).map_err(failed)?;
+        // A kernel without swap has no such file.
+        let _ = fs::write(path.join(swap), "0");
+        Ok(group)
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        // The threads of a killed process leave a moment after it has ended.
+        for _ in 0..100 {
+            if fs::remove_dir(&self.0).is_ok() {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+}
+
+#[test]
+fn a_node_takes_settles_compacts_and_serves_more_than_its_memory_limit() {
+    let Some(cgroup) = or_skip("a memory limit", Cgroup::with_memory(200 << 20)) else { return };
+    // Its segments have the default size, so a whole one doesn't fit beside the usual caches.
+    let mut node = Broker::start_in_cgroup(&cgroup.0, &["--journal-bytes", "128MiB"]);
+    let address = node.address();
+    let client = &mut Client::new(&address);
+    let keyed = Stream::keyed(client, "keyed", &COMPACTED);
+    keyed.send(client, 200);
+    let streams = TOPICS.map(|topic| Stream::plain(client, topic, &[]));
+    let all_at_once = |work: fn(&Stream, &mut Client)| {
+        std::thread::scope(|scope| {
+            for stream in &streams {
+                let mut client = Client::new(&address);
+                scope.spawn(move || work(stream, &mut client));
+            }
+        });
+    };
+    // Together this is a little more than two segments.
+    all_at_once(|stream, client| stream.send(client, 345));
+    wait_until_trimmed(&node, 1);
+    all_at_once(Stream::check);
+    // These consumers ask for more than the limit together, each at another place.
+    let mut crowd = Vec::from_iter((0..128).map(|_| RawClient::connect(&address)));
+    for (at, client) in (0_i64..).zip(&mut crowd) {
+        let request = fetch(TOPICS[at as usize % 4], 0, at / 4 * 10 * PER_BATCH, 8 << 20, 30_000);
+        client.send(&frame_of(FETCH, 1, &request));
+    }
+    std::thread::scope(|scope| {
+        for mut client in crowd {
+            scope.spawn(move || {
+                let response = client.try_receive::<FetchRequest>(FETCH, 1).unwrap();
+                let records = response.responses[0].partitions[0].records.as_ref();
+                assert!(records.is_some_and(|records| !records.is_empty()));
+            });
+        }
+    });
+    wait_until("values are compacted away", PATIENCE, || {
+        keyed.fetch(client, 0).unwrap().iter().zip(0..).any(|(offset, next)| *offset != next)
+    });
+    keyed.check(client);
+    assert_eq!(node.ended(), None);
+
+    // A start reads the journal since the last checkpoint, and must fit as well.
+    node.kill();
+    node.restart();
+    streams[0].check(client);
+    node.kill();
+    node.restart_without_cgroup();
+    node.kill();
+    assert_eq!(node.said().matches("limited to 200MiB of memory").count(), 2);
+    assert_eq!(node.said().matches(", 1 shard at ").count(), 3, "it keeps its number of ports");
+}
