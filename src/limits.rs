@@ -207,6 +207,15 @@ pub const FETCH_WAIT_MS_MAX: i32 = 600_000;
 /// Beyond that, the long poll that names the most is answered early.
 pub const LONG_POLL_PARTITIONS_MAX: usize = 1 << 20;
 
+/// How many fetch sessions a shard keeps, unless the cluster sets another number. As in Kafka.
+pub const FETCH_SESSIONS_DEFAULT: usize = 1000;
+/// How many partitions all fetch sessions of a shard may have together. Each takes some hundred
+/// bytes.
+pub const FETCH_SESSION_PARTITIONS_MAX: usize = 1 << 18;
+/// A fetch session that was unused for longer gives way to any other. One that is older gives way
+/// to a larger one. As in Kafka.
+pub const FETCH_SESSION_EVICTION_AGE: Duration = Duration::from_secs(120);
+
 /// The longest name of a topic, as in Kafka.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
@@ -458,6 +467,7 @@ pub struct MemorySizes {
     pub unsent: usize,
     pub fetch_response: usize,
     pub long_poll_partitions: usize,
+    pub fetch_session_partitions: usize,
     pub dense_cache: usize,
     /// The reads for consumers that may be under way. If it is set, they also wait while more than
     /// `unsent` is unread, since each response has at least one whole batch.
@@ -488,6 +498,7 @@ impl MemorySizes {
         unsent: SHARD_UNSENT_BYTES_MAX,
         fetch_response: FETCH_RESPONSE_BYTES_MAX,
         long_poll_partitions: LONG_POLL_PARTITIONS_MAX,
+        fetch_session_partitions: FETCH_SESSION_PARTITIONS_MAX,
         dense_cache: DENSE_CACHE_BYTES,
         consumer_reads: None,
         settled_gather: SETTLED_GATHER_BYTES,
@@ -661,6 +672,7 @@ const _: () = {
     assert!(SMALL_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES < LONG_POLL_PARTITIONS_MAX);
+    assert!(PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES < FETCH_SESSION_PARTITIONS_MAX);
     assert!(2 * CONSUMER_GROUP_BYTES_MAX < GROUP_FRAME_BYTES_MAX);
     assert!(2 * CONSUMER_GROUP_BYTES_MAX < CONSUMER_GROUPS_BYTES_MAX / 2);
     assert!(GROUP_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);

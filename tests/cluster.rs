@@ -16,6 +16,8 @@ mod clocks;
 mod compaction_lag;
 #[path = "cluster/damage.rs"]
 mod damage;
+#[path = "cluster/fetch_sessions.rs"]
+mod fetch_sessions;
 #[path = "cluster/full_disks.rs"]
 mod full_disks;
 #[path = "cluster/last_node.rs"]

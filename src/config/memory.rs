@@ -20,6 +20,8 @@ const SHARD_BYTES: usize = 4 * MIB;
 const JOB_BYTES: usize = 16 * MIB;
 /// The memory for a partition of a long poll, roughly.
 const LONG_POLL_PARTITION_BYTES: usize = 400;
+/// About how much a partition of a fetch session takes.
+const FETCH_SESSION_PARTITION_BYTES: usize = 400;
 
 /// The properties of a node that decide how much memory it takes.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +58,9 @@ impl Demand {
         let widest = PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES;
         sizes.long_poll_partitions = (limit / 4 / self.shards / LONG_POLL_PARTITION_BYTES)
             .clamp(widest, sizes.long_poll_partitions);
+        // Sessions stay after their clients are gone, so they only get a part of that quarter.
+        sizes.fetch_session_partitions = (limit / 16 / self.shards / FETCH_SESSION_PARTITION_BYTES)
+            .min(sizes.fetch_session_partitions);
         shares
     }
 

@@ -23,6 +23,17 @@ pub const FETCH_TOPIC_IDS_FROM: i16 = 13;
 pub const READ_COMMITTED: i8 = 1;
 /// The first version that can carry endpoints (KIP-951).
 const ENDPOINTS_FROM: i16 = 16;
+/// The session id of requests and responses without a fetch session (KIP-227).
+pub const NO_SESSION: i32 = 0;
+/// The epoch of a request that closes the session that it names, and asks for a new one.
+pub const FIRST_SESSION_EPOCH: i32 = 0;
+/// The epoch of a request that closes the session that it names, and asks for none.
+pub const NO_SESSION_EPOCH: i32 = -1;
+
+/// The epoch of a session's next request. The largest one is followed by 1.
+pub fn next_session_epoch(epoch: i32) -> i32 {
+    epoch.checked_add(1).unwrap_or(1)
+}
 
 /// A place in a frame where records must be inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
-use super::broker_config;
+use super::broker_config::{self, FETCH_SESSION_SLOTS};
 use super::command::ConfigChange;
 use super::setting::{
     ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one, change_settings, find,
@@ -17,7 +17,7 @@ use super::topic_settings::{
     self, CLEANUP_POLICY, MAX_LAG_MS, MIN_LAG_MS, RETENTION_BYTES, RETENTION_MS, stands_for,
 };
 use super::transaction_config::{NO_TRANSACTIONS, TRANSACTION_SETTINGS};
-use super::without_effect::{self, COMPRESSION_TYPE};
+use super::without_effect::{self, ALL_KEPT_FROM, COMPRESSION_TYPE};
 use crate::model::release::Level;
 
 /// The changes that a client has asked for, after the translation.
@@ -85,6 +85,12 @@ impl Asked {
             if level == Level::FIRST && is_set && find(&[TRANSACTION_SETTINGS], name).is_ok() {
                 return Err(ConfigError(format!(
                     "Configuration {name} can't be set. {NO_TRANSACTIONS}"
+                )));
+            }
+            if level < ALL_KEPT_FROM && is_set && name == FETCH_SESSION_SLOTS {
+                return Err(ConfigError(format!(
+                    "Configuration {name} can't be set below level 3 of the cluster: let 'hutong \
+                     cluster upgrade' raise the level"
                 )));
             }
             // As with Kafka: a topic may do without old records, but not all topics by one change.

@@ -16,7 +16,10 @@ use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
 use super::without_effect::{ALL_KEPT_FROM, OF_BROKERS};
-use crate::limits::{CONSUMER_GROUP_MEMBERS_MAX, RECORD_BATCH_BYTES_DEFAULT, TOPIC_PARTITIONS_MAX};
+use crate::limits::{
+    CONSUMER_GROUP_MEMBERS_MAX, FETCH_SESSIONS_DEFAULT, RECORD_BATCH_BYTES_DEFAULT,
+    TOPIC_PARTITIONS_MAX,
+};
 use crate::model::release::Level;
 
 const NUM_PARTITIONS: &str = "num.partitions";
@@ -32,6 +35,7 @@ const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 const CONSUMER_MIGRATION: &str = "group.consumer.migration.policy";
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
+pub(super) const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
 const BROKER_ID: &str = "broker.id";
 const LISTENERS: &str = "advertised.listeners";
 const LOG_DIRS: &str = "log.dirs";
@@ -55,9 +59,14 @@ pub(super) fn at(level: Level) -> Tables<'static> {
     match level {
         Level::FIRST => &[BROKER_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
-        _ => {
-            &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS, PRODUCER_SETTINGS, OF_BROKERS]
-        }
+        _ => &[
+            FOR_ALL_TOPICS,
+            BROKER_SETTINGS,
+            TRANSACTION_SETTINGS,
+            PRODUCER_SETTINGS,
+            FETCH_SETTINGS,
+            OF_BROKERS,
+        ],
     }
 }
 
@@ -70,6 +79,15 @@ const PRODUCER_SETTINGS: &[Setting] = &[Setting {
     default: DefaultValue::Number(PRODUCER_EXPIRATION_MS_DEFAULT),
     rule: Rule::Number { min: 1, max: i32::MAX as i64 },
     documentation: "How long a partition remembers an idempotent producer after its last batch.",
+}];
+
+/// Below level 3, these are refused.
+const FETCH_SETTINGS: &[Setting] = &[Setting {
+    name: FETCH_SESSION_SLOTS,
+    kind: ConfigKind::Int,
+    default: DefaultValue::Number(FETCH_SESSIONS_DEFAULT as i64),
+    rule: Rule::Number { min: 0, max: i32::MAX as i64 },
+    documentation: "How many fetch sessions each broker keeps.",
 }];
 
 /// The broker settings that every release knows, in the order in which they are described.
@@ -324,6 +342,12 @@ impl BrokerConfig {
     pub fn producer_expiration_ms(&self) -> i64 {
         let set = self.raw.get(PRODUCER_EXPIRATION).and_then(|text| text.trim().parse().ok());
         set.unwrap_or(PRODUCER_EXPIRATION_MS_DEFAULT)
+    }
+
+    /// `max.incremental.fetch.session.cache.slots`
+    pub fn fetch_session_slots(&self) -> usize {
+        let set = self.raw.get(FETCH_SESSION_SLOTS).and_then(|text| text.trim().parse().ok());
+        set.unwrap_or(FETCH_SESSIONS_DEFAULT)
     }
 
     /// All settings of a broker, with their values. Those without effect only come if they are set.

@@ -176,6 +176,14 @@ pub struct FetchMetrics {
     pub cache_hits: u64,
     /// How many partitions of Fetch requests needed records from disk.
     pub cache_misses: u64,
+    /// How many requests have continued a fetch session.
+    pub incremental: u64,
+    /// How many fetch sessions there are now.
+    pub sessions: usize,
+    /// How many partitions these have together.
+    pub session_partitions: usize,
+    /// How many fetch sessions have lost their place.
+    pub session_evictions: u64,
 }
 
 /// Requests, responses and errors of each API. To count a request or a response is an addition in a

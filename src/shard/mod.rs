@@ -192,7 +192,7 @@ impl<P: Page> Shard<P> {
             produce_template: LastTemplate::default(),
             deleted_topics: DeletedTopics::default(),
             last_topic: 0,
-            fetches: Fetches::new(&config.memory),
+            fetches: Fetches::new(&config.memory, config.seed ^ now.wallclock.0 as u64),
             repairs: Repairs::new(config.scrub_bytes_per_second, scrub_seed, now.time),
             settling: BTreeMap::new(),
             admin_requests: AdminRequests::default(),

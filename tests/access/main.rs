@@ -16,6 +16,7 @@ mod sasl;
 mod acls;
 mod audit;
 mod every_api;
+mod fetch_sessions;
 mod gate;
 mod groups;
 mod logins;

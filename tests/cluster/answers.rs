@@ -249,8 +249,8 @@ fn a_fetch_that_ends_or_begins_a_session_is_answered_in_full() {
     };
     for (id, epoch) in [(0, -1), (-1, -1), (12_345, -1), (12_345, 0)] {
         let answer = fetch(&mut cluster, id, epoch);
-        let told = (answer.error_code, answer.session_id, answer.responses.len());
-        assert_eq!(told, (0, 0, 1), "session {id}, epoch {epoch}");
+        let told = (answer.error_code, answer.session_id != 0, answer.responses.len());
+        assert_eq!(told, (0, epoch == 0, 1), "session {id}, epoch {epoch}");
     }
     let code = ErrorCode(fetch(&mut cluster, 12_345, 1).error_code);
     assert_eq!(code, ErrorCode::FETCH_SESSION_ID_NOT_FOUND, "there is none that could go on");

@@ -39,6 +39,8 @@
 
 #[path = "../common/disk.rs"]
 mod disk;
+#[path = "fetch_sessions.rs"]
+mod fetch_sessions;
 #[path = "../common/request_frame.rs"]
 mod request_frame;
 
@@ -113,7 +115,9 @@ pub fn check_with(shards: u16, script: &str, expected: &str) {
 #[derive(Clone, Copy)]
 enum Awaited {
     Produce,
-    Fetch { from: i64 },
+    Fetch {
+        from: i64,
+    },
     Grow,
     List,
     Latest,
@@ -121,6 +125,8 @@ enum Awaited {
     Delete,
     Drain,
     Commit,
+    /// A response that the test decodes itself.
+    Frame,
     Other,
 }
 
@@ -144,6 +150,8 @@ struct Rig {
     /// Journal reads that are held back. `None` if reads complete at once.
     held: Option<Vec<Output<MemoryPage>>>,
     awaited: BTreeMap<u64, VecDeque<Awaited>>,
+    /// Each client's last response of the kind `Awaited::Frame`.
+    frames: BTreeMap<u64, Bytes>,
     /// The next offset that a `drain` expects from each partition.
     drained: Vec<i64>,
     /// Bytes read back from the journal.
@@ -171,6 +179,7 @@ impl Rig {
             commits: BTreeMap::new(),
             held: None,
             awaited,
+            frames: BTreeMap::new(),
             drained: Vec::new(),
             bytes_read: 0,
             lines,
@@ -608,6 +617,10 @@ impl Rig {
                 }
                 Awaited::Commit => {
                     *self.commits.entry(committed(frame)).or_default() += 1;
+                    continue;
+                }
+                Awaited::Frame => {
+                    self.frames.insert(client, frame);
                     continue;
                 }
                 Awaited::Other => continue,

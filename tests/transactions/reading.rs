@@ -1,7 +1,11 @@
 //! Tests what readers of committed records get from Fetch and ListOffsets.
 
+#[path = "../common/fetch_session.rs"]
+mod fetch_session;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use fetch_session::{in_session, news};
 use hutong::kafka::control_batch::Marker;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::{NewRecord, batches};
@@ -162,6 +166,30 @@ fn trap_14_the_record_at_the_stable_offset_is_not_shown() {
             assert_eq!(cluster.committed(HERE), expected);
         }
     });
+}
+
+#[test]
+fn a_fetch_session_is_told_each_move_of_the_stable_offset() {
+    let cluster = &mut Layout::OneGroup.start();
+    let [mut producer] = producers(cluster);
+    let committed = |request: FetchRequest| request.with_isolation_level(Committed as i8);
+    let id = cluster.call(0, 12, &committed(in_session(0, 0, &[(0, 0)]))).session_id;
+    // The record wakes the partition during the long poll, but only the marker may end that.
+    let call = cluster.begin_call(0, 12, &committed(in_session(id, 1, &[])).with_max_wait_ms(9000));
+    assert!(call.within(cluster, 5).is_none());
+    producer.send(cluster, HERE, "committed");
+    assert!(call.within(cluster, 50).is_none());
+    producer.commit(cluster);
+    assert_eq!(news(&call.within(cluster, 50).expect("an answer")), "0: 0..2 +2");
+
+    let next = |cluster: &mut Cluster, epoch, moved: &[(i32, i64)]| {
+        news(&cluster.call(0, 12, &committed(in_session(id, epoch, moved))))
+    };
+    producer.send(cluster, HERE, "aborted");
+    assert_eq!(next(cluster, 2, &[(0, 2)]), "0: 0..3 stable 2");
+    assert_eq!(next(cluster, 3, &[]), "");
+    producer.abort(cluster);
+    assert_eq!(next(cluster, 4, &[]), "0: 0..4 +1", "only the marker");
 }
 
 #[test]

@@ -224,6 +224,10 @@ fn core(page: &mut Page, shard: &str, core: &ShardNumbers) {
     page.number(families::CACHE_HITS, [shard], core.fetch.cache_hits);
     page.number(families::CACHE_MISSES, [shard], core.fetch.cache_misses);
     page.number(families::READS_UNDER_WAY, [shard], core.reads_under_way);
+    page.number(families::FETCH_SESSIONS, [shard], core.fetch.sessions);
+    page.number(families::FETCH_SESSION_PARTITIONS, [shard], core.fetch.session_partitions);
+    page.number(families::FETCH_SESSION_EVICTIONS, [shard], core.fetch.session_evictions);
+    page.number(families::INCREMENTAL_FETCHES, [shard], core.fetch.incremental);
     page.number(families::DAMAGED, [shard], core.repairs.damaged);
     page.number(families::REPAIRED, [shard], core.repairs.repaired);
     page.number(families::SCRUB_ROUNDS, [shard], core.scrub_rounds);

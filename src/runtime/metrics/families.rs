@@ -153,6 +153,14 @@ families! {
         "Partitions in Fetch answers that needed the disk."
     READS_UNDER_WAY "hutong_fetches_under_way" Gauge ["shard"]
         "Fetch and ListOffsets requests that wait for records, the disk or their time."
+    FETCH_SESSIONS "hutong_fetch_sessions" Gauge ["shard"]
+        "Fetch sessions that the shard keeps."
+    FETCH_SESSION_PARTITIONS "hutong_fetch_session_partitions" Gauge ["shard"]
+        "Partitions in those sessions."
+    FETCH_SESSION_EVICTIONS "hutong_fetch_session_evictions_total" Counter ["shard"]
+        "Fetch sessions that were ended for lack of room."
+    INCREMENTAL_FETCHES "hutong_incremental_fetches_total" Counter ["shard"]
+        "Fetch requests that continued a session."
     DAMAGED "hutong_damaged_entries_total" Counter ["shard"]
         "Journal entries that were found damaged or missing on disk, by whomever."
     REPAIRED "hutong_repaired_entries_total" Counter ["shard"]

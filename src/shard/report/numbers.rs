@@ -139,7 +139,7 @@ impl<P: Page> Shard<P> {
                 .errors()
                 .map(|(api, error, count)| (api, error.name(), count))
                 .collect(),
-            fetch: self.fetches.metrics,
+            fetch: self.fetches.metrics(),
             repairs: self.repairs.metrics,
             scrub_rounds: self.repairs.scrub.rounds,
             scrub_bytes: self.repairs.scrub.bytes,

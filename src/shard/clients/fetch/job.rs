@@ -1,15 +1,17 @@
 //! The progress of a request that reads partitions.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::FetchPartition;
 
 use crate::journal::page::Page;
 use crate::kafka::error_code::ErrorCode;
-use crate::kafka::fetch::{FETCH_TOPIC_IDS_FROM, READ_COMMITTED};
+use crate::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
 use crate::kafka::header::RequestHeader;
 use crate::limits::{FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX};
-use crate::metadata::PartitionPlacement;
+use crate::metadata::{PartitionPlacement, Topic};
 use crate::model::ids::{GroupId, PartitionKey, TopicId};
 use crate::model::position::{Offset, Position};
 use crate::model::time::Time;
@@ -54,13 +56,93 @@ pub enum Purpose {
 /// The limits of a whole fetch.
 #[derive(Debug)]
 pub struct Fetch {
-    /// Each topic with its number of partitions, in the order of the request.
-    pub topics: Vec<(String, TopicId, usize)>,
+    /// Each topic with its number of partitions, in the order of the job's parts.
+    pub topics: Vec<(Named, usize)>,
+    /// Its fetch session, or `NO_SESSION`.
+    pub session_id: i32,
+    /// Whether it is the first request of that session.
+    pub opens_session: bool,
     pub bytes_max: usize,
     pub bytes_min: usize,
     pub deadline: Time,
     /// How many more bytes must be committed before it is worth checking again.
     pub missing: i64,
+}
+
+/// A topic as a fetch names it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Named {
+    Name(Rc<str>),
+    Id(TopicId),
+}
+
+impl Named {
+    /// The one of the two fields that the request's version has.
+    pub fn new(by_id: bool, name: &str, id: &[u8; 16]) -> Named {
+        if by_id { Named::Id(TopicId(*id)) } else { Named::Name(name.into()) }
+    }
+
+    /// The topic, if it exists and the client of the request may read it.
+    fn find<'a, P>(
+        &self,
+        request: &FetchRequest,
+        parts: &Parts<'a, P>,
+    ) -> Result<&'a Topic, ErrorCode> {
+        let rights = parts.sessions.rights(parts.catalog);
+        let (topic, name, missing) = match self {
+            Named::Name(name) => {
+                let topic = parts.catalog.topic(name.as_bytes());
+                (topic, Some(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            }
+            Named::Id(id) => {
+                let topic = parts.catalog.topic_by_id(id);
+                (topic, topic.map(|topic| &topic.name), ErrorCode::UNKNOWN_TOPIC_ID)
+            }
+        };
+        if is_follower(request) {
+            rights.cluster().or(Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED))?;
+        } else if let Some(name) = name {
+            rights.topic(name)?;
+        }
+        topic.ok_or(missing)
+    }
+}
+
+/// Nodes never fetch like Kafka's followers. A client that does needs their right.
+pub fn is_follower(request: &FetchRequest) -> bool {
+    request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0
+}
+
+/// Counts one more partition of a topic, at the end of a list like [`Fetch::topics`].
+pub fn push_partition(topics: &mut Vec<(Named, usize)>, named: &Named) {
+    match topics.last_mut() {
+        Some((last, count)) if last == named => *count += 1,
+        _ => topics.push((named.clone(), 1)),
+    }
+}
+
+/// The fields of a partition in a request.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted {
+    offset: Offset,
+    bytes_max: i32,
+    leader_epoch: i32,
+}
+
+impl Wanted {
+    /// Copies them from a request.
+    pub fn of(partition: &FetchPartition) -> Wanted {
+        Wanted {
+            offset: Offset(partition.fetch_offset),
+            bytes_max: partition.partition_max_bytes,
+            leader_epoch: partition.current_leader_epoch,
+        }
+    }
+
+    fn asked(self, key: PartitionKey, committed_only: bool) -> Asked {
+        let bytes_max = usize::try_from(self.bytes_max).unwrap_or(0);
+        Asked { key, offset: self.offset, bytes_max, committed_only }
+    }
 }
 
 /// One partition of a request.
@@ -103,6 +185,17 @@ impl<P: Page> JobPart<P> {
             held_at: None,
             asked,
         }
+    }
+
+    /// A partition of a fetch that has passed its checks before.
+    pub(super) fn of_checked(
+        partition: i32,
+        placement: PartitionPlacement,
+        wanted: Wanted,
+        committed_only: bool,
+    ) -> JobPart<P> {
+        let asked = wanted.asked(placement.key, committed_only);
+        JobPart::of_fetch(partition, Some(placement), ErrorCode::NONE, asked)
     }
 
     /// A partition of a ListOffsets request, where records are searched from `offset` on.
@@ -195,7 +288,7 @@ impl<P> Job<P> {
 }
 
 impl<P: Page> Job<P> {
-    /// The job of a Fetch request.
+    /// The job of a Fetch request, still without partitions.
     pub fn of_fetch(
         now: Time,
         ticket: Ticket,
@@ -203,48 +296,6 @@ impl<P: Page> Job<P> {
         request: &FetchRequest,
         parts: &Parts<'_, P>,
     ) -> Job<P> {
-        let by_id = header.api_version >= FETCH_TOPIC_IDS_FROM;
-        let mut topics = Vec::with_capacity(request.topics.len());
-        let mut job_parts = Vec::new();
-        let rights = parts.sessions.rights(parts.catalog);
-        // Nodes never fetch like Kafka's followers. A client that does needs their right.
-        let is_follower = request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0;
-        for asked in &request.topics {
-            let id = TopicId(*asked.topic_id.as_bytes());
-            let topic = if by_id {
-                parts.catalog.topic_by_id(&id)
-            } else {
-                parts.catalog.topic(asked.topic.as_bytes())
-            };
-            let allowed = match topic {
-                _ if is_follower => rights.cluster().or(Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)),
-                Some(topic) => rights.topic(&topic.name),
-                None if by_id => Ok(()),
-                None => rights.topic(&asked.topic),
-            };
-            let missing = match allowed {
-                Ok(()) if by_id && topic.is_none() => ErrorCode::UNKNOWN_TOPIC_ID,
-                Ok(()) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                Err(code) => code,
-            };
-            let topic = topic.filter(|_| allowed.is_ok());
-            topics.push((asked.topic.to_string(), id, asked.partitions.len()));
-            for wanted in &asked.partitions {
-                let placement = topic.and_then(|topic| place(topic, wanted.partition));
-                let epoch = wanted.current_leader_epoch;
-                let error = match placement {
-                    Some(placement) => check_leader(placement, epoch, parts),
-                    None => missing,
-                };
-                let asked = Asked {
-                    key: placement.map_or(PartitionKey(0), |placement| placement.key),
-                    offset: Offset(wanted.fetch_offset),
-                    bytes_max: usize::try_from(wanted.partition_max_bytes).unwrap_or(0),
-                    committed_only: request.isolation_level == READ_COMMITTED,
-                };
-                job_parts.push(JobPart::of_fetch(wanted.partition, placement, error, asked));
-            }
-        }
         // Clients that don't read their responses still take up memory. So when the unread
         // responses of all clients are large, new responses become smaller. That limits the memory,
         // however many clients there are.
@@ -255,7 +306,9 @@ impl<P: Page> Job<P> {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
         let purpose = Purpose::Fetch(Fetch {
-            topics,
+            topics: Vec::new(),
+            session_id: NO_SESSION,
+            opens_session: false,
             bytes_max,
             // It is limited to what fits into a response, because more could never come together.
             // One batch always fits.
@@ -263,6 +316,40 @@ impl<P: Page> Job<P> {
             deadline: now + Duration::from_millis(wait_ms),
             missing: 0,
         });
-        Job::new(ticket, header, purpose, job_parts)
+        Job::new(ticket, header, purpose, Vec::new())
+    }
+
+    /// Adds the partitions that its request names.
+    pub fn add_request(&mut self, request: &FetchRequest, parts: &Parts<'_, P>) {
+        let by_id = self.header.api_version >= FETCH_TOPIC_IDS_FROM;
+        for topic in &request.topics {
+            let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
+            let partitions = topic.partitions.iter().map(|it| (it.partition, Wanted::of(it)));
+            self.add_topic(named, partitions, request, parts);
+        }
+    }
+
+    /// Checks partitions of one topic, and adds them to a fetch.
+    pub fn add_topic(
+        &mut self,
+        named: Named,
+        partitions: impl ExactSizeIterator<Item = (i32, Wanted)>,
+        request: &FetchRequest,
+        parts: &Parts<'_, P>,
+    ) {
+        let Purpose::Fetch(fetch) = &mut self.purpose else { return };
+        let topic = named.find(request, parts);
+        let missing = topic.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        let committed_only = request.isolation_level == READ_COMMITTED;
+        fetch.topics.push((named, partitions.len()));
+        self.parts.extend(partitions.map(|(partition, wanted)| {
+            let placement = topic.ok().and_then(|topic| place(topic, partition));
+            let error = match placement {
+                Some(placement) => check_leader(placement, wanted.leader_epoch, parts),
+                None => missing,
+            };
+            let key = placement.map_or(PartitionKey(0), |placement| placement.key);
+            JobPart::of_fetch(partition, placement, error, wanted.asked(key, committed_only))
+        }));
     }
 }

@@ -19,6 +19,15 @@ pub struct Waiter {
     part: usize,
 }
 
+impl Waiter {
+    /// Joins those that wait for a partition, unless its job is among them.
+    fn join(self, parked: &mut Vec<Waiter>) {
+        if let Err(at) = parked.binary_search_by_key(&self.job, |waiter| waiter.job) {
+            parked.insert(at, self);
+        }
+    }
+}
+
 /// How many bytes must be committed before a fetch can have `wanted` more. The bytes behind a
 /// stable offset are committed already, and one marker may release them all.
 pub fn missing<P: Page>(wanted: usize, of: &[JobPart<P>], parts: &Parts<'_, P>) -> i64 {
@@ -46,9 +55,7 @@ impl<P: Page> Fetches<P> {
             part.reader = None;
             part.lacks = None;
             let parked = self.parked_on.entry(part.asked.key).or_default();
-            if let Err(at) = parked.binary_search_by_key(&id, |waiter| waiter.job) {
-                parked.insert(at, Waiter { job: id, part: number });
-            }
+            Waiter { job: id, part: number }.join(parked);
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.insert((fetch.deadline, id));
@@ -56,6 +63,16 @@ impl<P: Page> Fetches<P> {
         }
         if self.parked_parts > self.parked_parts_max {
             self.end_largest(now);
+        }
+    }
+
+    /// If a job waits, it now also waits for the part that was just added to it.
+    pub(super) fn park_last_part(&mut self, id: usize) {
+        let job = &self.jobs[id];
+        if let Some(part) = job.parts.last().filter(|_| job.parked) {
+            self.parked_parts += 1;
+            let parked = self.parked_on.entry(part.asked.key).or_default();
+            Waiter { job: id, part: job.parts.len() - 1 }.join(parked);
         }
     }
 
@@ -70,7 +87,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Moves the deadline of a long poll to `by`, if it is later.
-    fn end_by(&mut self, id: usize, by: Time) {
+    pub(super) fn end_by(&mut self, id: usize, by: Time) {
         if let Purpose::Fetch(fetch) = &mut self.jobs[id].purpose
             && fetch.deadline > by
         {
@@ -105,6 +122,7 @@ impl<P: Page> Fetches<P> {
 
     /// Notes that a partition has new records.
     pub fn on_committed(&mut self, key: PartitionKey, bytes: u32) {
+        self.rouse(key);
         let Some(parked) = self.parked_on.get(&key) else { return };
         for waiter in parked {
             let job = &mut self.jobs[waiter.job];
@@ -126,6 +144,7 @@ impl<P: Page> Fetches<P> {
     /// Notes that a partition's log start has moved. It may have passed a fetch that waits at the
     /// stable offset.
     pub fn on_log_start(&mut self, key: PartitionKey) {
+        self.rouse(key);
         self.stirred.extend(self.parked_on.get(&key).into_iter().flatten());
     }
 
@@ -142,6 +161,7 @@ impl<P: Page> Fetches<P> {
 
     /// Notes that a partition was deleted. The long polls that wait for it get an answer.
     pub fn on_deleted(&mut self, key: PartitionKey) {
+        self.rouse(key);
         self.ready.extend(self.parked_on.get(&key).into_iter().flatten().map(|waiter| waiter.job));
     }
 
@@ -162,6 +182,7 @@ impl<P: Page> Fetches<P> {
 
     /// Sets an error for a group's partitions in all long polls. Returns these long polls.
     fn refuse(&mut self, group: GroupId) -> Vec<usize> {
+        self.rouse_group(group);
         let mut refused = Vec::new();
         for (_, id) in &self.deadlines {
             let parts = self.jobs[*id].parts.iter_mut();
@@ -203,7 +224,8 @@ impl<P: Page> Fetches<P> {
     pub fn on_connection_closed(&mut self, connection: ConnectionId) {
         if let Some(id) = self.parked_of.get(&connection).copied() {
             self.unpark(id);
-            self.jobs.remove(id);
+            let job = self.jobs.remove(id);
+            self.abandon(id, &job);
         }
     }
 
@@ -229,7 +251,9 @@ mod tests {
             Asked { key: PartitionKey(7), offset: Offset(0), bytes_max: 1, committed_only: false };
         let part = |_| JobPart::of_fetch(0, None, ErrorCode::NONE, asked);
         let (topics, bytes_max, bytes_min, missing) = (Vec::new(), 1, 1, 1);
-        let fetch = Fetch { topics, bytes_max, bytes_min, deadline, missing };
+        let (session_id, opens_session) = (0, false);
+        let fetch =
+            Fetch { topics, session_id, opens_session, bytes_max, bytes_min, deadline, missing };
         let ticket = Ticket { connection: ConnectionId(1), sequence: 0 };
         let header =
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
@@ -240,7 +264,7 @@ mod tests {
 
     #[test]
     fn of_too_much_that_is_waited_for_the_largest_request_is_answered_early() {
-        let mut fetches = Fetches::new(&MemorySizes::DEFAULT);
+        let mut fetches = Fetches::new(&MemorySizes::DEFAULT, 0);
         let half = LONG_POLL_PARTITIONS_MAX / 2;
         for (count, deadline) in [(1, 10), (half, 30), (half - 1, 20)] {
             wait(&mut fetches, count, Time(deadline));

@@ -5,6 +5,7 @@
 //! (`behind`), or read dense files (`settled`). A job that found too few records waits
 //! (`long_poll`). A ListOffsets request by timestamp is a job, too, because it must read batches.
 //! Readers of committed records stop at the stable offset, and get no aborted batches (`sieve`).
+//! The fetches of a session only name what has changed (`incremental`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,6 +16,7 @@ use slab::Slab;
 use crate::journal::page::Page;
 use crate::kafka::api::FETCH_INDEX;
 use crate::kafka::error_code::ErrorCode;
+use crate::kafka::fetch::NO_SESSION;
 use crate::kafka::header::RequestHeader;
 use crate::limits::{DENSE_BLOCK_BYTES, FETCH_CHUNKS_MAX, MemorySizes};
 use crate::metadata::access::quota::QuotaKey;
@@ -31,11 +33,13 @@ use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::blocks::Blocks;
 use crate::shard::clients::fetch::chunks::{Chunks, For};
+use crate::shard::clients::fetch::incremental::Route;
 use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::long_poll::Waiter;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader, Step};
 use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
+use crate::shard::clients::fetch::session_cache::SessionCache;
 use crate::shard::cluster::Cluster;
 use crate::shard::counters::FetchMetrics;
 use crate::shard::repair::{FoundBy, Repairs};
@@ -45,11 +49,14 @@ use crate::shard::replication::groups::Groups;
 mod behind;
 pub mod blocks;
 mod chunks;
+mod incremental;
 mod job;
 pub mod list_offsets;
 mod long_poll;
 mod reader;
 mod response;
+mod session;
+mod session_cache;
 mod settled;
 mod sieve;
 
@@ -76,7 +83,8 @@ pub struct Fetches<P> {
     cursors: Cursors,
     /// The parts of jobs that wait until a damaged entry is repaired, by the entry's place.
     lacking: BTreeMap<(GroupId, Position), Vec<(usize, usize)>>,
-    pub metrics: FetchMetrics,
+    session_cache: SessionCache,
+    metrics: FetchMetrics,
 }
 
 /// Cursors by partition and the offset that is read next.
@@ -84,10 +92,6 @@ type Cursors = FxHashMap<(PartitionKey, Offset), Cursor>;
 
 /// How many cursors are kept. They only save a search, so when there are too many, all are dropped.
 const CURSORS_MAX: usize = 4096;
-
-/// The session epochs of requests that name all their partitions, whatever session they had before
-/// (KIP-227).
-const FULL_FETCH_EPOCHS: [i32; 2] = [0, -1];
 
 /// The parts of the shard that jobs need.
 pub struct Parts<'a, P> {
@@ -103,8 +107,8 @@ pub struct Parts<'a, P> {
 }
 
 impl<P> Fetches<P> {
-    /// Starts without jobs.
-    pub fn new(memory: &MemorySizes) -> Self {
+    /// Starts without jobs. The ids of fetch sessions follow from `seed`.
+    pub fn new(memory: &MemorySizes, seed: u64) -> Self {
         Fetches {
             jobs: Slab::new(),
             chunks: Chunks::default(),
@@ -118,6 +122,7 @@ impl<P> Fetches<P> {
             stirred: Vec::new(),
             cursors: FxHashMap::default(),
             lacking: BTreeMap::new(),
+            session_cache: SessionCache::new(memory.fetch_session_partitions, seed),
             metrics: FetchMetrics::default(),
         }
     }
@@ -134,22 +139,26 @@ impl<P: Page> Fetches<P> {
         parts: &mut Parts<'_, P>,
     ) {
         parts.connections.hold(ticket);
-        if request.session_id != 0 && !FULL_FETCH_EPOCHS.contains(&request.session_epoch) {
-            // Fetch sessions aren't supported. The session id 0 in responses tells clients not to
-            // use them.
-            return answer_empty(ticket, &header, ErrorCode::FETCH_SESSION_ID_NOT_FOUND, parts);
+        let is_throttled = parts.quotas.must_wait_to_fetch(ticket.connection, now);
+        if is_throttled {
+            let key = QuotaKey::FetchedBytes;
+            parts.quotas.throttle(ticket.connection, key, now, parts.connections);
         }
-        if parts.quotas.must_wait_to_fetch(ticket.connection, now) {
-            parts.quotas.throttle(
-                ticket.connection,
-                QuotaKey::FetchedBytes,
-                now,
-                parts.connections,
-            );
-            return answer_empty(ticket, &header, ErrorCode::NONE, parts);
+        let route = self.route(now, (ticket, &header), request, is_throttled, parts);
+        self.end_detached(now);
+        let session_id = match route {
+            Route::Alone => NO_SESSION,
+            Route::Session(id) => id,
+            Route::Empty(code) => return answer_empty(ticket, &header, code, NO_SESSION, parts),
+        };
+        if is_throttled {
+            return answer_empty(ticket, &header, ErrorCode::NONE, session_id, parts);
         }
-        let job = Job::of_fetch(now, ticket, header, request, parts);
-        let id = self.jobs.insert(job);
+        let id = self.jobs.insert(Job::of_fetch(now, ticket, header, request, parts));
+        match session_id {
+            NO_SESSION => self.jobs[id].add_request(request, parts),
+            _ => self.attach(id, session_id, request, parts),
+        }
         self.run(id, now, parts);
     }
 
@@ -450,7 +459,10 @@ impl<P: Page> Fetches<P> {
                 return self.park(id, now);
             }
         }
-        let job = self.jobs.remove(id);
+        let mut job = self.jobs.remove(id);
+        if let Err(code) = self.keep_news(id, &mut job, parts) {
+            return answer_empty(job.ticket, &job.header, code, NO_SESSION, parts);
+        }
         match job.purpose {
             Purpose::Fetch(ref fetch) => {
                 self.count(&job, parts);
@@ -482,6 +494,13 @@ impl<P: Page> Fetches<P> {
                 self.metrics.cache_hits += 1;
             }
         }
+    }
+
+    /// The counters, and the size of the fetch sessions.
+    pub fn metrics(&self) -> FetchMetrics {
+        let (sessions, session_partitions) = self.session_cache.size();
+        let session_evictions = self.session_cache.evictions;
+        FetchMetrics { sessions, session_partitions, session_evictions, ..self.metrics }
     }
 
     /// How many jobs are in progress, including long polls.

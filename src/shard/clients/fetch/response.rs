@@ -11,7 +11,7 @@ use crate::kafka::leader_hint::NodeEndpoint;
 use crate::shard::boundary::output::Part;
 use crate::shard::boundary::tickets::Ticket;
 use crate::shard::clients::fetch::Parts;
-use crate::shard::clients::fetch::job::{Fetch, Job, JobPart};
+use crate::shard::clients::fetch::job::{Fetch, Job, JobPart, Named};
 use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
 
 /// Answers a fetch without any partition.
@@ -19,11 +19,13 @@ pub fn answer_empty<P>(
     ticket: Ticket,
     header: &RequestHeader,
     code: ErrorCode,
+    session_id: i32,
     parts: &mut Parts<'_, P>,
 ) {
     let (version, correlation_id) = (header.api_version, header.correlation_id);
     let throttle_ms = parts.connections.throttle_ms(ticket.connection);
-    let encoder = FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, 0, 0);
+    let encoder =
+        FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, 0);
     parts.connections.traffic.error(FETCH_INDEX, code);
     parts.connections.answer_parts(ticket, vec![Part::Bytes(encoder.finish(&[]).bytes.into())]);
 }
@@ -32,15 +34,18 @@ pub fn answer_empty<P>(
 pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>) -> Vec<Part<P>> {
     let (version, correlation_id) = (job.header.api_version, job.header.correlation_id);
     let topics = fetch.topics.len();
-    let code = ErrorCode::NONE;
+    let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
     let throttle_ms = parts.connections.throttle_ms(job.ticket.connection);
     let mut encoder =
-        FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, 0, topics);
+        FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);
     let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
     let listener = parts.connections.listener(job.ticket.connection);
     let mut rest = job.parts.iter();
-    for (name, id, count) in &fetch.topics {
-        encoder.topic(name, id.0, *count);
+    for (named, count) in &fetch.topics {
+        match named {
+            Named::Name(name) => encoder.topic(name, [0; 16], *count),
+            Named::Id(id) => encoder.topic("", id.0, *count),
+        }
         for part in rest.by_ref().take(*count) {
             let header = partition_header(part, parts);
             hints.extend(parts.cluster.hint(header.current_leader, listener));
@@ -68,7 +73,8 @@ pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>
     response.finish()
 }
 
-fn partition_header<P: Page>(part: &JobPart<P>, parts: &Parts<'_, P>) -> FetchPartitionHeader {
+/// The fields of a part in the response.
+pub fn partition_header<P: Page>(part: &JobPart<P>, parts: &Parts<'_, P>) -> FetchPartitionHeader {
     let mut header = FetchPartitionHeader::failed(part.partition, part.error);
     if let Some(partition) = part.partition_in(parts.groups) {
         header.high_watermark = partition.high_watermark().0;
