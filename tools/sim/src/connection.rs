@@ -8,6 +8,7 @@ use hutong::kafka::frame::next_frame;
 use hutong::shard::peers::visit::Change;
 
 use crate::checkers::FetchedPart;
+use crate::clients::fetch_session::FetchSession;
 use crate::host::Place;
 use crate::transactions::replies::Answer;
 use crate::transactions::requests::Question;
@@ -51,6 +52,7 @@ pub enum What {
         wait: u64,
         /// Whether it asks for committed records only.
         committed: bool,
+        session: Option<FetchSession>,
     },
     ListOffsets {
         wanted: Vec<PartitionId>,
@@ -131,6 +133,8 @@ pub enum Reply {
     Produce(Vec<(SentBatch, i16, i64)>),
     /// The error code of each partition, and the offset at which to continue.
     Fetch(Vec<(PartitionId, i16, i64)>, Vec<FetchedPart>),
+    /// The session for the next fetch, and the reply to this one.
+    InSession(FetchSession, Box<Reply>),
     /// The error code and offset of each partition.
     ListOffsets(Vec<(PartitionId, i16, i64)>, i64),
     /// An error code and the producer id.

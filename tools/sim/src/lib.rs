@@ -101,6 +101,8 @@ pub struct Report {
     pub requests: u64,
     pub acknowledged: u64,
     pub fetched: u64,
+    /// How many fetches have continued a session.
+    pub incremental_fetches: u64,
     pub journal_reads: u64,
     pub segments_removed: u64,
     pub checkpoints: u64,
@@ -151,6 +153,7 @@ impl Report {
         self.requests += other.requests;
         self.acknowledged += other.acknowledged;
         self.fetched += other.fetched;
+        self.incremental_fetches += other.incremental_fetches;
         self.journal_reads += other.journal_reads;
         self.segments_removed += other.segments_removed;
         self.checkpoints += other.checkpoints;

@@ -85,10 +85,7 @@ impl World {
             What::Produce { acks, batches } => {
                 self.produced(place, asked, *acks, batches, &wire::response(version, frame)?)
             }
-            What::Fetch { wanted, wait, committed } => {
-                let response: FetchResponse = wire::response(version, frame)?;
-                self.fetched(place, asked, wanted, (*wait, *committed), &response)
-            }
+            What::Fetch { .. } => self.read_fetch(place, asked, &wire::response(version, frame)?),
             What::ListOffsets { wanted, timestamp, committed } => {
                 let response: ListOffsetsResponse = wire::response(version, frame)?;
                 self.listed(place, asked, wanted, (*timestamp, *committed), &response)
@@ -260,6 +257,27 @@ impl World {
             outcomes.push((batch.clone(), part.error_code, part.base_offset));
         }
         Ok(Reply::Produce(outcomes))
+    }
+
+    fn read_fetch(
+        &mut self,
+        place: Place,
+        asked: &Asked,
+        response: &FetchResponse,
+    ) -> Result<Reply, String> {
+        let What::Fetch { wanted, wait, committed, session } = &asked.what else {
+            unreachable!("it is the answer to a fetch")
+        };
+        let Some(session) = session else {
+            return self.fetched(place, asked, wanted, (*wait, *committed), response);
+        };
+        let (next, full) = session.complete(response)?;
+        self.report.incremental_fetches += u64::from(session.is_incremental() && full.is_some());
+        let reply = match full {
+            Some(full) => self.fetched(place, asked, wanted, (*wait, *committed), &full)?,
+            None => Reply::Done,
+        };
+        Ok(Reply::InSession(next, Box::new(reply)))
     }
 
     fn fetched(

@@ -57,6 +57,8 @@ pub enum Phase {
 pub struct World {
     pub plan: Plan,
     pub lie: Lie,
+    /// Whether the consumers ask for fetch sessions.
+    pub has_fetch_sessions: bool,
     pub random: Random,
     pub now: u64,
     pub events: Events,
@@ -112,6 +114,8 @@ impl World {
             .collect();
         let mut world = World {
             lie: options.lie,
+            // Lower seeds keep their runs, as some of them once found a bug.
+            has_fetch_sessions: seed >= access::SECURED_FROM && seed % 4 < 2,
             random,
             now: 0,
             events: Events::default(),

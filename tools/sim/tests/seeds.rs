@@ -165,6 +165,7 @@ fn a_seed_with_security_changes_users_and_runs_the_same_each_time() {
     let options = Options::new(SECURED_FROM + 1, 3);
     let report = run(&options).expect("it passes");
     assert!(report.access_changes > 1 && report.logins > 20, "{report:?}");
+    assert!(report.incremental_fetches > 20, "{report:?}");
     assert_eq!(run(&options), Ok(report));
 }
 

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, Topic
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use crate::clients::fetch_session::FetchSession;
 use crate::connection::{PartitionId, Reply, What};
 use crate::host::Place;
 use crate::plan::MS;
@@ -26,6 +27,7 @@ pub struct Consumer {
     positions: BTreeMap<PartitionId, i64>,
     place: Option<Place>,
     waiting: bool,
+    session: FetchSession,
 }
 
 impl Consumer {
@@ -39,6 +41,7 @@ impl Consumer {
             positions: BTreeMap::new(),
             place: None,
             waiting: false,
+            session: FetchSession::default(),
         }
     }
 
@@ -103,7 +106,10 @@ impl Consumer {
                 .into_iter()
                 .map(|(topic, id)| (topic, id, self.positions.get(&id).copied().unwrap_or(0)))
                 .collect();
-            fetch(world, id, self.version, self.wait_ms, self.bytes_max, &wanted, self.committed);
+            let Consumer { version, wait_ms, bytes_max, committed, .. } = *self;
+            let (request, wanted) = full_request(version, wait_ms, bytes_max, &wanted, committed);
+            let session = (world.has_fetch_sessions && version >= 7).then_some(&self.session);
+            send(world, (id, version), request, wanted, session);
         }
         again
     }
@@ -112,6 +118,10 @@ impl Consumer {
     pub fn told(&mut self, world: &mut World, reply: Reply) {
         self.waiting = false;
         match reply {
+            Reply::InSession(session, reply) => {
+                self.session = session;
+                self.told(world, *reply);
+            }
             Reply::Fetch(next, _) => {
                 for (partition, code, offset) in next {
                     self.positions.insert(partition, offset);
@@ -149,7 +159,7 @@ fn by_topic<T: Clone>(wanted: &[(String, PartitionId, T)]) -> Vec<(String, Vec<(
     topics
 }
 
-/// Sends a Fetch request.
+/// Sends a Fetch request without a session.
 pub fn fetch(
     world: &mut World,
     connection: u64,
@@ -159,6 +169,18 @@ pub fn fetch(
     wanted: &[(String, PartitionId, i64)],
     committed: bool,
 ) {
+    let (request, wanted) = full_request(version, wait_ms, bytes_max, wanted, committed);
+    send(world, (connection, version), request, wanted, None);
+}
+
+/// A Fetch request, and its partitions in their order.
+fn full_request(
+    version: i16,
+    wait_ms: i32,
+    bytes_max: i32,
+    wanted: &[(String, PartitionId, i64)],
+    committed: bool,
+) -> (FetchRequest, Vec<(PartitionId, i64)>) {
     let topics = by_topic(wanted);
     let flat = topics.iter().flat_map(|(_, partitions)| partitions.clone()).collect();
     let topics = topics.into_iter().map(|(name, partitions)| {
@@ -183,8 +205,19 @@ pub fn fetch(
         .with_max_bytes(4 << 20)
         .with_session_epoch(-1)
         .with_topics(topics.collect());
-    let wait = wait_ms as u64 * MS;
-    let what = What::Fetch { wanted: flat, wait, committed };
+    (request, flat)
+}
+
+fn send(
+    world: &mut World,
+    (connection, version): (u64, i16),
+    mut request: FetchRequest,
+    wanted: Vec<(PartitionId, i64)>,
+    session: Option<&FetchSession>,
+) {
+    let session = session.map(|session| session.shorten(connection, &mut request));
+    let (wait, committed) = (request.max_wait_ms as u64 * MS, request.isolation_level != 0);
+    let what = What::Fetch { wanted, wait, committed, session };
     world.ask(connection, (1, version), what, Some(wait), &request);
 }
 

@@ -5,6 +5,7 @@ pub mod access_requests;
 pub mod admin;
 pub mod auditor;
 pub mod consumer;
+pub mod fetch_session;
 pub mod group_requests;
 pub mod keyed;
 pub mod member;
