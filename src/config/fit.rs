@@ -227,6 +227,7 @@ mod tests {
         assert!(small.settling.compaction_keys < larger.settling.compaction_keys);
         assert_eq!(small.memory.consumer_groups, 50 << 20);
         assert_eq!(small.memory.fetch_session_partitions, 32_768);
+        assert!(small.memory.uncommitted <= small.memory.peer_queue);
         let (large, usual) = (fitted(8192).0, config("", None, None));
         assert_eq!(large.memory, MemorySizes { uncommitted: 2 << 30, ..usual.memory });
         assert_eq!(large.journal_cache_bytes, usual.journal_cache_bytes);
