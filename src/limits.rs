@@ -112,18 +112,27 @@ pub const SEGMENTS_AHEAD: u64 = 2;
 /// How many bytes the journals of a node keep together before their records are settled.
 pub const JOURNAL_BYTES_DEFAULT: u64 = 1 << 30;
 
-/// The memory in which the records of a journal are sorted, once for each thread that settles.
+/// The memory in which the records of a journal are sorted. A job that gathers the blocks of a
+/// kept segment takes a quarter of it.
 pub const SETTLE_BYTES_MAX: usize = SEGMENT_BYTES_DEFAULT as usize;
 
-/// How many threads of a node settle while several journals are far behind.
-pub const SETTLE_THREADS_MAX: usize = 8;
-
-/// Producers are slowed while a journal has more than this many times its size.
+/// Producers are slowed while a journal that must be copied has over this many times its size.
 pub const JOURNAL_TIMES_MAX: u64 = 16;
 
 /// The size of a block in a dense file, unless a single batch is larger. It is what clients fetch
 /// of a partition by default.
 pub const DENSE_BLOCK_BYTES: usize = 1 << 20;
+
+/// Files whose blocks are smaller than this on average are rewritten, since each costs a read.
+pub const SMALL_BLOCK_BYTES: u64 = DENSE_BLOCK_BYTES as u64 / 4;
+
+/// Runs below this size are copied out of a kept segment. A read takes whole pages, so they would
+/// cost over one and a half times their bytes.
+pub const SMALL_RUN_BYTES: usize = 8 << 10;
+
+/// How many small blocks of kept segments a shard lists in memory. Beyond that, they are copied
+/// even if producers notice.
+pub const KEPT_SMALL_BLOCKS_MAX: u64 = 1 << 20;
 
 /// How many dense files are merged into one.
 pub const DENSE_MERGE_FILES: usize = 8;
@@ -482,7 +491,7 @@ pub struct MemorySizes {
     pub peer_queue: usize,
     pub consumer_groups: usize,
     pub staged_offsets: usize,
-    // For each thread that settles.
+    // For the thread that settles.
     pub settle: usize,
     /// In huge pages, disk buffers are faster, but can take twice their size.
     pub has_huge_pages: bool,

@@ -20,6 +20,8 @@ mod damage;
 mod fetch_sessions;
 #[path = "cluster/full_disks.rs"]
 mod full_disks;
+#[path = "cluster/kept.rs"]
+mod kept;
 #[path = "cluster/last_node.rs"]
 mod last_node;
 #[path = "cluster/leadership.rs"]

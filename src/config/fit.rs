@@ -43,8 +43,7 @@ impl ContainerLimits {
     /// The smallest memory limit into which a node with one shard fits.
     pub fn least_memory() -> u64 {
         let (journal_cache, compaction) = (None, None);
-        let one =
-            Demand { shards: 1, groups: 1, is_alone: true, cpus: 1, journal_cache, compaction };
+        let one = Demand { shards: 1, groups: 1, is_alone: true, journal_cache, compaction };
         one.least_limit() as u64
     }
 
@@ -99,16 +98,9 @@ impl Config {
             let line = quota.map(|quota| format!("limited to {quota}: {shards}"));
             return Ok(line.or_else(|| is_stored.then(stored)));
         };
-        let Given { journal_cache, compaction, cpus, .. } = self.given;
-        let cpus = cpus.min(self.limits.whole_cpus());
-        let demand = Demand {
-            shards: self.shards.into(),
-            groups,
-            is_alone,
-            cpus,
-            journal_cache,
-            compaction,
-        };
+        let Given { journal_cache, compaction, .. } = self.given;
+        let demand =
+            Demand { shards: self.shards.into(), groups, is_alone, journal_cache, compaction };
         let shares = demand.within(limit as usize);
         self.journal_cache_bytes = shares.journal_cache;
         self.settling.compaction_keys = shares.compaction / COMPACTION_KEY_BYTES;

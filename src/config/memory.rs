@@ -9,7 +9,7 @@ use super::JOURNAL_CACHE_BYTES_MIN;
 use crate::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES,
     JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PARTITIONS_FRAME_BYTES_MAX, READ_CHUNK_BYTES,
-    READ_CHUNKS_KEPT, SETTLE_THREADS_MAX,
+    READ_CHUNKS_KEPT,
 };
 
 pub(super) const MIB: usize = 1 << 20;
@@ -29,8 +29,6 @@ pub(super) struct Demand {
     pub shards: usize,
     pub groups: usize,
     pub is_alone: bool,
-    /// The number of CPUs that its threads may use.
-    pub cpus: usize,
     /// The sizes that options have set.
     pub journal_cache: Option<usize>,
     pub compaction: Option<usize>,
@@ -112,14 +110,15 @@ impl Demand {
         let chunks = shares.journal_cache.min(READ_CHUNKS_KEPT * READ_CHUNK_BYTES);
         let for_consumers = shares.journal_cache + chunks + 2 * sizes.dense_cache + sizes.unsent;
         let frames = sizes.small_frames + sizes.large_frames + sizes.spare_buffers;
-        let mut of_shard = SHARD_BYTES + for_consumers + frames + sizes.request_queue;
+        let outlines = shares.journal_cache / 2;
+        let mut of_shard = SHARD_BYTES + outlines + for_consumers + frames + sizes.request_queue;
         let mut of_group = sizes.unwritten;
         if !self.is_alone {
             of_shard += sizes.peer_unsent + sizes.settled_gather;
             of_group += sizes.peer_queue;
         }
-        let threads = (1 + self.cpus / 2).min(SETTLE_THREADS_MAX).min(self.groups);
-        let jobs = threads * (JOB_BYTES + sizes.settle) + shares.compaction;
+        // Beside a copy, two other lanes each gather blocks in a quarter of its memory.
+        let jobs = JOB_BYTES + sizes.settle / 2 * 3 + shares.compaction;
         (NODE_BYTES + jobs + self.shards * of_shard + self.groups * of_group).div_ceil(3) * 4
     }
 }

@@ -24,11 +24,25 @@ pub enum Class {
     Passing = 1,
     Lasting = 2,
     Compacted = 3,
+    /// A kept segment, which has records of any class.
+    Segment = 4,
+    /// A kept segment with values that compaction removes, so it is rewritten in spare time.
+    SegmentWithCompacted = 5,
 }
 
 impl Class {
-    /// All classes, in order.
-    pub const ALL: [Class; 3] = [Class::Passing, Class::Lasting, Class::Compacted];
+    const ALL: [Class; 5] = [
+        Class::Passing,
+        Class::Lasting,
+        Class::Compacted,
+        Class::Segment,
+        Class::SegmentWithCompacted,
+    ];
+
+    /// Whether the file is a kept segment, whose blocks are scattered.
+    pub fn is_kept(self) -> bool {
+        self >= Class::Segment
+    }
 }
 
 /// What a dense file holds.
@@ -58,7 +72,10 @@ struct Footer {
 impl Directory {
     /// The bytes that follow the blocks, from an aligned place on.
     pub fn encode(&self, group: GroupId) -> Vec<u8> {
-        let mut lines = Vec::new();
+        let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());
+        if is_kept {
+            lines.extend(self.blocks.first().map_or(0, |it| it.1.first_byte()).to_le_bytes());
+        }
         lines.extend((self.blocks.len() as u32).to_le_bytes());
         for (key, block) in &self.blocks {
             lines.extend(key.0.to_le_bytes());
@@ -66,6 +83,9 @@ impl Directory {
             lines.extend(block.first.0.to_le_bytes());
             lines.extend(block.next.0.to_le_bytes());
             lines.extend(block.max_timestamp.to_le_bytes());
+            if is_kept {
+                lines.extend(block.runs().to_le_bytes());
+            }
         }
         lines.extend((self.cleaned.len() as u32).to_le_bytes());
         for (key, cleaned) in &self.cleaned {
@@ -113,14 +133,18 @@ impl Directory {
     }
 
     fn decode(&mut self, reader: &mut Reader<'_>, blocks_end: u64) -> Result<(), DecodeError> {
-        let (file, mut at) = (self.file, 0);
+        let (file, is_kept) = (self.file, self.class.is_kept());
+        let mut end = if is_kept { reader.u64()?.min(blocks_end) } else { 0 };
         for _ in 0..reader.u32()? {
             let (key, bytes) = (PartitionKey(reader.u32()?), reader.u32()?);
             let (first, next) = (Offset(reader.i64()?), Offset(reader.i64()?));
             let max_timestamp = reader.i64()?;
-            self.blocks.push((key, Block { first, next, max_timestamp, at, bytes, file }));
-            at += u64::from(bytes) + SEAL_BYTES as u64;
-            if first >= next || at > blocks_end || bytes as usize > ENTRY_BYTES_MAX {
+            let at = Block::list_at(end, if is_kept { reader.u32()? } else { 0 });
+            let block = Block { first, next, max_timestamp, at, bytes, file };
+            self.blocks.push((key, block));
+            end += (block.stored().len() + SEAL_BYTES) as u64;
+            let is_sound = first < next && block.is_scattered() == is_kept;
+            if !is_sound || end > blocks_end || bytes as usize > ENTRY_BYTES_MAX {
                 return Err(DecodeError::Inconsistent("it names a block that can't be".into()));
             }
         }

@@ -1,5 +1,8 @@
 //! Reads blocks for a job, and checks them.
 
+use std::collections::BTreeMap;
+
+use crate::dense::gather::Gather;
 use crate::dense::jobs::Stop;
 use crate::dense::{Block, Storage};
 use crate::limits::DENSE_MERGE_FILES;
@@ -9,24 +12,98 @@ use crate::model::ids::{DenseId, GroupId, PartitionKey};
 /// blocks that follow, too.
 const WINDOW_BYTES: usize = 128 << 10;
 
-/// Keeps the last read of a few files.
+/// Keeps the last read of a few files, and the scattered blocks that were gathered last.
 #[derive(Debug, Default)]
 pub struct BlockReader {
     /// The file, the first byte and the bytes of each read. The newest is the last.
     windows: Vec<(DenseId, u64, Vec<u8>)>,
+    /// The most that one sweep gathers, unless a single block is larger.
+    memory_bytes: usize,
+    sweep: Option<Gather>,
+    buffer: Vec<u8>,
+    /// The blocks of the last sweep. Those without batches are damaged.
+    gathered: BTreeMap<(DenseId, u64), Option<Vec<u8>>>,
 }
 
 impl BlockReader {
-    /// The batches of a block that count.
+    /// A reader that gathers this many bytes at a time.
+    pub fn new(memory_bytes: usize) -> BlockReader {
+        BlockReader { memory_bytes, ..BlockReader::default() }
+    }
+
+    /// Does one read for the blocks that come `next`, and returns its size. Returns `None` once the
+    /// first of them can be [read](BlockReader::read).
+    pub fn prepare(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        next: impl Iterator<Item = (PartitionKey, Block)>,
+    ) -> Option<usize> {
+        let mut next = next.peekable();
+        let (_, first) = *next.peek().filter(|(_, block)| block.is_scattered())?;
+        let mut sweep = match self.sweep.take() {
+            Some(sweep) => sweep,
+            None if self.gathered.contains_key(&first.place()) => return None,
+            None => self.begin(storage, group, next.take_while(|(_, it)| it.file == first.file)),
+        };
+        let Some(read) = sweep.next_read() else {
+            self.gathered
+                .extend(sweep.finish().map(|(_, block, batches)| (block.place(), batches)));
+            return Some(0);
+        };
+        self.buffer.resize(read.bytes, 0);
+        if storage.read(group, first.file, read.at, &mut self.buffer).is_ok() {
+            sweep.fill(&read, &self.buffer);
+        }
+        self.sweep = Some(sweep);
+        Some(read.bytes)
+    }
+
+    /// Reads the lists of as many blocks as fit into the memory.
+    fn begin(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        blocks: impl Iterator<Item = (PartitionKey, Block)>,
+    ) -> Gather {
+        self.gathered.clear();
+        let (mut sweep, mut bytes) = (Gather::default(), 0);
+        for (key, block) in blocks {
+            bytes += block.bytes as usize;
+            if bytes > self.memory_bytes && !self.gathered.is_empty() {
+                break;
+            }
+            if self.gathered.insert(block.place(), None).is_none()
+                && let Some(extent) = self.extent(storage, group, (key, block))
+            {
+                sweep.add(key, block, extent);
+            }
+        }
+        sweep
+    }
+
+    /// The batches of a block that count. A scattered one must be prepared.
     pub fn read(
         &mut self,
         storage: &mut dyn Storage,
         group: GroupId,
         (key, block): (PartitionKey, Block),
     ) -> Result<&[u8], Stop> {
-        if block.bytes == 0 {
-            return Ok(&[]);
-        }
+        let bytes = match block.bytes {
+            0 => return Ok(&[]),
+            _ if block.is_scattered() => self.gathered[&block.place()].as_deref(),
+            _ => self.extent(storage, group, (key, block)),
+        };
+        bytes.map(|bytes| &bytes[block.batches(bytes)]).ok_or(Stop::Rotten(key, block))
+    }
+
+    /// The extent of a block, if it can be read and is intact.
+    fn extent(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        (key, block): (PartitionKey, Block),
+    ) -> Option<&[u8]> {
         let (at, bytes) = block.extent();
         let known = self.windows.iter().position(|(file, ..)| *file == block.file);
         let reused = known.or((self.windows.len() >= DENSE_MERGE_FILES).then_some(0));
@@ -38,15 +115,11 @@ impl BlockReader {
             if storage.read(group, block.file, at, &mut window).is_err() {
                 // The bad sector may lie behind this block.
                 window.truncate(bytes);
-                let read = storage.read(group, block.file, at, &mut window);
-                read.map_err(|_| Stop::Rotten(key, block))?;
+                storage.read(group, block.file, at, &mut window).ok()?;
             }
         }
         self.windows.push((block.file, start, window));
         let extent = &self.windows[self.windows.len() - 1].2[(at - start) as usize..];
-        match block.is_intact(key, extent) {
-            true => Ok(&extent[block.batches(extent)]),
-            false => Err(Stop::Rotten(key, block)),
-        }
+        block.is_intact(key, extent).then_some(extent)
     }
 }

@@ -40,9 +40,11 @@ pub struct File {
     pub batch_bytes: u64,
     pub live_bytes: u64,
     pub live_blocks: u64,
+    /// The part of `live_bytes` that is scattered in small runs.
+    pub small_run_bytes: u64,
     /// Whether its directory or footer is damaged, so that it should be written anew.
     pub is_frail: bool,
-    /// The blocks that another node must replace, by their first byte.
+    /// The blocks that another node must replace, by their `at`.
     pub flaws: BTreeMap<u64, Flaw>,
     /// How far its own blocks of each partition are compacted.
     compacted: BTreeMap<PartitionKey, Offset>,
@@ -92,16 +94,25 @@ impl Shelf {
     pub fn add(&mut self, directory: Directory) {
         let Directory { file, class, file_bytes: bytes, blocks, cleaned, is_frail } = directory;
         let batch_bytes = bytes_of(blocks.iter().map(|(_, block)| block));
-        let (live_bytes, live_blocks, flaws) = (0, 0, BTreeMap::new());
-        let compacted = cleaned.iter().map(|(key, it)| (*key, it.reached())).collect();
-        self.files.insert(
-            file,
-            File { class, bytes, batch_bytes, live_bytes, live_blocks, is_frail, flaws, compacted },
-        );
+        let empty = File {
+            class,
+            bytes,
+            batch_bytes,
+            live_bytes: 0,
+            live_blocks: 0,
+            small_run_bytes: 0,
+            is_frail,
+            flaws: BTreeMap::new(),
+            compacted: cleaned.iter().map(|(key, it)| (*key, it.reached())).collect(),
+        };
+        self.files.insert(file, empty);
         let mut doubted: BTreeSet<PartitionKey> = cleaned.iter().map(|(key, _)| *key).collect();
         for stretch in blocks.chunk_by(|a, b| a.0 == b.0 && a.1.next == b.1.first) {
             let (key, Block { first, .. }) = stretch[0];
             let next = stretch[stretch.len() - 1].1.next;
+            if self.files[&file].compacted.contains_key(&key) {
+                self.note_compacted(key, first..next);
+            }
             for free in self.uncovered(key, first..next, |block| block.file > file) {
                 let parts = stretch.iter().map(|(_, block)| block.within(free.clone()));
                 self.rows.entry(key).or_default().replace(free.clone(), parts, &mut self.files);
@@ -113,6 +124,15 @@ impl Shelf {
             self.rows.entry(key).or_default().cleaned = Some(cleaned);
         }
         doubted.into_iter().for_each(|key| self.correct_cleaned(key));
+    }
+
+    /// A topic may have become a compacted one after its segments were kept.
+    fn note_compacted(&mut self, key: PartitionKey, offsets: Range<Offset>) {
+        let near = self.blocks_from(key, offsets.start).iter();
+        let kept = near.take_while(|it| it.first < offsets.end).filter(|it| it.is_scattered());
+        for id in kept.map(|block| block.file).collect::<Vec<_>>() {
+            self.files.entry(id).and_modify(|file| file.class = Class::SegmentWithCompacted);
+        }
     }
 
     /// A state knows nothing of blocks that another job has written meanwhile, or that a lost file
@@ -267,6 +287,7 @@ impl Row {
             let file = files.get_mut(&block.file).expect("a file stays while it has blocks");
             file.live_blocks += 1;
             file.live_bytes += u64::from(block.bytes);
+            file.small_run_bytes += if block.has_small_runs() { block.bytes.into() } else { 0 };
             self.bytes += u64::from(block.bytes);
         }
         // A vector that doubles would waste up to half of the memory for settled records.
@@ -280,6 +301,7 @@ impl Row {
             let file = files.get_mut(&block.file).expect("a file stays while it has blocks");
             file.live_blocks -= 1;
             file.live_bytes -= u64::from(block.bytes);
+            file.small_run_bytes -= if block.has_small_runs() { block.bytes.into() } else { 0 };
             self.bytes -= u64::from(block.bytes);
             if file.flaws.contains_key(&block.at)
                 && self.blocks.iter().all(|it| it.place() != block.place())

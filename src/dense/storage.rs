@@ -43,6 +43,16 @@ pub trait Storage {
     /// Puts the file on disk under its name. After a crash it exists wholly or not at all.
     fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure>;
 
+    /// Makes a dense file of a segment, by writing `end` behind it and giving it a second name.
+    /// After a crash the file exists wholly or not at all. The segment is never used again.
+    fn keep(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        file: DenseId,
+        end: &[u8],
+    ) -> Result<(), IoFailure>;
+
     /// Removes what there is of a file whose job has failed.
     fn discard(&mut self, group: GroupId, file: DenseId);
 

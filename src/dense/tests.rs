@@ -62,6 +62,10 @@ impl Storage for Node {
         Ok(())
     }
 
+    fn keep(&mut self, _: GroupId, _: SegmentId, _: DenseId, _: &[u8]) -> Io {
+        Err(IoFailure::Failed("there is no journal".into()))
+    }
+
     fn discard(&mut self, _: GroupId, file: DenseId) {
         self.files.remove(&file);
     }
@@ -69,7 +73,7 @@ impl Storage for Node {
 
 impl Node {
     fn run(&mut self, task: Task) {
-        let mut job = Job::new(GROUP, task, false);
+        let mut job = Job::new(GROUP, task, false, 0);
         let report = std::iter::repeat_with(|| job.step(self, Wallclock(9))).flatten().next();
         for file in report.unwrap().files {
             assert_eq!(self.directory(file.file).as_ref(), Ok(&file));

@@ -442,6 +442,11 @@ impl<P: Page> Journal<P> {
         self.cache.get(position)
     }
 
+    /// The first cached entry from this position on.
+    pub fn cached_from(&self, position: Position) -> Option<&CachedEntry<P>> {
+        self.cache.from(position).next()
+    }
+
     /// The oldest entry in the cache.
     pub fn first_cached(&self) -> Option<&CachedEntry<P>> {
         self.cache.first()

@@ -170,6 +170,7 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
             io.helper.dense.remove(group, file);
         }
         Output::RunJob(job) => io.helper.dense.run(job, io.mailbox()),
+        Output::HurryJob { group, lane } => io.helper.dense.hurry(group, lane),
         Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
         Output::CreateSegment { group, segment, header } => {
             // After a truncation, an older file with this name may still be open.

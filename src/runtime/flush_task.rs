@@ -155,7 +155,9 @@ fn report(
     began: Time,
     result: Result<(), IoFailure>,
 ) {
-    io.counters.journal_write.record(io.clock.time().since(began), 1);
+    let took = io.clock.time().since(began);
+    io.counters.journal_write.record(took, 1);
+    io.helper.note_written(took);
     if let Err(failure) = &result {
         let number = write.number;
         tracing::error!(shard = io.shard.0, "journal write {number} of group {group}: {failure:?}");

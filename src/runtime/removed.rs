@@ -2,8 +2,10 @@
 //!
 //! A file system that discards freed blocks keeps the disk busy for as long as a file is large, and
 //! journal writes wait meanwhile (`kernel-notes/011-*`). So a removed file only gets another name
-//! at first. Any number of them can wait like that, also through a restart.
+//! at first. Any number of them can wait like that, also through a restart. A kept segment
+//! becomes a spare if its journal has use for one.
 
+use std::cmp::Reverse;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -15,6 +17,7 @@ use nix::libc;
 use crate::runtime::aligned::sync_dir;
 use crate::runtime::data_dir::{group_dir, is_removed, remove_if_there, removed_path};
 use crate::runtime::disk_room;
+use crate::runtime::spares::{SPARES_MIN, revive};
 
 /// Chooses the signal that breaks a lease. The crate `libc` lacks it.
 const F_SETSIG: libc::c_int = 10;
@@ -28,6 +31,7 @@ pub fn remove_later(path: &Path) -> io::Result<()> {
 /// The removed files of a data directory.
 pub struct Removed {
     data_dir: PathBuf,
+    segment_bytes: u64,
     /// The last one is being freed.
     listed: Vec<PathBuf>,
     /// Whether the directory may have files that aren't listed.
@@ -36,8 +40,13 @@ pub struct Removed {
 
 impl Removed {
     /// Begins with the files that an earlier process has left.
-    pub fn new(data_dir: &Path) -> Removed {
-        Removed { data_dir: data_dir.to_path_buf(), listed: Vec::new(), has_more: true }
+    pub fn new(data_dir: &Path, segment_bytes: u64) -> Removed {
+        Removed {
+            data_dir: data_dir.to_path_buf(),
+            segment_bytes,
+            listed: Vec::new(),
+            has_more: true,
+        }
     }
 
     /// Notes that a file may have been removed.
@@ -52,7 +61,7 @@ impl Removed {
 
     /// Frees this much of one file.
     pub fn free(&mut self, bytes: u64) {
-        if self.listed.is_empty() && std::mem::take(&mut self.has_more) {
+        if std::mem::take(&mut self.has_more) {
             self.list();
         }
         if let Some(path) = self.listed.pop_if(|path| !shrink(path, bytes))
@@ -70,26 +79,42 @@ impl Removed {
     }
 
     fn list(&mut self) {
+        self.listed.clear();
         for (group, mut names) in disk_room::groups(&self.data_dir) {
             let dir = group_dir(&self.data_dir, group);
+            let mut spares = disk_room::count(&names, "spare-");
             names.retain(|name| is_removed(name));
             let paths = names.iter().map(|name| dir.join(name));
             // After a loss of power, a file that was cut must not come back under its old name.
-            if names.is_empty() || sync_dir(&dir).is_ok() {
-                self.listed.extend(paths);
-            } else {
+            if !names.is_empty() && sync_dir(&dir).is_err() {
                 paths.for_each(|path| drop(fs::remove_file(path)));
+                continue;
+            }
+            for path in paths {
+                let file = (spares < SPARES_MIN).then(|| open_alone(&path)).flatten();
+                match file.is_some_and(|file| revive(&path, &file, self.segment_bytes)) {
+                    true => spares += 1,
+                    false => self.listed.push(path),
+                }
             }
         }
+        // A file that was cut goes first, since a whole one may still become a spare.
+        self.listed.sort_by_cached_key(|path| Reverse(fs::metadata(path).map_or(0, |it| it.len())));
     }
 }
 
 /// Cuts this much off a file, unless it is shorter. A file that others can read is left whole.
 fn shrink(path: &Path, bytes: u64) -> bool {
-    let Ok(file) = File::options().write(true).open(path) else { return false };
-    let only_name = file.metadata().ok().filter(|it| it.nlink() == 1 && !path.is_symlink());
-    let left = only_name.and_then(|it| it.len().checked_sub(bytes));
-    left.is_some_and(|left| is_open_only_here(&file) && file.set_len(left).is_ok())
+    let Some(file) = open_alone(path) else { return false };
+    let left = file.metadata().ok().and_then(|it| it.len().checked_sub(bytes));
+    left.is_some_and(|left| file.set_len(left).is_ok())
+}
+
+/// Opens a file that has no other name and no other reader.
+fn open_alone(path: &Path) -> Option<File> {
+    let file = File::options().read(true).write(true).open(path).ok()?;
+    let has_one_name = file.metadata().is_ok_and(|it| it.nlink() == 1) && !path.is_symlink();
+    (has_one_name && is_open_only_here(&file)).then_some(file)
 }
 
 /// A backup may have the file open. The kernel only grants a lease for writing if nobody else has.
@@ -134,7 +159,7 @@ mod tests {
                 std::os::unix::fs::symlink(&link, path).unwrap();
             }
             remove_later(path).unwrap();
-            Removed::new(&dir).free(4096);
+            Removed::new(&dir, 1 << 20).free(4096);
             let bytes = |path| fs::metadata(path).map(|it| it.len()).ok();
             assert_eq!(bytes(removed_path(path)), (other == "nobody").then_some(8192), "{other}");
             assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == 12288));
@@ -150,7 +175,7 @@ mod tests {
         paths[..60].iter().for_each(|path| remove_later(path).unwrap());
         prepare_group(&dir, GROUP).unwrap();
         assert_eq!((group_files(&dir, GROUP).unwrap().dense.len(), left()), (40, 100));
-        let mut removed = Removed::new(&dir);
+        let mut removed = Removed::new(&dir, 1 << 20);
         let steps = std::iter::from_fn(|| (!removed.is_empty()).then(|| removed.free(8192)));
         assert_eq!((steps.count(), left()), (120, 40));
         paths[50..90].iter().for_each(|path| remove_later(path).unwrap());

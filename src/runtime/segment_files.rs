@@ -1,11 +1,7 @@
 //! Makes, recycles and replaces files in ordinary threads, so that shards don't have to wait.
 //!
-//! A segment normally gets its name after all of it was written once and synced. Writes over
-//! existing blocks are faster than writes that must allocate them (`kernel-notes/001-*`). They are
-//! also durable without a change of the file's metadata. If the journal needs the segment earlier,
-//! it gets it unfinished. All its space is allocated, but the unwritten part is slower to write.
-//!
-//! A young journal gets its segment 0 in parts, each of which is filled with zeros at once.
+//! A segment gets its name once all its space is allocated and synced. `zeros` decides how much of
+//! it is written before. A young journal gets its segment 0 in parts.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -13,8 +9,8 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use nix::errno::Errno;
@@ -31,19 +27,12 @@ use crate::runtime::dense_files::DenseFiles;
 use crate::runtime::dense_worker::DenseWorker;
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::process::disk;
+use crate::runtime::spare_time::SpareTime;
 use crate::runtime::spares::{Ring, remove_segment, take_spare};
-use crate::runtime::zero_pace::{Progress, ZERO_BLOCK_BYTES, ZeroPace};
+use crate::runtime::zeros::{Filling, Zeros, passes_mark};
 use crate::runtime::{data_dir, disk_room, group_dirs, known_nodes};
 use crate::shard::NodeAddress;
 use crate::shard::input::{DiskSpace, IoFailure};
-
-/// One block of zeros for all threads.
-static ZEROS: LazyLock<AlignedMemory> = LazyLock::new(|| {
-    let mut zeros = AlignedMemory::huge(ZERO_BLOCK_BYTES);
-    // Memory gets its huge page when it is first written.
-    zeros.bytes_mut().fill(0);
-    zeros
-});
 
 /// A job for a helper thread. The answer goes to the mailbox that was sent with it.
 #[derive(Debug)]
@@ -80,7 +69,9 @@ pub struct FileHelper {
     checkpoints: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
     // So has the growth of young journals, which have little space ahead.
     parts: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
-    progress: flume::Sender<Progress>,
+    filling: flume::Sender<Filling>,
+    segment_bytes: u64,
+    spare: Arc<SpareTime>,
     pub dense: DenseWorker,
 }
 
@@ -95,18 +86,20 @@ impl FileHelper {
         segment_bytes: u64,
         journal_bytes: u64,
     ) -> io::Result<FileHelper> {
-        let (progress, heard) = flume::unbounded();
+        let ((filling, heard), spare) = (flume::unbounded(), SpareTime::new());
         let ring = Ring { segment_bytes, journal_bytes };
-        let dense = DenseWorker::start(DenseFiles::new(data_dir, ring))?;
+        let dense = DenseWorker::start(DenseFiles::new(data_dir, ring), spare.clone())?;
         let start = |name, heard| {
-            let pace = ZeroPace::new(data_dir, segment_bytes, heard);
-            start_thread(name, data_dir, ring, pace, dense.clone())
+            let zeros = Zeros::new(data_dir, spare.clone(), heard);
+            start_thread(name, data_dir, ring, zeros, dense.clone())
         };
         Ok(FileHelper {
             segments: start("segment-files", heard)?,
             checkpoints: start("checkpoints", flume::unbounded().1)?,
             parts: start("segment-parts", flume::unbounded().1)?,
-            progress,
+            filling,
+            segment_bytes,
+            spare,
             dense,
         })
     }
@@ -114,18 +107,20 @@ impl FileHelper {
     /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
     /// pace of the helpers.
     pub fn note_write(&self, group: GroupId, segment: SegmentId, at: u64, bytes: usize) {
-        self.dense.note_write(bytes);
-        if let Some(progress) = Progress::of_write(group, segment, at, bytes as u64) {
+        self.spare.note_write(bytes);
+        if passes_mark(segment, self.segment_bytes, at..at + bytes as u64) {
             // This can't fail, since the thread only ends when all senders are gone.
-            let _ = self.progress.send(progress);
+            let _ = self.filling.send((group, segment));
         }
+    }
+
+    /// Notes that a journal write has taken this long.
+    pub fn note_written(&self, took: Duration) {
+        self.spare.note_written(took);
     }
 
     /// Sends a job to its thread.
     pub fn send(&self, job: FileJob, answer_to: flume::Sender<ShardMail>) {
-        if let FileJob::Create { group, segment, .. } = job {
-            self.dense.note_segment(group, segment);
-        }
         let thread = match &job {
             FileJob::Checkpoint { .. }
             | FileJob::CopyVote { .. }
@@ -150,7 +145,7 @@ fn start_thread(
     name: &str,
     data_dir: &Path,
     ring: Ring,
-    mut pace: ZeroPace,
+    mut zeros: Zeros,
     dense: DenseWorker,
 ) -> io::Result<flume::Sender<(FileJob, flume::Sender<ShardMail>)>> {
     let (sender, jobs) = flume::unbounded::<(FileJob, flume::Sender<ShardMail>)>();
@@ -158,7 +153,7 @@ fn start_thread(
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
         while let Ok((job, answer_to)) = jobs.recv() {
             let may_remove_spare = matches!(job, FileJob::Remove { .. });
-            if let Some(answer) = run(&data_dir, ring, &mut pace, job) {
+            if let Some(answer) = run(&data_dir, ring, &mut zeros, job) {
                 // A shard that has stopped needs no answers.
                 let _ = answer_to.send(answer);
             }
@@ -170,14 +165,14 @@ fn start_thread(
     Ok(sender)
 }
 
-fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option<ShardMail> {
+fn run(data_dir: &Path, ring: Ring, zeros: &mut Zeros, job: FileJob) -> Option<ShardMail> {
     let segment_bytes = ring.segment_bytes;
     match job {
         FileJob::Create { group, segment, header } => {
             let path = segment_path(data_dir, group, segment);
-            pace.begin(group, segment);
+            zeros.listen();
             let made = before_spares(data_dir, || {
-                create_segment(&path, segment_bytes, &header, group, pace)
+                create_segment(&path, segment_bytes, &header, group, zeros)
             });
             let result = made.map_err(|error| failure("make", &path, &error));
             Some(ShardMail::SegmentCreated { group, segment, result })
@@ -187,9 +182,9 @@ fn run(data_dir: &Path, ring: Ring, pace: &mut ZeroPace, job: FileJob) -> Option
             let made = match segment {
                 SegmentId(0) => before_spares(data_dir, || {
                     disk_room::check_part(data_dir, bytes.end - bytes.start)?;
-                    grow_segment(&path, segment_bytes, &bytes, &header, true)
+                    grow_segment(&path, segment_bytes, &bytes, &header, Some(zeros))
                 }),
-                _ => grow_segment(&path, segment_bytes, &bytes, &header, false),
+                _ => grow_segment(&path, segment_bytes, &bytes, &header, None),
             };
             let result = made.map_err(|error| failure("make", &path, &error));
             Some(ShardMail::SegmentCreated { group, segment, result })
@@ -272,7 +267,7 @@ fn create_segment(
     segment_bytes: u64,
     header: &[u8],
     group: GroupId,
-    pace: &mut ZeroPace,
+    zeros: &mut Zeros,
 ) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let half_made = path.with_extension("tmp");
@@ -284,7 +279,7 @@ fn create_segment(
     let made = match spare {
         Some(file) => Ok(file),
         None => disk_room::check(data_dir, group, segment_bytes)
-            .and_then(|()| zeroed_file(&half_made, segment_bytes, pace)),
+            .and_then(|()| zeroed_file(&half_made, segment_bytes, zeros)),
     };
     finish(made, header, &half_made, path)
 }
@@ -307,12 +302,12 @@ fn grow_segment(
     segment_bytes: u64,
     part: &Range<u64>,
     header: &[u8],
-    with_zeros: bool,
+    mut zeros: Option<&mut Zeros>,
 ) -> io::Result<()> {
-    let grow = |path: &Path, file: &File| {
+    let mut grow = |path: &Path, file: &File| {
         disk_room::allocate(path, file, part.end)?;
-        if with_zeros {
-            write_zeros(file, part.clone(), |_| true)?;
+        if let Some(zeros) = &mut zeros {
+            zeros.write(file, part.clone(), true)?;
         }
         file.sync_data()
     };
@@ -329,35 +324,17 @@ fn grow_segment(
 
 /// Makes a file with all its space allocated. As much of it as there is time for is filled with
 /// zeros.
-fn zeroed_file(path: &Path, segment_bytes: u64, pace: &mut ZeroPace) -> io::Result<File> {
+fn zeroed_file(path: &Path, segment_bytes: u64, zeros: &mut Zeros) -> io::Result<File> {
     let file = open_direct(path, true, 0)?;
     // Allocate everything now, so that it has few extents. A full disk is noticed before anything
     // is written.
     fallocate(&file, FallocateFlags::empty(), 0, segment_bytes as i64)?;
-    let written = write_zeros(&file, 0..segment_bytes, |took| pace.next_block(took))?;
+    let written = zeros.write(&file, 0..segment_bytes, false)?;
     if written < segment_bytes {
         tracing::debug!("{} is handed over with {written} bytes written", path.display());
     }
     file.sync_data()?;
     Ok(file)
-}
-
-/// Writes zeros block by block while `goes_on`, which is told how long the last block took. The
-/// unwritten part reads as zeros as well. Returns where it has stopped.
-fn write_zeros(
-    file: &File,
-    bytes: Range<u64>,
-    mut goes_on: impl FnMut(Duration) -> bool,
-) -> io::Result<u64> {
-    let (mut at, mut took) = (bytes.start, Duration::ZERO);
-    while at < bytes.end && goes_on(took) {
-        let block = (bytes.end - at).min(ZERO_BLOCK_BYTES as u64) as usize;
-        let began = Instant::now();
-        file.write_all_at(&ZEROS.bytes()[..block], at)?;
-        at += block as u64;
-        took = began.elapsed();
-    }
-    Ok(at)
 }
 
 fn write_header(file: &File, header: &[u8]) -> io::Result<()> {
@@ -384,9 +361,9 @@ mod tests {
         dir
     }
 
-    fn create(dir: &Path, number: u64, header: &[u8], pace: &mut ZeroPace) {
+    fn create(dir: &Path, number: u64, header: &[u8], zeros: &mut Zeros) {
         let path = segment_path(dir, GROUP, SegmentId(number));
-        create_segment(&path, BYTES, header, GROUP, pace).unwrap();
+        create_segment(&path, BYTES, header, GROUP, zeros).unwrap();
     }
 
     fn remove(dir: &Path, number: u64) {
@@ -394,8 +371,8 @@ mod tests {
         remove_segment(dir, ring, GROUP, SegmentId(number)).unwrap();
     }
 
-    fn calm() -> ZeroPace {
-        ZeroPace::new(Path::new(""), BYTES, flume::unbounded().1)
+    fn calm() -> Zeros {
+        Zeros::new(Path::new(""), SpareTime::new(), flume::unbounded().1)
     }
 
     #[test]
@@ -425,10 +402,10 @@ mod tests {
     fn zeros_go_into_the_new_part_only_and_a_young_segment_becomes_no_spare() {
         let dir = new_dir("parts");
         let (path, third) = (segment_path(&dir, GROUP, SegmentId(0)), BYTES / 3);
-        grow_segment(&path, BYTES, &(0..third), b"header", true).unwrap();
+        grow_segment(&path, BYTES, &(0..third), b"header", Some(&mut calm())).unwrap();
         let file = File::options().write(true).open(&path).unwrap();
         file.write_all_at(b"keptgone", third - 4).unwrap();
-        grow_segment(&path, BYTES, &(third..2 * third), b"header", true).unwrap();
+        grow_segment(&path, BYTES, &(third..2 * third), b"header", Some(&mut calm())).unwrap();
         let content = fs::read(&path).unwrap();
         assert!(content.starts_with(b"header") && content.len() as u64 == BYTES);
         assert!(content[third as usize - 4..].starts_with(b"kept\0\0\0\0"));
@@ -484,19 +461,14 @@ mod tests {
     fn a_segment_that_is_needed_is_handed_over_as_it_is() {
         let dir = new_dir("needed");
         let (writer, heard) = flume::unbounded();
-        let mut pace = ZeroPace::new(&dir, BYTES, heard);
-        create(&dir, 4, b"header", &mut pace);
-        let fill = |n| writer.send(Progress::of_write(GROUP, SegmentId(n), 0, BYTES / 2).unwrap());
-        fill(4).unwrap();
-        create(&dir, 5, b"header", &mut pace);
-        let path = segment_path(&dir, GROUP, SegmentId(5));
-        let content = fs::read(&path).unwrap();
+        let mut zeros = Zeros::new(&dir, SpareTime::new(), heard);
+        create(&dir, 4, b"header", &mut zeros);
+        assert!(passes_mark(SegmentId(4), BYTES, 0..BYTES / 2));
+        writer.send((GROUP, SegmentId(4))).unwrap();
+        create(&dir, 5, b"header", &mut zeros);
+        let content = fs::read(segment_path(&dir, GROUP, SegmentId(5))).unwrap();
         assert_eq!(content.len() as u64, BYTES);
         assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
-        let file = File::options().write(true).open(&path).unwrap();
-        assert_eq!(write_zeros(&file, 0..BYTES, |took| pace.next_block(took)).unwrap(), BYTES);
-        fill(5).unwrap();
-        assert_eq!(write_zeros(&file, 0..BYTES, |took| pace.next_block(took)).unwrap(), 0);
         fs::remove_dir_all(&dir).unwrap();
     }
 

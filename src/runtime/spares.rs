@@ -3,8 +3,10 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use crate::journal::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::limits::SEGMENTS_AHEAD;
 use crate::model::ids::{GroupId, SegmentId};
 use crate::runtime::aligned::{open_direct, sync_dir};
@@ -89,8 +91,12 @@ pub fn remove_segment(
     segment: SegmentId,
 ) -> io::Result<()> {
     let dir = group_dir(data_dir, group);
-    let spare = dir.join(format!("spare-{:020}.journal", segment.0));
-    let path = segment_path(data_dir, group, segment);
+    let (path, spare) = (segment_path(data_dir, group, segment), spare_path(&dir, segment));
+    if let Some(kept) = fs::metadata(&path).ok().filter(|it| it.len() > ring.segment_bytes) {
+        // It is a dense file under another name, or it was one and may still be read.
+        let removed = if kept.nlink() > 1 { fs::remove_file(&path) } else { remove_later(&path) };
+        return removed.and_then(|()| sync_dir(&dir));
+    }
     if segment == SegmentId(0) && disk_room::allocated(&path).is_some() {
         // A spare counts as the room for a whole segment, which a young journal doesn't have.
         return fs::remove_file(&path).and_then(|()| sync_dir(&dir));
@@ -112,6 +118,21 @@ pub fn remove_segment(
         remove_later(&group_dir(data_dir, *group).join(name))?;
     }
     Ok(())
+}
+
+/// Makes a spare of a removed file, if it was a kept segment. Nobody else may have it.
+pub fn revive(path: &Path, file: &File, segment_bytes: u64) -> bool {
+    let (dir, mut block) = (path.parent().unwrap_or(path), [0; SEGMENT_HEADER_BYTES as usize]);
+    let is_whole = file.metadata().is_ok_and(|it| it.len() > segment_bytes)
+        && file.read_exact_at(&mut block, 0).is_ok();
+    SegmentHeader::decode(&block).is_ok_and(|header| {
+        let spare = spare_path(dir, header.segment);
+        is_whole && file.set_len(segment_bytes).and_then(|()| fs::rename(path, spare)).is_ok()
+    })
+}
+
+fn spare_path(dir: &Path, segment: SegmentId) -> PathBuf {
+    dir.join(format!("spare-{:020}.journal", segment.0))
 }
 
 pub fn spares(dir: &Path) -> io::Result<Vec<PathBuf>> {

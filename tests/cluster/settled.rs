@@ -1,9 +1,11 @@
 //! Tests records that have left the journal, and tombstones that all members must have passed.
 
+use hutong::dense::Lane;
 use hutong::kafka::compact;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 use hutong::limits::JOURNAL_TIMES_MAX;
+use hutong::model::release::Level;
 use hutong::shard::output::Output;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
@@ -20,7 +22,12 @@ const COMPACTED: &[(&str, &str)] = &[
 
 /// Nodes with the topic "t". Their journals keep one segment of fifteen small entries.
 fn cluster(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
+    cluster_at(Level::NEWEST, nodes, settings)
+}
+
+fn cluster_at(level: Level, nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
+        (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (64 << 10, 16 << 10);
         config.journal_bytes = 0;
     });
@@ -82,7 +89,7 @@ pub fn offsets(cluster: &mut Cluster) -> Vec<i64> {
 }
 
 /// Starts node 0, and waits until it has its lead back.
-fn bring_back(cluster: &mut Cluster) {
+pub fn bring_back(cluster: &mut Cluster) {
     cluster.restart(0);
     cluster.run_ms(40_000);
     assert_eq!(cluster.leader(), 0, "{:#?}", cluster.log_of(0));
@@ -103,8 +110,8 @@ fn a_journal_stays_short_and_small_files_are_merged() {
 }
 
 #[test]
-fn a_producer_that_is_faster_than_settling_is_slowed_and_loses_nothing() {
-    let mut cluster = cluster(1, &[]);
+fn below_level_3_a_producer_that_is_faster_than_settling_is_slowed_and_loses_nothing() {
+    let mut cluster = cluster_at(Level(2), 1, &[]);
     // A segment is filled in about 6 ms, and settled in 20 ms.
     cluster.slow_reads(0, 20);
     for offset in 0..400 {
@@ -303,20 +310,12 @@ fn young_records_are_not_compacted() {
 }
 
 #[test]
-fn a_pass_has_more_haste_the_further_its_journal_is_behind() {
-    let passes = [40, 70, 100].map(|records| {
-        let mut cluster = cluster(1, &[]);
-        let is_job = |output: &Output<_>| matches!(output, Output::RunJob(_));
-        cluster.hang(0, is_job);
-        fill(&mut cluster, records);
-        // After a start, the first pass is planned anew.
-        cluster.take_hanging(0);
-        cluster.kill(0);
-        bring_back(&mut cluster);
-        cluster.run_ms(11_000);
-        let Some(Output::RunJob(job)) = cluster.take_hanging(0).pop() else { panic!("no pass") };
-        assert_eq!(job.haste.urgent_from.map(|segment| segment.0), Some(7));
-        (job.haste.degree, job.is_urgent)
-    });
-    assert!(matches!(passes, [(0, false), (2..=4, false), (_, true)]), "{passes:?}");
+fn a_copy_is_hurried_once_its_journal_is_far_behind() {
+    let mut cluster = cluster(1, &[]);
+    cluster.hang(0, |output| matches!(output, Output::RunJob(_) | Output::HurryJob { .. }));
+    fill(&mut cluster, 70);
+    assert!(matches!(&cluster.take_hanging(0)[..], [Output::RunJob(job)] if !job.is_urgent));
+    fill(&mut cluster, 60);
+    let hanging = cluster.take_hanging(0);
+    assert!(matches!(hanging[..], [Output::HurryJob { lane: Lane::Settle, .. }]), "{hanging:?}");
 }

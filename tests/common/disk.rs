@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hutong::dense::Storage;
+use hutong::journal::format::SegmentHeader;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
 use hutong::model::ids::{DenseId, GroupId, SegmentId};
@@ -29,6 +30,10 @@ pub struct Disk {
     pub dense: BTreeMap<DenseId, Vec<u8>>,
     /// The time that jobs are told. Without it, the disk has no room for dense files.
     pub job_time: Option<Wallclock>,
+    /// Whether its file system can't give a file a second name.
+    pub lacks_links: bool,
+    /// The bytes that jobs have read, and those that they have copied into new files.
+    pub job_bytes: (u64, u64),
 }
 
 impl SegmentSource for Disk {
@@ -74,6 +79,7 @@ impl Storage for ForJobs<'_> {
         at: u64,
         into: &mut [u8],
     ) -> Result<(), IoFailure> {
+        self.0.job_bytes.0 += into.len() as u64;
         self.0.read(group, segment, at, into).map_err(IoFailure::Failed)
     }
 
@@ -84,6 +90,7 @@ impl Storage for ForJobs<'_> {
         at: u64,
         into: &mut [u8],
     ) -> Result<(), IoFailure> {
+        self.0.job_bytes.0 += into.len() as u64;
         self.0.read_dense(group, file, at, into).map_err(IoFailure::Failed)
     }
 
@@ -94,11 +101,31 @@ impl Storage for ForJobs<'_> {
     }
 
     fn append(&mut self, _: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+        self.0.job_bytes.1 += bytes.len() as u64;
         self.0.dense.get_mut(&file).expect("it was created").extend_from_slice(bytes);
         Ok(())
     }
 
     fn finish(&mut self, _: GroupId, _: DenseId) -> Result<(), IoFailure> {
+        Ok(())
+    }
+
+    fn keep(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        file: DenseId,
+        end: &[u8],
+    ) -> Result<(), IoFailure> {
+        self.0.job_time.ok_or(IoFailure::NoSpace)?;
+        if self.0.lacks_links {
+            return Err(IoFailure::Failed("operation not permitted".into()));
+        }
+        let header = SegmentHeader::decode(&self.0.blocks[&(segment.0, 0)]).expect("it has one");
+        let mut bytes = vec![0; header.segment_bytes as usize];
+        self.0.read(group, segment, 0, &mut bytes).map_err(IoFailure::Failed)?;
+        bytes.extend(end);
+        assert!(self.0.dense.insert(file, bytes).is_none(), "file {file} exists");
         Ok(())
     }
 
@@ -244,7 +271,8 @@ impl Disk {
             Output::ReadDense { group, file, read, at, bytes } => {
                 self.read_bytes += bytes as u64;
                 let mut page = vec![0; bytes];
-                let result = ForJobs(self).read(group, file, at, &mut page).map(|()| page.into());
+                let result = self.read_dense(group, file, at, &mut page).map_err(IoFailure::Failed);
+                let result = result.map(|()| page.into());
                 Some(Input::DenseRead { read, result })
             }
             Output::RemoveDense { file, .. } => {

@@ -7,6 +7,7 @@ use super::inspect::{full_name, topic_partition};
 use super::settled::{Settled, missing_to_text};
 use super::walk::BadPlace;
 use crate::dense::Block;
+use crate::dense::gather::read_blocks;
 use crate::dense::shelf::Flaw;
 use crate::journal::source::SegmentSource;
 use crate::kafka::record_batch;
@@ -58,17 +59,20 @@ impl Blocks {
             all.files += 1;
             all.bytes += bytes;
         }
-        let mut extent = Vec::new();
-        for &(key, block) in settled.written.iter().filter(|(_, block)| is_wanted(block.file)) {
-            let (at, bytes) = block.extent();
-            extent.resize(bytes, 0);
-            let read = source.read_dense(files.group, block.file, at, &mut extent);
-            let checked = read.and_then(|()| check(key, &block, &extent));
-            if checked.is_err() {
-                settled.shelf.set_flaw(key, &block, Flaw::Rotten);
-            }
-            all.add(settled, (key, block), checked.map(|()| &extent[..]));
+        let written = std::mem::take(&mut settled.written);
+        for blocks in written.chunk_by(|a, b| a.1.file == b.1.file) {
+            let file = blocks[0].1.file;
+            let blocks = if is_wanted(file) { blocks } else { &[] };
+            let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
+            read_blocks(blocks, &mut read, |key, block, found| {
+                let checked = found.and_then(|extent| check(&block, &extent).map(|()| extent));
+                if checked.is_err() {
+                    settled.shelf.set_flaw(key, &block, Flaw::Rotten);
+                }
+                all.add(settled, (key, block), checked);
+            });
         }
+        settled.written = written;
         all.missing = settled.missing_to_json();
         all.bad = all.bad.or_else(|| settled.problem());
         all
@@ -78,19 +82,19 @@ impl Blocks {
         &mut self,
         settled: &Settled<'_>,
         (key, block): (PartitionKey, Block),
-        extent: Result<&[u8], String>,
+        extent: Result<Vec<u8>, String>,
     ) {
         self.blocks += 1;
         let needed: Vec<&Block> = settled.shelf.parts_of(key, &block).collect();
         let (first, last, mut held) = (block.first.0, block.next.0 - 1, None::<Count>);
         match extent {
             Ok(extent) => {
-                held.get_or_insert_default().add(&extent[block.batches(extent)]);
-                needed.iter().for_each(|part| self.needed.add(&extent[part.batches(extent)]));
+                held.get_or_insert_default().add(&extent[block.batches(&extent)]);
+                needed.iter().for_each(|part| self.needed.add(&extent[part.batches(&extent)]));
             }
             Err(why) => {
                 self.damaged += 1;
-                let (name, at) = (full_name(settled.catalog, key), block.at);
+                let (name, at) = (full_name(settled.catalog, key), block.first_byte());
                 let harm = if needed.is_empty() { "; it is no longer needed" } else { "" };
                 let what = format!(
                     "the block at byte {at}, with offsets {first} to {last} of {name}: {why}{harm}"
@@ -102,7 +106,8 @@ impl Blocks {
         if let Some(shown) = &mut self.shown {
             let (topic, partition) = topic_partition(settled.catalog, key);
             shown.push(json!({
-                "at": block.at, "bytes": block.bytes, "topic": topic, "partition": partition,
+                "at": block.first_byte(), "bytes": block.bytes,
+                "topic": topic, "partition": partition,
                 "key": key.0, "first_offset": first, "last_offset": last,
                 "max_timestamp": (block.bytes > 0).then_some(block.max_timestamp),
                 "batches": held.map(|it| it.batches), "records": held.map(|it| it.records),
@@ -140,11 +145,8 @@ impl Blocks {
     }
 }
 
-/// Checks a block's checksum, and that its batches are whole, in order and within its offsets.
-fn check(key: PartitionKey, block: &Block, extent: &[u8]) -> Result<(), String> {
-    if !block.is_intact(key, extent) {
-        return Err("its checksum is wrong".to_owned());
-    }
+/// Checks that the batches of an intact block are whole, in order and within its offsets.
+fn check(block: &Block, extent: &[u8]) -> Result<(), String> {
     let batches = &extent[block.batches(extent)];
     if batches.len() != block.bytes as usize {
         return Err("its record batches are not those that the directory names".to_owned());
@@ -181,11 +183,10 @@ mod tests {
 
     /// Checks a block for offsets 10 to 19 whose own checksum is right.
     fn checked(batches: &[Vec<u8>]) -> Result<(), String> {
-        let (key, mut extent) = (PartitionKey(3), batches.concat());
+        let extent = batches.concat();
         let (first, next, bytes) = (Offset(10), Offset(20), extent.len() as u32);
         let block = Block { first, next, max_timestamp: 5, at: 0, bytes, file: DenseId(1) };
-        extent.extend(block.seal(key, &extent));
-        check(key, &block, &extent)
+        check(&block, &extent)
     }
 
     #[test]

@@ -91,6 +91,7 @@ impl<'a> Settled<'a> {
                     Class::Passing => "passing",
                     Class::Lasting => "lasting",
                     Class::Compacted => "compacted",
+                    Class::Segment | Class::SegmentWithCompacted => "kept",
                 }),
                 "record_bytes": file.map(|file| file.batch_bytes),
                 "needed_bytes": file.map(|file| file.live_bytes),

@@ -30,6 +30,9 @@ impl Check {
 
     pub(super) fn advance(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Progress {
         let (group, file) = (desk.group, self.file);
+        if let Some(progress) = desk.prepare(storage, self.blocks.as_slice().iter().copied()) {
+            return progress;
+        }
         if let Some(block) = self.blocks.next() {
             if desk.reader.read(storage, group, block).is_err() {
                 self.rotten.push(block);

@@ -42,18 +42,23 @@ impl Give {
     }
 
     pub(super) fn advance(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Progress {
+        let next =
+            self.parcels.as_slice().iter().map_while(|(it, block)| Some((it.key, (*block)?)));
+        if let Some(progress) = desk.prepare(storage, next) {
+            return progress;
+        }
         let Some((mut parcel, block)) = self.parcels.next() else {
             return Progress::Done(Done::Given(std::mem::take(&mut self.given)));
         };
         if let Some(block) = block {
             let Ok(batches) = desk.reader.read(storage, desk.group, (parcel.key, block)) else {
                 self.given.rotten.push((parcel.key, block));
-                return Progress::Bytes(block.extent().1);
+                return Progress::Bytes(block.read_bytes());
             };
             parcel.batches = Bytes::copy_from_slice(batches);
         }
         self.given.parcels.push(parcel);
-        Progress::Bytes(block.map_or(0, |block| block.extent().1))
+        Progress::Bytes(block.map_or(0, |block| block.read_bytes()))
     }
 }
 

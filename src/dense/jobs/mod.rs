@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod copy;
+pub mod keep;
 pub mod key_map;
 pub mod outcomes;
 pub mod rewrite;
@@ -12,7 +13,7 @@ use crate::dense::writer::Writer;
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
 use crate::limits::READ_CHUNK_BYTES;
 use crate::model::failure::IoFailure;
-use crate::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use crate::model::ids::{DenseId, GroupId, PartitionKey};
 use crate::model::time::Wallclock;
 
 /// A step ends once it has gone through this many bytes.
@@ -34,24 +35,15 @@ pub struct Job {
     pub group: GroupId,
     /// Whether it should run at full speed, even if producers notice.
     pub is_urgent: bool,
-    pub haste: Haste,
     pub task: Task,
     desk: Desk,
-}
-
-/// How fast a job goes while it isn't urgent.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Haste {
-    /// How far the work is behind. Each degree makes it up to twice as fast.
-    pub degree: u64,
-    /// The job becomes urgent when its journal asks for this segment.
-    pub urgent_from: Option<SegmentId>,
 }
 
 /// The kinds of jobs.
 #[derive(Debug)]
 pub enum Task {
     Settle(settle::Settle),
+    Keep(keep::Keep),
     Rewrite(rewrite::Rewrite),
     Check(check::Check),
     Give(copy::Give),
@@ -72,6 +64,8 @@ pub struct Report {
 #[derive(Debug)]
 pub enum Done {
     Settled(settle::Pass),
+    /// The segment must be copied. There is a failure if the disk was the reason.
+    Unkept(Option<IoFailure>),
     Merged,
     /// The blocks had this many bytes before.
     Compacted {
@@ -113,16 +107,21 @@ enum Progress {
 }
 
 impl Job {
-    /// A job that hasn't begun.
-    pub fn new(group: GroupId, task: Task, is_urgent: bool) -> Job {
-        let desk = Desk { group, reader: BlockReader::default(), writer: None, files: Vec::new() };
-        Job { group, is_urgent, haste: Haste::default(), task, desk }
+    /// A job that hasn't begun. It gathers scattered blocks in `memory_bytes`.
+    pub fn new(group: GroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
+        let reader = BlockReader::new(memory_bytes);
+        Job {
+            group,
+            is_urgent,
+            task,
+            desk: Desk { group, reader, writer: None, files: Vec::new() },
+        }
     }
 
     /// The lane in which it waits for other jobs.
     pub fn lane(&self) -> Lane {
         match self.task {
-            Task::Settle(_) => Lane::Settle,
+            Task::Settle(_) | Task::Keep(_) => Lane::Settle,
             Task::Rewrite(_) | Task::Check(_) | Task::Store(_) => Lane::Rewrite,
             Task::Give(_) => Lane::Answer,
         }
@@ -135,6 +134,7 @@ impl Job {
             storage.give_way();
             let progress = match &mut self.task {
                 Task::Settle(task) => task.advance(desk, storage),
+                Task::Keep(task) => task.advance(desk, storage),
                 Task::Rewrite(task) => task.advance(desk, storage, now),
                 Task::Check(task) => Ok(task.advance(desk, storage)),
                 Task::Give(task) => Ok(task.advance(desk, storage)),
@@ -158,6 +158,15 @@ impl Job {
 }
 
 impl Desk {
+    /// Moves on with the blocks that come next, if the first of them must be gathered.
+    fn prepare(
+        &mut self,
+        storage: &mut dyn Storage,
+        next: impl Iterator<Item = (PartitionKey, Block)>,
+    ) -> Option<Progress> {
+        self.reader.prepare(storage, self.group, next).map(Progress::Bytes)
+    }
+
     fn create(
         &mut self,
         storage: &mut dyn Storage,

@@ -83,6 +83,9 @@ impl Rewrite {
         storage: &mut dyn Storage,
         now: Wallclock,
     ) -> Result<Progress, Stop> {
+        if let Some(progress) = desk.prepare(storage, self.next_blocks()) {
+            return Ok(progress);
+        }
         let Some(writer) = &mut desk.writer else {
             let bytes = bytes_of(self.sources.iter().flat_map(|source| &source.blocks));
             return desk.create(storage, self.output, bytes, self.frees_space);
@@ -117,7 +120,19 @@ impl Rewrite {
             writer.cut(storage)?;
         }
         writer.add(storage, (source.key, block.first..block.next), batches, block.max_timestamp)?;
-        Ok(Progress::Bytes(block.extent().1))
+        Ok(Progress::Bytes(block.read_bytes()))
+    }
+
+    /// The blocks that are read next, in their order.
+    fn next_blocks(&self) -> impl Iterator<Item = (PartitionKey, Block)> {
+        self.sources[self.source..].iter().enumerate().flat_map(|(nth, source)| {
+            let done = match nth {
+                0 if source.round.is_some() && self.mapped < source.blocks.len() => self.mapped,
+                0 => self.copied,
+                _ => 0,
+            };
+            source.blocks[done..].iter().map(|block| (source.key, *block))
+        })
     }
 
     /// Notes the keys of the next block, as far as it is dirty.
@@ -150,7 +165,7 @@ impl Rewrite {
         if round.until < block.next {
             source.blocks.truncate(self.mapped);
         }
-        Ok(Progress::Bytes(block.extent().1))
+        Ok(Progress::Bytes(block.read_bytes()))
     }
 
     fn finish(

@@ -1,12 +1,13 @@
-//! Settles a stretch of the journal: sorts its runs by partition, and writes a file for each class.
+//! Copies a stretch of the journal: sorts its runs by partition, and writes a file for each class.
 
 use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
 use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
-use crate::journal::format::{Entry, RunKind};
+use crate::journal::format::Entry;
 use crate::journal::reader::Window;
 use crate::journal::source::SegmentSource;
 use crate::limits::READ_CHUNK_BYTES;
@@ -27,6 +28,19 @@ pub struct Settler {
     pub max_timestamp: i64,
     /// Blocks already cover the records before this offset.
     pub copy_from: Offset,
+}
+
+impl Settler {
+    /// Moves past a run at this position. Returns whether the run needs a block.
+    pub(super) fn passes(&mut self, position: Position, run: &Run) -> bool {
+        if position < self.from {
+            return false;
+        }
+        self.next = self.next.max(run.offsets.end);
+        self.bytes_before += u64::from(run.bytes);
+        self.max_timestamp = self.max_timestamp.max(run.timestamp);
+        run.offsets.end > self.copy_from
+    }
 }
 
 /// The part of a journal that is settled.
@@ -155,23 +169,14 @@ impl Settle {
     }
 
     fn gather(&mut self, entry: &Entry<'_>) {
-        for (run, data) in entry.runs().filter(|(run, _)| run.kind == RunKind::Records) {
-            let Some(settler) = self.by_key.get(&run.partition) else { continue };
+        for (run, batches) in Run::all_of(entry, 0) {
+            let Some(settler) = self.by_key.get(&run.key) else { continue };
             let settler = &mut self.settlers[*settler];
-            if entry.header.position < settler.from {
-                continue;
-            }
-            let next = Offset(run.last_offset.0 + 1);
-            let undated = run.max_timestamp < 0;
-            let timestamp = if undated { entry.header.appended_at.0 } else { run.max_timestamp };
-            settler.next = settler.next.max(next);
-            settler.bytes_before += u64::from(run.bytes);
-            settler.max_timestamp = settler.max_timestamp.max(timestamp);
-            if next > settler.copy_from {
+            if settler.passes(entry.header.position, &run) {
                 let start = self.data.len() as u32;
-                self.data.extend_from_slice(entry.data(data));
-                let (offsets, data) = (run.base_offset..next, start..self.data.len() as u32);
-                let Settler { class, key, .. } = *settler;
+                self.data.extend_from_slice(batches);
+                let (class, data) = (settler.class, start..self.data.len() as u32);
+                let Run { key, offsets, timestamp, .. } = run;
                 self.runs.push(Gathered { class, key, offsets, data, timestamp });
             }
         }
@@ -185,7 +190,7 @@ impl Settle {
 }
 
 /// The journal files of a [`Storage`].
-struct Segments<'a>(&'a mut dyn Storage);
+pub(super) struct Segments<'a>(pub &'a mut dyn Storage);
 
 impl SegmentSource for Segments<'_> {
     fn read(

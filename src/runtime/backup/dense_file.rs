@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
+use crate::dense::gather::read_blocks;
 use crate::dense::{Block, Directory};
 use crate::model::ids::{DenseId, GroupId, PartitionKey};
 use crate::runtime::aligned::{AlignedMemory, open_direct};
@@ -45,7 +46,9 @@ pub fn copy_file(
     // Encoded anew, so the copy has two good directories and footers even if the node has one.
     let end = directory.encode(group);
     let blocks_end = bytes - end.len() as u64;
-    let (mut blocks, mut rotten) = (directory.blocks.into_iter().peekable(), Vec::new());
+    let (scattered, blocks): (Vec<_>, Vec<_>) =
+        directory.blocks.into_iter().partition(|(_, block)| block.is_scattered());
+    let (mut blocks, mut rotten) = (blocks.into_iter().peekable(), Vec::new());
     // The bytes from `window_at` on, of which not all blocks are checked yet.
     let (mut window_at, mut window) = (0, Vec::new());
     for at in (0..blocks_end).step_by(PIECE_BYTES) {
@@ -65,6 +68,15 @@ pub fn copy_file(
         window_at = needed;
     }
     write(&copy, blocks_end, &end, &mut piece).and_then(|()| copy.sync_all()).map_err(failed)?;
+    // Scattered blocks are only whole at the file's end. The copy is read, to spare the node.
+    let mut no_progress = |_| ();
+    let mut unpaced = Pace::new(None, &mut no_progress);
+    let mut read = |at, into: &mut [u8]| {
+        read_paced(&copy, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())
+    };
+    read_blocks(&scattered, &mut read, |key, block, found| {
+        rotten.extend(found.is_err().then_some((key, block)));
+    });
     Ok(rotten)
 }
 

@@ -3,13 +3,12 @@
 //! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). No segment stays
 //! open from one job to the next. So a segment that was recycled is never taken for the old one.
 
-mod pace;
 mod read_ahead;
 mod write_behind;
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,13 +24,11 @@ use crate::runtime::disk_room;
 use crate::runtime::removed::{Removed, remove_later};
 use crate::runtime::segment_files::failure;
 use crate::runtime::segment_source::read_all;
+use crate::runtime::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
 use crate::runtime::spares::{Ring, take_surplus};
-pub use pace::Pace;
 use read_ahead::ReadAhead;
 use write_behind::{BEHIND_BYTES, WriteBehind};
 
-/// The most that one call reads or writes.
-const PIECE_BYTES: usize = 1 << 20;
 /// In the time of one write, a disk reads this many times its bytes, and frees that many.
 const READ_TIMES: usize = 4;
 const FREE_TIMES: usize = 8;
@@ -80,20 +77,10 @@ impl DenseFiles {
             begun: FxHashMap::default(),
             piece: AlignedMemory::huge(PIECE_BYTES),
             pace: None,
-            removed: Removed::new(data_dir),
+            removed: Removed::new(data_dir, ring.segment_bytes),
             ahead: Default::default(),
             sort_memory: Vec::new(),
         }
-    }
-
-    /// Access to the same directory, for other jobs.
-    pub fn for_another_thread(&self) -> DenseFiles {
-        DenseFiles::new(&self.data_dir, self.ring)
-    }
-
-    /// Whether this many jobs can settle at the same time, beside journals that grow.
-    pub fn has_room_for(&self, jobs: usize) -> bool {
-        disk_room::free_bytes(&self.data_dir) > 2 * jobs as u64 * self.ring.segment_bytes
     }
 
     /// Forgets what was read ahead for a job that is over.
@@ -111,7 +98,7 @@ impl DenseFiles {
     pub fn at_pace(&mut self, pace: Option<Pace>, step: impl FnOnce(&mut Self)) -> Duration {
         self.pace = pace;
         step(self);
-        self.pace.take().map_or(Duration::ZERO, |pace| pace.owed())
+        self.pace.take().map_or(Duration::ZERO, |mut pace| pace.owed())
     }
 
     /// Removes the name of a finished file. A backup that has it open can read on. Its space comes
@@ -217,6 +204,36 @@ impl DenseFiles {
         // After a failure the shard doesn't know of the file, and would never remove it.
         sync_dir(&group_dir(&self.data_dir, group)).inspect_err(|_| self.remove(group, file))
     }
+
+    /// A segment's length tells that it was kept, so that it never becomes a spare by itself.
+    fn link(
+        &mut self,
+        path: &Path,
+        (group, file): (GroupId, DenseId),
+        end: &[u8],
+    ) -> io::Result<()> {
+        let (segment, length) = (open_direct(path, false, 0)?, self.ring.segment_bytes);
+        let found = segment.metadata()?;
+        // After a crash it may be another dense file already, whose end must stay as it is.
+        if found.len() != length || found.nlink() != 1 {
+            return Err(io::Error::other("it was kept before, or has a second name"));
+        }
+        disk_room::make_for_dense(&self.data_dir, length, end.len() as u64, true)?;
+        let mut pieces = (length..).step_by(PIECE_BYTES).zip(end.chunks(PIECE_BYTES));
+        let written = pieces.try_for_each(|(at, bytes)| {
+            let piece = &mut self.piece.bytes_mut()[..bytes.len()];
+            piece.copy_from_slice(bytes);
+            segment.write_all_at(piece, at)
+        });
+        let name = dense_path(&self.data_dir, group, file);
+        let linked = written.and_then(|()| segment.sync_data());
+        if let Err(error) = linked.and_then(|()| fs::hard_link(path, name)) {
+            return segment.set_len(length).and(Err(error));
+        }
+        // The count of its names is a part of the file, and the name a part of the directory.
+        let synced = segment.sync_all().and_then(|()| sync_dir(&group_dir(&self.data_dir, group)));
+        synced.inspect_err(|_| self.remove(group, file))
+    }
 }
 
 impl Storage for DenseFiles {
@@ -255,7 +272,7 @@ impl Storage for DenseFiles {
         let leaves = room.map_err(fail)?;
         // On a disk that is nearly full, spares must stay room that others can claim.
         let is_spare = bytes >= self.ring.segment_bytes / 2
-            && self.has_room_for(1)
+            && disk_room::free_bytes(&self.data_dir) > 2 * self.ring.segment_bytes
             && take_surplus(&self.data_dir, self.ring, group, &path);
         let opened =
             open_direct(&path, true, if is_spare { 0 } else { libc::O_TRUNC }).map_err(fail)?;
@@ -272,6 +289,17 @@ impl Storage for DenseFiles {
     fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure> {
         let named = self.name(group, file);
         named.map_err(|error| failure("finish", &self.half_made(group, file), &error))
+    }
+
+    fn keep(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        file: DenseId,
+        end: &[u8],
+    ) -> Result<(), IoFailure> {
+        let path = segment_path(&self.data_dir, group, segment);
+        self.link(&path, (group, file), end).map_err(|error| failure("keep", &path, &error))
     }
 
     fn discard(&mut self, group: GroupId, file: DenseId) {
@@ -297,9 +325,13 @@ fn remove_or_warn(path: &Path, remove: fn(&Path) -> io::Result<()>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::format::SegmentHeader;
     use crate::journal::source::SegmentSource;
+    use crate::model::ids::NodeId;
     use crate::runtime::data_dir::{group_files, names_in, prepare_group};
     use crate::runtime::segment_source::DirSource;
+    use crate::runtime::spare_time::SpareTime;
+    use crate::runtime::spares::remove_segment;
 
     const GROUP: GroupId = GroupId(2);
     const FILE: DenseId = DenseId(7);
@@ -312,7 +344,43 @@ mod tests {
     }
 
     fn pace() -> Pace {
-        Pace::begin(0, 4096, std::sync::Arc::new(true.into()))
+        let spare = SpareTime::new();
+        spare.note_write(4096);
+        Pace::begin(&spare, std::sync::Arc::new(true.into()))
+    }
+
+    #[test]
+    fn a_kept_segment_is_only_used_again_when_it_has_no_name_and_no_reader() {
+        for is_read in [false, true] {
+            let (dir, mut files) = new_files("dense-kept");
+            let (segment, segment_bytes, ring) = (SegmentId(5), 1 << 20, files.ring);
+            let header = SegmentHeader { group: GROUP, segment, segment_bytes, node: NodeId(0) };
+            let mut content = header.encode().to_vec();
+            content.resize(1 << 20, 1);
+            fs::write(segment_path(&dir, GROUP, segment), &content).unwrap();
+            files.keep(GROUP, segment, FILE, &[2; 8192]).unwrap();
+            assert!(files.keep(GROUP, segment, DenseId(8), &[3; 4096]).is_err());
+            remove_segment(&dir, ring, GROUP, segment).unwrap();
+            let mut names_left = |remove: bool| {
+                remove.then(|| files.remove(GROUP, FILE));
+                files.note_removed();
+                while files.has_removed() {
+                    files.free_removed();
+                }
+                let mut names = names_in(&group_dir(&dir, GROUP)).unwrap();
+                names.retain(|name| name != "vote");
+                names
+            };
+            assert_eq!(names_left(false), [format!("dense-{:020}.records", 7)]);
+            let path = dense_path(&dir, GROUP, FILE);
+            assert!(fs::read(&path).unwrap() == [&content[..], &[2; 8192]].concat());
+            let reader = is_read.then(|| File::open(&path).unwrap());
+            let spare = (!is_read).then(|| format!("spare-{:020}.journal", 5));
+            assert_eq!(names_left(true), Vec::from_iter(spare.clone()));
+            assert!(spare.is_none_or(|it| fs::read(path.with_file_name(it)).unwrap() == content));
+            assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == segment_bytes + 8192));
+            fs::remove_dir_all(&dir).unwrap();
+        }
     }
 
     #[test]

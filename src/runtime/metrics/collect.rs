@@ -298,6 +298,7 @@ fn dense_files(page: &mut Page, shard: &str, group: &GroupNumbers) {
     page.number(families::DENSE_FILES, labels, group.dense_files);
     page.number(families::DENSE_BYTES, labels, group.dense_bytes);
     page.number(families::SETTLED, labels, settled.settled_bytes);
+    page.number(families::KEPT, labels, settled.kept_bytes);
     page.number(families::MERGED, labels, settled.merged_bytes);
     page.number(families::COMPACTED, labels, settled.compacted_bytes);
     page.number(families::PULLED, labels, settled.pulled_bytes);

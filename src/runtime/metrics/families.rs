@@ -247,6 +247,8 @@ families! {
         "Length of those files, with records that no longer count."
     SETTLED "hutong_group_settled_bytes_total" Counter ["shard", "group"]
         "Bytes of dense files that were made from the journal."
+    KEPT "hutong_group_kept_bytes_total" Counter ["shard", "group"]
+        "Those of them that are kept segments, and were not copied."
     MERGED "hutong_group_merged_bytes_total" Counter ["shard", "group"]
         "Bytes of dense files that merges have made from others."
     COMPACTED "hutong_group_compacted_bytes_total" Counter ["shard", "group"]

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::dense::Job;
+use crate::dense::{Job, Lane};
 use crate::model::ids::{ConnectionId, DenseId, GroupId, ReadId, SegmentId, ShardId, WriteId};
 use crate::model::position::Position;
 use crate::model::release::Level;
@@ -54,6 +54,8 @@ pub enum Output<P> {
     /// Do the steps of a job, away from the shard's thread. It gets exactly one `Input::JobDone`,
     /// unless the node stops. A group has one job of each lane at a time.
     RunJob(Box<Job>),
+    /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
+    HurryJob { group: GroupId, lane: Lane },
     /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one
     /// such write at a time.
     WriteVote { group: GroupId, at: u64, page: P },

@@ -366,7 +366,8 @@ impl<P: Page> Log<P> {
     /// Whether no write of this group is under way, not even a repair.
     pub fn is_quiet(&self) -> bool {
         let votes = self.votes.out.is_some() || self.votes.waiting.is_some();
-        self.journal.is_at_rest() && !votes && !self.checkpoint.is_writing()
+        let files = self.checkpoint.is_writing() || self.settled.is_keeping;
+        self.journal.is_at_rest() && !votes && !files
     }
 
     /// Whether this node led at the last check. Then somebody may still wait for an answer.
@@ -447,6 +448,7 @@ impl<P: Page> Log<P> {
         if let Some(why) = entry.undecodable {
             return Err(why);
         }
+        self.outline(entry.end);
         let flushed_at = entry.flushed_at.unwrap_or(now);
         self.metrics.commit_stage(now.since(flushed_at), entry.requests);
         transactions::apply_edges(&entry.edges, &mut self.partitions);

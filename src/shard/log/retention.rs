@@ -191,5 +191,7 @@ pub fn trim<P: Page>(log: &mut Log<P>, pinned: Option<Position>) -> usize {
     let oldest = log.partitions.iter().filter_map(|partition| partition.oldest_position()).min();
     let needed = oldest.unwrap_or(Position(u64::MAX));
     let needed = pinned.into_iter().chain(log.settled.pin()).fold(needed, Position::min);
-    log.journal.trim(needed.min(log.checkpoint.position))
+    let freed = log.journal.trim(needed.min(log.checkpoint.position));
+    log.settled.outlines.trim(log.journal.locate(log.journal.start()).0);
+    freed
 }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::dense::block::bytes_of;
+use crate::dense::outline::Outlines;
 use crate::dense::shelf::Flaw;
 use crate::dense::{Block, Cleaned, Shelf};
+use crate::journal::format::Entry;
 use crate::journal::page::Page;
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position};
@@ -26,6 +28,9 @@ pub struct Settled {
     pub may_lack: bool,
     /// A job reads the journal from here on.
     pub reading: Option<Position>,
+    /// That job keeps a segment. No snapshot may put another file in its place meanwhile.
+    pub is_keeping: bool,
+    pub outlines: Outlines,
     pub brake: Brake,
     /// Where the checkpoint on disk still looks for settled records in the journal. `saving` has
     /// the partitions of which the checkpoint that is being written knows better.
@@ -41,6 +46,8 @@ pub struct Settled {
 pub struct SettledMetrics {
     /// The length of the files that were made from the journal.
     pub settled_bytes: u64,
+    /// The part of that which are kept segments.
+    pub kept_bytes: u64,
     /// The length of the files that merges have made.
     pub merged_bytes: u64,
     /// The size of the blocks that compaction has gone through.
@@ -112,7 +119,7 @@ impl Settled {
     /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
     pub fn adopt(&mut self, partitions: &Partitions) {
         self.trim(partitions);
-        (self.unsaved, self.saving) = Default::default();
+        (self.unsaved, self.saving, self.outlines) = Default::default();
         partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
         self.may_lack = partitions.iter().any(|partition| !self.missing(partition).is_empty());
         if self.may_lack || !self.shelf.unreadable.is_empty() {
@@ -250,6 +257,16 @@ impl Settled {
 }
 
 impl<P: Page> Log<P> {
+    /// Notes the runs of the entry that is applied next, and ends here. They get half as much
+    /// memory as the cache.
+    pub(super) fn outline(&mut self, end: Position) {
+        let cached = self.journal.cached_from(self.applied().end).filter(|it| it.end == end);
+        let Some(cached) = cached else { return };
+        let entry = Entry::of_page(cached.page.bytes(), cached.position);
+        let memory_bytes = self.journal.cache_bytes_max() / 2;
+        self.settled.outlines.note(&entry, self.journal.locate(cached.position), memory_bytes);
+    }
+
     /// The size of one of the group's partitions.
     pub fn kept(&self, partition: &Partition) -> Kept {
         let (key, shelf) = (partition.key, &self.settled.shelf);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::rewrite::{Round, Source};
-use crate::dense::{Block, Cleaned};
+use crate::dense::{Block, Cleaned, Lane};
 use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::model::position::Offset;
@@ -17,10 +17,10 @@ use crate::shard::settle::{Allowed, Settle, settings};
 const ALL_PPM: u128 = 1_000_000;
 
 impl<P: Page> Settle<'_, P> {
-    /// The partitions whose compaction is due: first the late ones, then the dirtiest. Notes what
-    /// the others wait for.
-    pub(super) fn due_rounds(&mut self) -> Vec<Source> {
-        let (mut rounds, mut waits) = (Vec::new(), BTreeMap::new());
+    /// The partitions whose compaction is due: first the late ones, then the dirtiest. Also returns
+    /// whether one is late, and notes what the others wait for.
+    pub(super) fn due_rounds(&mut self) -> (Vec<Source>, bool) {
+        let (mut rounds, mut waits, mut awaits_pass) = (Vec::new(), BTreeMap::new(), false);
         self.plan.dirty.retain(|key| self.group.partitions.slot(key).is_some());
         for partition in self.group.partitions.iter() {
             let rules = settings(self.catalog, partition.key).and_then(|it| it.compaction);
@@ -30,6 +30,7 @@ impl<P: Page> Settle<'_, P> {
             let first = (partition, cleaned.max(partition.log_start()));
             let is_late = rules.max_lag_ms < i64::MAX
                 && self.plan.dirty.of(first, shelf, self.now.wallclock) >= Some(rules.max_lag_ms);
+            awaits_pass |= is_late && first.1 >= partition.journal_from();
             let reason = match self.round(partition, &rules, is_late) {
                 Ok(round) => {
                     rounds.push(round);
@@ -40,11 +41,15 @@ impl<P: Page> Settle<'_, P> {
             waits.extend(reason.map(|reason| (partition.key, reason)));
         }
         self.group.log.settled.waits = waits;
+        if awaits_pass {
+            self.hurry(Lane::Settle);
+        }
         if self.allowed < Allowed::Compaction || !self.group.is_current() {
-            return Vec::new();
+            return (Vec::new(), false);
         }
         rounds.sort_by_key(|(rank, _)| Reverse(*rank));
-        rounds.into_iter().map(|(_, source)| source).collect()
+        let is_late = rounds.first().is_some_and(|((is_late, _), _)| *is_late);
+        (rounds.into_iter().map(|(_, source)| source).collect(), is_late)
     }
 
     /// A partition's rank and its round, or why none is due. `is_late` says that its first dirty

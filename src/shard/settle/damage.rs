@@ -45,7 +45,7 @@ impl<P: Page> Settle<'_, P> {
         settled.plan_now();
         // One line for a file, however many of its blocks are damaged.
         if settled.shelf.files()[&block.file].flaws.len() == 1 {
-            let Block { file, at, first, next, .. } = block;
+            let (Block { file, first, next, .. }, at) = (block, block.first_byte());
             let (last, partition) = (next.0 - 1, named(self.catalog, key));
             let line = format!(
                 "damaged block in dense file {file} at byte {at}, with offsets {first} to {last} \

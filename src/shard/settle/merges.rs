@@ -4,27 +4,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::dense::block::bytes_of;
+use crate::dense::jobs::Task;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::rewrite::{Rewrite, Source};
-use crate::dense::jobs::{Haste, Task};
 use crate::dense::shelf::File;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
-use crate::limits::{DENSE_BLOCK_BYTES, DENSE_MERGE_FILES};
+use crate::limits::{DENSE_MERGE_FILES, SMALL_BLOCK_BYTES};
 use crate::model::failure::IoFailure;
 use crate::model::ids::{DenseId, PartitionKey};
 use crate::model::time::Time;
-use crate::shard::settle::{PAUSE, Settle, settings};
+use crate::shard::settle::keeping::is_worth_a_copy;
+use crate::shard::settle::{PAUSE, Settle, class_of, settings};
 
 /// Files with less than this are merged, because there would be too many.
 const SMALL_FILE_BYTES: u64 = 16 << 20;
-/// So are files whose blocks are smaller than this on average, because each costs a read.
-const SMALL_BLOCK_BYTES: u64 = DENSE_BLOCK_BYTES as u64 / 4;
 /// A file of this size isn't merged again. A round of compaction takes no more partitions then.
 const LARGE_FILE_BYTES: u64 = 2 << 30;
-/// A rewrite gets a degree of haste for each such size, up to this. Otherwise it would take hours.
-const HASTE_MAX: u64 = 2;
 /// A file of which less than half counts is rewritten after this time. Often the rest expires
 /// before.
 const SPARSE_WAIT: Duration = Duration::from_secs(30);
@@ -61,7 +58,7 @@ impl Merges {
 }
 
 fn is_sparse(file: &File) -> bool {
-    2 * file.live_bytes < file.batch_bytes
+    2 * file.live_bytes < if file.class.is_kept() { file.bytes } else { file.batch_bytes }
 }
 
 impl<P: Page> Settle<'_, P> {
@@ -102,30 +99,55 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn merge(&mut self) -> bool {
-        let Some(chosen) = self.wasteful_file().or_else(|| self.thin_files()) else { return false };
+        if let Some(file) = self.wasteful_file() {
+            let frees_space = is_sparse(&self.group.settled.shelf.files()[&file]);
+            self.copy_blocks(&[file], |_, _| true, frees_space)
+        } else if let Some(files) = self.thin_files() {
+            self.copy_blocks(&files, |_, _| true, false)
+        } else {
+            let kept = self.kept_to_thin_out();
+            kept.is_some_and(|file| self.copy_blocks(&[file], is_worth_a_copy, false))
+        }
+    }
+
+    /// Begins to copy the wanted blocks of these files into one. A kept segment has records of all
+    /// classes, and takes a job for each.
+    fn copy_blocks(
+        &mut self,
+        chosen: &[DenseId],
+        is_wanted: fn(&Block, &File) -> bool,
+        frees_space: bool,
+    ) -> bool {
         let shelf = &self.group.settled.shelf;
-        let sources = shelf.partitions().filter_map(|(key, blocks)| {
-            let blocks = blocks.iter().filter(|block| chosen.contains(&block.file));
-            let blocks: Vec<Block> = blocks.copied().collect();
-            (!blocks.is_empty()).then(|| self.source(key, blocks))
-        });
-        let first = &shelf.files()[&chosen[0]];
-        self.begin_rewrite(first.class, sources.collect(), chosen.len() == 1 && is_sparse(first))
+        let (first, mut sources) = (&shelf.files()[&chosen[0]], Vec::new());
+        let mut class = Some(first.class).filter(|class| !class.is_kept());
+        for (key, blocks) in shelf.partitions() {
+            let blocks =
+                blocks.iter().filter(|it| chosen.contains(&it.file) && is_wanted(it, first));
+            let (blocks, own) = (Vec::from_iter(blocks.copied()), class_of(self.catalog, key));
+            if !blocks.is_empty() && (own == *class.get_or_insert(own) || !first.class.is_kept()) {
+                sources.push(self.source(key, blocks));
+            }
+        }
+        class.is_some_and(|class| self.begin_rewrite(class, sources, frees_space))
     }
 
     /// A file that is rewritten alone.
-    fn wasteful_file(&mut self) -> Option<Vec<DenseId>> {
+    fn wasteful_file(&mut self) -> Option<DenseId> {
         let (now, is_full) = (self.now.time, self.is_disk_full());
         let (files, merges) = (self.group.settled.shelf.files(), &mut self.plan.merges);
         merges.sparse_since.retain(|id, _| files.contains_key(id));
         let due = files.iter().filter(|(id, file)| {
+            // Its neighbours had expired in the journal already.
+            let was_sparse = file.class.is_kept() && 2 * file.batch_bytes < file.bytes;
             let is_due = is_sparse(file)
                 && (now.since(*merges.sparse_since.entry(**id).or_insert(now)) >= SPARSE_WAIT
+                    || was_sparse
                     || is_full);
             (is_due || file.is_frail) && file.flaws.is_empty()
         });
         let (id, file) = due.min_by_key(|(_, file)| file.live_bytes)?;
-        merges.has_room(file.live_bytes, now).then(|| vec![*id])
+        merges.has_room(file.live_bytes, now).then_some(*id)
     }
 
     /// The oldest files of one class and a similar size, if there are enough for a merge. So a
@@ -136,6 +158,7 @@ impl<P: Page> Settle<'_, P> {
             let (bytes, times) = (file.live_bytes, DENSE_MERGE_FILES as u64);
             let thin_below = SMALL_FILE_BYTES.max(file.live_blocks * SMALL_BLOCK_BYTES);
             if bytes < thin_below.min(LARGE_FILE_BYTES)
+                && !file.class.is_kept()
                 && file.flaws.is_empty()
                 && self.plan.merges.has_room(bytes * times, self.now.time)
             {
@@ -175,8 +198,7 @@ impl<P: Page> Settle<'_, P> {
         let output = (self.group.log.settled.shelf.next_file(), class);
         let keys = KeyMap::new(self.config.seed ^ self.now.time.0, self.config.compaction_keys);
         let task = Task::Rewrite(Rewrite::new(output, sources, keys, frees_space));
-        let degree = (self.plan.merges.bytes / LARGE_FILE_BYTES).min(HASTE_MAX);
-        self.run_in_haste(task, self.is_disk_full(), Haste { degree, urgent_from: None });
+        self.run(task, self.is_disk_full());
         true
     }
 }

@@ -3,11 +3,11 @@
 //! Each node decides alone what it settles, merges and compacts. Members only ask each other for
 //! missing records (`pull`, `give`), and whether tombstones may go (`tombstones`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::dense::jobs::{Done, Haste, Stop, Task};
+use crate::dense::jobs::{Done, Stop, Task};
 use crate::dense::{Class, Directory, Job, Lane, Report};
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
@@ -29,6 +29,7 @@ mod ages;
 mod compaction;
 mod damage;
 mod give;
+mod keeping;
 mod merges;
 mod passes;
 mod pull;
@@ -44,13 +45,15 @@ const PASSING_MS_MAX: i64 = 8 * 24 * 3600 * 1000;
 /// The work on one group's dense files. None of it has to survive a restart.
 #[derive(Debug, Default)]
 pub struct Plan {
-    running: BTreeSet<Lane>,
+    /// The lanes that have a job, and whether it is urgent.
+    running: BTreeMap<Lane, bool>,
     /// The files that the running rewrite reads.
     in_use: BTreeSet<DenseId>,
     /// Files that are removed once no job reads them.
     dead: Vec<DenseId>,
     next_complaint: Time,
     passes: passes::Passes,
+    keeping: keeping::Keeping,
     /// The first record of each partition that no round has reached.
     dirty: ages::Ages,
     merges: merges::Merges,
@@ -101,15 +104,21 @@ impl<P: Page> Settle<'_, P> {
         }
         self.remove_dead();
         self.pull();
-        if self.group.is_filling() || self.allowed < Allowed::Settling {
+        if self.group.is_filling() {
+            return self.hurry(Lane::Settle);
+        }
+        if self.allowed < Allowed::Settling {
             return;
         }
         self.settle();
         self.ask_about_tombstones();
-        let rounds = self.due_rounds();
+        let (rounds, is_late) = self.due_rounds();
         // A merge would hide the flaws that a pull finds in its sources.
         if !self.is_running(Lane::Rewrite) && !self.plan.pull.is_asking() {
             self.rewrite(rounds);
+        }
+        if is_late || self.is_disk_full() || self.is_crowded() {
+            self.hurry(Lane::Rewrite);
         }
     }
 
@@ -129,10 +138,11 @@ impl<P: Page> Settle<'_, P> {
     pub fn on_report(&mut self, Report { lane, files, outcome, .. }: Report) {
         self.plan.running.remove(&lane);
         let written: u64 = files.iter().map(|file| file.file_bytes).sum();
+        let is_kept = files.iter().any(|file| file.class.is_kept());
         files.into_iter().for_each(|file| self.shelve(file));
         let settled = &mut self.group.log.settled;
         match lane {
-            Lane::Settle => settled.reading = None,
+            Lane::Settle => (settled.reading, settled.is_keeping) = (None, false),
             Lane::Rewrite => self.plan.in_use.clear(),
             Lane::Answer => {}
         }
@@ -142,8 +152,10 @@ impl<P: Page> Settle<'_, P> {
         match outcome {
             Ok(Done::Settled(pass)) => {
                 settled.metrics.settled_bytes += written;
+                settled.metrics.kept_bytes += if is_kept { written } else { 0 };
                 self.on_pass(&pass);
             }
+            Ok(Done::Unkept(failure)) => self.on_unkept(self.plan.passes.until(), failure),
             Ok(Done::Merged) => settled.metrics.merged_bytes += written,
             Ok(Done::Compacted { read_bytes }) => settled.metrics.compacted_bytes += read_bytes,
             Ok(Done::Stored) => settled.metrics.pulled_bytes += written,
@@ -208,18 +220,23 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn run(&mut self, task: Task, is_urgent: bool) {
-        self.run_in_haste(task, is_urgent, Haste::default());
-    }
-
-    fn run_in_haste(&mut self, task: Task, is_urgent: bool, haste: Haste) {
-        let mut job = Box::new(Job::new(self.group.id, task, is_urgent));
-        job.haste = haste;
-        assert!(self.plan.running.insert(job.lane()), "a group has one job of each lane");
+        let memory_bytes = self.config.memory.settle / 4;
+        let job = Box::new(Job::new(self.group.id, task, is_urgent, memory_bytes));
+        let other = self.plan.running.insert(job.lane(), is_urgent);
+        assert!(other.is_none(), "a group has one job of each lane");
         self.outputs.push_back(Output::RunJob(job));
     }
 
+    /// Makes the job of a lane urgent, if there is one.
+    fn hurry(&mut self, lane: Lane) {
+        if let Some(is_urgent @ false) = self.plan.running.get_mut(&lane) {
+            *is_urgent = true;
+            self.outputs.push_back(Output::HurryJob { group: self.group.id, lane });
+        }
+    }
+
     fn is_running(&self, lane: Lane) -> bool {
-        self.plan.running.contains(&lane)
+        self.plan.running.contains_key(&lane)
     }
 
     /// Whether this time has come. If not, the work is planned again then.

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::dense::jobs::Task;
 use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
-use crate::dense::jobs::{Haste, Task};
 use crate::dense::{Lane, Shelf};
 use crate::journal::page::Page;
-use crate::limits::{JOURNAL_TIMES_MAX, SEGMENTS_AHEAD};
+use crate::limits::JOURNAL_TIMES_MAX;
 use crate::metadata::topic_config::Compaction;
-use crate::model::ids::{PartitionKey, SegmentId};
+use crate::model::ids::PartitionKey;
 use crate::model::position::{LogIndex, Offset, Position};
 use crate::model::time::{Now, Time};
 use crate::partition::Partition;
@@ -22,8 +22,8 @@ use crate::shard::repair::FoundBy;
 use crate::shard::settle::ages::Ages;
 use crate::shard::settle::{COMPLAINT_PAUSE, PAUSE, Settle, class_of, settings};
 
-/// Settling runs at full speed once a journal has this many times its size. A shorter burst has the
-/// disk almost to itself.
+/// A pass is urgent once its journal has this many times its size. A shorter burst has the disk
+/// almost to itself.
 const URGENT_TIMES: u64 = 4;
 
 /// The state of a group's settling.
@@ -44,15 +44,20 @@ pub struct Passes {
     filler: LogIndex,
     /// The position and the end of the journal's last entry, if a pass has ended there.
     last_entry: Option<(Position, Position)>,
-    /// The stretch of the last pass, and when it was given out.
+    /// The stretch of the last pass, and when it was given out if it is a copy.
     stretch: Option<Stretch>,
-    began: Time,
-    /// The bytes a second of the last pass, if it has got anywhere.
+    began: Option<Time>,
+    /// The bytes a second of the last copy, if it has got anywhere.
     speed: Option<u64>,
     next_warning: Time,
 }
 
 impl Passes {
+    /// Where the last pass was to end.
+    pub fn until(&self) -> Position {
+        self.stretch.map_or(Position(0), |stretch| stretch.until)
+    }
+
     /// Whether the records that a compacted partition has in the journal have waited long enough.
     fn rolls(
         &mut self,
@@ -106,18 +111,26 @@ impl<P: Page> Settle<'_, P> {
         let oldest = self.group.partitions.iter().filter_map(|it| self.position(it)).min();
         let oldest = oldest.unwrap_or(applied).min(applied);
         self.save_releases(oldest);
+        let limit = applied.min(self.group.journal.flush_position());
+        let segment_end = (oldest.0 + 1).next_multiple_of(segment_bytes);
+        let behind = limit.0.saturating_sub(segment_end);
+        let size = if self.is_disk_full() { 0 } else { self.journal_size() };
+        let is_far = behind / URGENT_TIMES > size;
+        if is_far {
+            self.plan.keeping.fell_behind(self.now.time);
+        }
         if self.is_running(Lane::Settle) {
+            if is_far || !self.plan.passes.urged.is_empty() {
+                self.hurry(Lane::Settle);
+            }
             return;
         }
         self.group.log.settled.brake.set(None);
         if !self.has_come(self.plan.passes.not_before) {
             return;
         }
-        let limit = applied.min(self.group.journal.flush_position());
-        let segment_end = (oldest.0 + 1).next_multiple_of(segment_bytes);
-        let behind = limit.0.saturating_sub(segment_end);
-        let size = if self.is_disk_full() { 0 } else { self.journal_size() };
-        let (keys, until) = match behind > size || oldest < self.plan.passes.doomed {
+        let is_doomed = oldest < self.plan.passes.doomed;
+        let (keys, until) = match behind > size || is_doomed {
             true => (self.group.partitions.iter().map(|it| it.key).collect(), segment_end),
             false => (self.due_early(), limit.0),
         };
@@ -128,18 +141,17 @@ impl<P: Page> Settle<'_, P> {
         let Some(from) = settlers.iter().map(|settler| settler.from).min() else { return };
         let memory_bytes = self.config.memory.settle;
         let stretch = Stretch { from, until, limit, segment_bytes, memory_bytes };
-        let settled = &mut self.group.log.settled;
-        (settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
-        let files = [(); 3].map(|()| settled.shelf.next_file());
-        let task = Task::Settle(settle::Settle::new(stretch, settlers, files));
-        // One degree for each half of its size that the journal is too long. So a steady load gets
-        // the gentlest pace that keeps up with it. Any pass may be planned a segment late.
-        let degree =
-            2 * behind.saturating_sub(size).saturating_sub(segment_bytes) / self.journal_size();
-        let last = segment_end.saturating_add(size.saturating_mul(URGENT_TIMES)) / segment_bytes;
-        let urgent_from = Some(SegmentId(last + SEGMENTS_AHEAD));
-        self.run_in_haste(task, behind / URGENT_TIMES > size, Haste { degree, urgent_from });
-        self.plan.passes.began = self.now.time;
+        (self.group.log.settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
+        self.plan.passes.began = None;
+        let is_urgent = is_far || !self.plan.passes.urged.is_empty();
+        let settlers = match behind > size && until.0 == segment_end && !is_doomed {
+            true => self.keep(stretch, settlers, is_urgent),
+            false => Some(settlers),
+        };
+        let Some(settlers) = settlers else { return };
+        let files = [(); 3].map(|()| self.group.log.settled.shelf.next_file());
+        self.run(Task::Settle(settle::Settle::new(stretch, settlers, files)), is_urgent);
+        self.plan.passes.began = Some(self.now.time);
         let speed = self.plan.passes.speed.take();
         if let Some(speed) = speed.filter(|_| behind / JOURNAL_TIMES_MAX > self.journal_size()) {
             self.slow_producers(speed);
@@ -259,8 +271,8 @@ impl<P: Page> Settle<'_, P> {
         let passes = &mut self.plan.passes;
         if has_moved {
             let bytes = passes.stretch.map_or(0, |it| pass.reached.0.saturating_sub(it.from.0));
-            let took_ms = self.now.time.since(passes.began).as_millis() as u64;
-            passes.speed = (bytes * 1000).checked_div(took_ms);
+            let took_ms = passes.began.map_or(0, |began| self.now.time.since(began).as_millis());
+            passes.speed = (bytes * 1000).checked_div(took_ms as u64);
         } else {
             passes.not_before = self.now.time + PAUSE;
         }

@@ -85,10 +85,17 @@ impl<P: Page> Settle<'_, P> {
         }
         let settled = &self.group.settled;
         let has_loss = settled.may_lack || !settled.shelf.unreadable.is_empty();
-        if !(has_loss || self.plan.pull.lost_entry.is_some())
-            || self.is_running(Lane::Rewrite)
-            || !self.has_come(self.plan.pull.not_before)
-        {
+        if !(has_loss || self.plan.pull.lost_entry.is_some()) {
+            return;
+        }
+        if self.is_running(Lane::Rewrite) {
+            // In the disk's spare time, that job could put the repair off for hours.
+            if !self.other_members().is_empty() {
+                self.hurry(Lane::Rewrite);
+            }
+            return;
+        }
+        if !self.has_come(self.plan.pull.not_before) {
             return;
         }
         // Until the journal is applied, records that were deleted look like missing ones.

@@ -81,7 +81,7 @@ impl<P: Page> Shard<P> {
     /// A block was read for consumers.
     pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<P, IoFailure>, now: Now) {
         let (fetches, mut parts) = self.fetch_parts();
-        if let Some(rotten) = fetches.on_block_read(now.time, read, result.ok(), &mut parts) {
+        for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut parts) {
             self.settle(rotten.group, now, |settle| settle.on_rotten(rotten.key, &rotten.block));
         }
     }

@@ -118,6 +118,16 @@ impl Cluster {
         self.nodes[node].segments_max = segments;
     }
 
+    /// Gives a node a file system without hard links.
+    pub fn forbid_links(&mut self, node: usize) {
+        self.nodes[node].disk.lacks_links = true;
+    }
+
+    /// How many bytes the jobs of group 0 have read and copied on a node since the last call.
+    pub fn take_job_bytes(&mut self, node: usize) -> (u64, u64) {
+        std::mem::take(&mut self.nodes[node].disk.job_bytes)
+    }
+
     /// The dense files of group 0 on a node's disk.
     pub fn dense_files(&mut self, node: usize) -> &mut BTreeMap<DenseId, Vec<u8>> {
         &mut self.nodes[node].disk.dense

@@ -61,6 +61,10 @@ pub enum Lie {
     /// After a crash, the newest dense file is missing. So a journal is trimmed before the file is
     /// on disk.
     ForgetsDenseFile,
+    /// A block of a kept segment lists the run of another partition.
+    KeepsWrongRun,
+    /// A kept segment becomes a spare when it leaves the journal, and is overwritten.
+    ReusesKeptSegment,
     /// A bit flips in the head of a batch, and the checksum of its block doesn't show that.
     SealsWithoutHead,
     /// Compaction doesn't spare the last record of a partition.

@@ -132,6 +132,8 @@ pub struct Settling {
     pub awaits_compaction: bool,
     /// Whether the run has little other load. Without transactions, it begins at the newest level.
     pub dwells: bool,
+    /// Whether producers send runs that are large enough for their segments to be kept.
+    pub has_large_runs: bool,
 }
 
 impl Settling {
@@ -146,6 +148,7 @@ impl Settling {
         damage_every: RARE,
         awaits_compaction: false,
         dwells: false,
+        has_large_runs: false,
     };
 
     /// Whether journals are small.
@@ -243,6 +246,7 @@ impl Plan {
             damage_every: or_rare(random, if is_cluster { 50 } else { 20 }, 1, 6),
             awaits_compaction: random.chance(25),
             dwells: false,
+            has_large_runs: false,
         };
         if must_dwell || !self.fat && random.chance(60) {
             self.dwells_on_settling(random);
@@ -265,6 +269,16 @@ impl Plan {
         if self.nodes > 1 {
             self.settling.damage_every = or_rare(random, 65, 1, 2);
             self.vote_crash_percent = self.vote_crash_percent.min(10);
+        }
+    }
+
+    /// Makes the runs large in some of the plans that dwell on settling.
+    pub fn may_keep(&mut self, seed: u64) {
+        let mut random = Random::new(seed ^ 0x6b65_6570);
+        if self.settling.dwells && random.chance(40) {
+            (self.settling.has_large_runs, self.think) = (true, self.think.max(150 * MS));
+            // A segment with records of a compacted topic is soon rewritten.
+            self.settling.topics *= random.below(2) as u32;
         }
     }
 

@@ -90,6 +90,7 @@ impl World {
     fn carry_to_dense(&mut self, place: Place, output: Output<MemoryPage>) -> Result<(), String> {
         match output {
             Output::RunJob(job) => self.run_job(place, job)?,
+            Output::HurryJob { group, lane } => self.hurry_job(place.node, group, lane),
             Output::RemoveDense { group, file } => self.remove_dense(place.node, (group, file)),
             Output::ReadDense { group, file, read, at, bytes } => {
                 let found = self.hosts[place.node].disk.dense.files.get(&(group, file));
@@ -138,6 +139,7 @@ impl World {
             format!("  group {group} removes segment {segment}")
         });
         self.report.segments_removed += 1;
+        self.bend_removal(node, group, segment);
         let first = segment.0 * self.plan.segment_bytes;
         let gone = first..first + self.plan.segment_bytes;
         let host = &mut self.hosts[node];

@@ -105,6 +105,7 @@ impl World {
         if options.transactions {
             plan.transacts(&mut random);
         }
+        plan.may_keep(options.seed);
         plan.provoke(options.lie);
         let mut trace = Trace::new(options.print);
         let seed = options.seed;

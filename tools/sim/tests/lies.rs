@@ -126,6 +126,16 @@ mod dense {
     }
 
     #[test]
+    fn a_kept_block_with_the_run_of_another_partition() {
+        breaks(Lie::KeepsWrongRun, 1, "writes file");
+    }
+
+    #[test]
+    fn using_a_kept_segment_again() {
+        breaks(Lie::ReusesKeptSegment, 1, "is damaged");
+    }
+
+    #[test]
     fn a_checksum_without_the_head_of_a_batch() {
         breaks(Lie::SealsWithoutHead, 1, "was committed as");
     }

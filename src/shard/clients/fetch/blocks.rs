@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::dense::Block;
-use crate::journal::page::Page;
+use crate::dense::gather::Read;
+use crate::journal::page::{Page, align_up};
 use crate::limits::DENSE_BLOCK_BYTES;
 use crate::model::ids::{DenseId, GroupId, PartitionKey};
 use crate::shard::boundary::output::Output;
+use crate::shard::clients::fetch::sweeps::Sweeps;
 
 /// A block of a partition.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +29,15 @@ impl BlockOf {
     }
 }
 
+/// What a read is for.
+#[derive(Debug)]
+enum Reading {
+    /// A block, or the list of a scattered one.
+    Extent(BlockOf),
+    /// Some runs of the sweep with this number.
+    Runs(u64, Read),
+}
+
 /// The blocks in a shard's memory, and the reads in progress.
 #[derive(Debug)]
 pub struct Blocks<P> {
@@ -38,7 +49,8 @@ pub struct Blocks<P> {
     reads_max: usize,
     waiters: BTreeMap<Place, Vec<Waiter>>,
     queued: VecDeque<BlockOf>,
-    reads: BTreeMap<u64, BlockOf>,
+    sweeps: Sweeps<P>,
+    reads: BTreeMap<u64, Reading>,
     last_read: u64,
 }
 
@@ -53,6 +65,7 @@ impl<P> Blocks<P> {
             reads_max: bytes_max.div_ceil(DENSE_BLOCK_BYTES),
             waiters: BTreeMap::new(),
             queued: VecDeque::new(),
+            sweeps: Sweeps::new(bytes_max),
             reads: BTreeMap::new(),
             last_read: 0,
         }
@@ -60,47 +73,76 @@ impl<P> Blocks<P> {
 }
 
 impl<P: Page> Blocks<P> {
-    /// The intact extent of a block, if it is in memory.
+    /// The intact bytes of a block, if it is in memory.
     pub fn get(&self, of: &BlockOf) -> Option<&P> {
         self.kept.get(&of.place())
     }
 
     /// Reads a block. Without a waiter it is read ahead, but only if the disk isn't busy.
     pub fn read(&mut self, of: BlockOf, waiter: Option<Waiter>, outputs: &mut VecDeque<Output<P>>) {
-        if waiter.is_none()
-            && (self.reads.len() >= self.reads_max.div_ceil(4) || self.get(&of).is_some())
-        {
+        let is_busy = self.waiters.len() >= self.reads_max.div_ceil(4);
+        if waiter.is_none() && (is_busy || self.get(&of).is_some()) {
             return;
         }
         if !self.waiters.contains_key(&of.place()) {
             self.queued.push_back(of);
+            if of.block.is_scattered() {
+                self.sweeps.expect(&of);
+            }
         }
         self.waiters.entry(of.place()).or_default().extend(waiter);
         self.begin_reads(outputs);
     }
 
     fn begin_reads(&mut self, outputs: &mut VecDeque<Output<P>>) {
-        while self.reads.len() < self.reads_max
-            && let Some(of) = self.queued.pop_front()
-        {
+        while self.reads.len() < self.reads_max {
+            let ((group, file), (at, bytes), reading) = match self.sweeps.next_read() {
+                Some((name, sweep, read)) => {
+                    (name, (read.at, read.bytes), Reading::Runs(sweep, read))
+                }
+                None => {
+                    let Some(of) = self.queued.pop_front() else { return };
+                    ((of.group, of.block.file), of.block.extent(), Reading::Extent(of))
+                }
+            };
             self.last_read += 1;
-            let (read, (at, bytes)) = (self.last_read, of.block.extent());
-            self.reads.insert(read, of);
-            let (group, file) = (of.group, of.block.file);
-            outputs.push_back(Output::ReadDense { group, file, read, at, bytes });
+            self.reads.insert(self.last_read, reading);
+            outputs.push_back(Output::ReadDense { group, file, read: self.last_read, at, bytes });
         }
     }
 
-    /// A read is over. The block is in memory now if it is intact. Returns who has waited for it.
+    /// A read is over. Returns the blocks that it completes, each with its bytes if it is intact.
     pub fn on_read(
         &mut self,
         read: u64,
         page: Option<P>,
         outputs: &mut VecDeque<Output<P>>,
-    ) -> Option<(BlockOf, Vec<Waiter>)> {
-        let of = self.reads.remove(&read)?;
+    ) -> impl Iterator<Item = (BlockOf, Option<P>)> + use<P> {
+        let (mut whole, mut gathered) = (None, Vec::new());
+        match self.reads.remove(&read) {
+            Some(Reading::Extent(of)) => {
+                let page = page.filter(|page| of.block.is_intact(of.key, page.bytes()));
+                if of.block.is_scattered() {
+                    self.sweeps.on_list(of, page.clone());
+                }
+                whole = (!of.block.is_scattered() || page.is_none()).then_some((of, page));
+            }
+            Some(Reading::Runs(sweep, read)) => gathered = self.sweeps.on_read(sweep, &read, page),
+            None => {}
+        }
         self.begin_reads(outputs);
-        if let Some(page) = page.filter(|page| of.block.is_intact(of.key, page.bytes())) {
+        let into_page = |batches: Vec<u8>| {
+            P::build(align_up(batches.len()), |into| {
+                into[..batches.len()].copy_from_slice(&batches);
+                into[batches.len()..].fill(0);
+            })
+        };
+        whole.into_iter().chain(gathered.into_iter().map(move |(of, it)| (of, it.map(into_page))))
+    }
+
+    /// Keeps a block that was read. Returns who has waited for it.
+    pub fn arrive(&mut self, of: &BlockOf, page: Option<P>) -> Vec<Waiter> {
+        if let Some(page) = page {
             self.kept_bytes += page.bytes().len();
             while self.kept_bytes > self.kept_bytes_max
                 && let Some(oldest) = self.order.pop_front()
@@ -110,7 +152,7 @@ impl<P: Page> Blocks<P> {
             self.order.push_back(of.place());
             self.kept.insert(of.place(), page);
         }
-        Some((of, self.waiters.remove(&of.place()).unwrap_or_default()))
+        self.waiters.remove(&of.place()).unwrap_or_default()
     }
 
     /// Drops the blocks in memory. A group that returns to this node numbers its files anew.

@@ -59,6 +59,7 @@ mod session;
 mod session_cache;
 mod settled;
 mod sieve;
+mod sweeps;
 
 /// All jobs of a shard.
 #[derive(Debug)]

@@ -33,6 +33,7 @@ impl<P: Page> Fetches<P> {
         parts: &mut Parts<'_, P>,
     ) -> bool {
         let Job { purpose, parts: job_parts, taken, reads, .. } = &mut self.jobs[id];
+        let is_only_part = job_parts.len() == 1;
         let (part, key) = (&mut job_parts[at], partition.key);
         // A lost file may have hidden older blocks, whose values were deleted long ago.
         if group.settled.has_gap_behind(partition, part.from())
@@ -65,7 +66,7 @@ impl<P: Page> Fetches<P> {
                 if has_enough(purpose, *taken, reads, reader, &block, parts.memory.fetch_response) {
                     return false;
                 }
-                reads.bytes += block.extent().1;
+                reads.bytes += block.read_bytes();
             }
             let of = BlockOf { group, key, block };
             let Some(page) = self.blocks.get(&of) else {
@@ -82,7 +83,9 @@ impl<P: Page> Fetches<P> {
             }
             // A fetch of many blocks keeps the disk busy by itself.
             if reads.waiting == 0 && reads.bytes <= 4 * DENSE_BLOCK_BYTES {
+                // Scattered blocks wait for those of the other parts, with which they share reads.
                 let ahead = shelf.blocks_from(key, block.next).iter();
+                let ahead = ahead.take_while(|it| is_only_part || !it.is_scattered());
                 for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
                     self.blocks.read(BlockOf { group, key, block }, None, parts.outputs);
                 }
@@ -90,33 +93,36 @@ impl<P: Page> Fetches<P> {
         }
     }
 
-    /// Notes that the read of a block is over. Returns the block if it is damaged.
+    /// Notes that a read is over. Returns the blocks that were found damaged.
     pub fn on_block_read(
         &mut self,
         now: Time,
         read: u64,
         page: Option<P>,
         parts: &mut Parts<'_, P>,
-    ) -> Option<BlockOf> {
-        let (of, waiters) = self.blocks.on_read(read, page, parts.outputs)?;
-        let has_failed = self.blocks.get(&of).is_none();
-        let shelf = parts.groups.get(of.group).map(|group| &group.settled.shelf);
-        for (id, at) in waiters {
-            let job = &mut self.jobs[id];
-            job.reads.waiting -= 1;
-            let next = job.parts[at].reader.as_ref().map(|reader| reader.next_offset());
-            let counts = shelf.zip(next).and_then(|(shelf, next)| shelf.find(of.key, next));
-            // If a merge has replaced the block meanwhile, the part reads the new one.
-            match has_failed && counts.is_some_and(|block| block.place() == of.block.place()) {
-                true => job.parts[at].lacks_block(),
-                false => self.step_part(id, at, false, parts),
+    ) -> Vec<BlockOf> {
+        let mut damaged = Vec::new();
+        for (of, page) in self.blocks.on_read(read, page, parts.outputs) {
+            let has_failed = page.is_none();
+            let shelf = parts.groups.get(of.group).map(|group| &group.settled.shelf);
+            for (id, at) in self.blocks.arrive(&of, page) {
+                let job = &mut self.jobs[id];
+                job.reads.waiting -= 1;
+                let next = job.parts[at].reader.as_ref().map(|reader| reader.next_offset());
+                let counts = shelf.zip(next).and_then(|(shelf, next)| shelf.find(of.key, next));
+                // If a merge has replaced the block meanwhile, the part reads the new one.
+                match has_failed && counts.is_some_and(|it| it.place() == of.block.place()) {
+                    true => job.parts[at].lacks_block(),
+                    false => self.step_part(id, at, false, parts),
+                }
+                self.run(id, now, parts);
             }
-            self.run(id, now, parts);
+            if shelf.is_none() {
+                self.blocks.forget();
+            }
+            damaged.extend(has_failed.then_some(of));
         }
-        if shelf.is_none() {
-            self.blocks.forget();
-        }
-        has_failed.then_some(of)
+        damaged
     }
 }
 

@@ -270,6 +270,8 @@ impl<P: Page> Group<P> {
         filling.given_up.get_or_insert(offer.until.index);
         filling.offered = Some(Offered { from, offer, reply: Some(reply) });
         (filling.heard, filling.began) = (now, now);
+        // A job that keeps a segment must end first, so it is hurried.
+        self.log.settled.plan_now();
         work.extend(self.following.abandon().into_iter().map(|to| FillWork::Refuse { to }));
         work
     }

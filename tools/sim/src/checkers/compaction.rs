@@ -106,15 +106,24 @@ impl World {
         2 * self.checks.compaction.clock_steps_ms + 3
     }
 
-    /// A job has finished a file.
+    /// A job has finished a file. It `may_be_rotten` if it is a segment with a damaged entry.
     ///
     /// # Errors
     /// The broken rule.
-    pub(crate) fn check_file(&mut self, node: usize, name: Name) -> Result<(), String> {
+    pub(crate) fn check_file(
+        &mut self,
+        node: usize,
+        name: Name,
+        may_be_rotten: bool,
+    ) -> Result<(), String> {
         let (group, file) = name;
         let wrong = |why| format!("dense: node {node} writes file {file} of group {group}: {why}");
         let directory = self.hosts[node].disk.dense.directory(name);
         for (key, block) in directory.ok_or_else(|| wrong("it is unreadable".into()))?.blocks {
+            if may_be_rotten && self.hosts[node].disk.dense.batches(group, key, &block).is_none() {
+                self.hurt(node, group);
+                continue;
+            }
             let lacking = self.check_block(node, group, key, &block).map_err(wrong)?;
             let gone = self.checks.compaction.gone.entry((node, key)).or_default();
             let mut tombstones = Vec::new();

@@ -116,7 +116,7 @@ impl World {
         block: &Block,
     ) -> Result<Vec<Record>, String> {
         let batches = self.hosts[node].disk.dense.batches(group, key, block);
-        let records = wire::stored(batches.ok_or_else(|| format!("{block:?} is damaged"))?)?;
+        let records = wire::stored(&batches.ok_or_else(|| format!("{block:?} is damaged"))?)?;
         if let Some(record) = records.iter().find(|it| it.timestamp > block.max_timestamp) {
             return Err(format!("{block:?} would expire before {record:?}"));
         }

@@ -219,6 +219,7 @@ impl Producer {
             let count = random.between(1, 4) as u32;
             let filler = match (world.plan.fat, random.below(100)) {
                 (true, 0..60) => random.between(20_000, 250_000),
+                (_, 0..95) if world.plan.settling.has_large_runs => random.between(6000, 20_000),
                 (_, 0..3) => random.between(1000, 30_000),
                 _ => random.below(300),
             } as usize;

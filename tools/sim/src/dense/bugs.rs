@@ -2,7 +2,9 @@
 
 use hutong::dense::jobs::{Done, Task};
 use hutong::dense::{Class, Directory, Job, Report};
+use hutong::journal::format::SegmentHeader;
 use hutong::kafka::record_batch;
+use hutong::model::ids::{GroupId, SegmentId};
 use hutong::model::position::Offset;
 use hutong::model::time::Wallclock;
 
@@ -26,6 +28,13 @@ impl World {
                 task.settlers.iter_mut().for_each(|settler| settler.copy_from.0 += LEFT_OUT);
             }
             (Lie::NeverSettles, Task::Settle(task)) => task.settlers.clear(),
+            (Lie::NeverSettles, Task::Keep(task)) => task.settlers.clear(),
+            (Lie::KeepsWrongRun, Task::Keep(task)) => {
+                let Some(last) = task.runs.last().cloned() else { return };
+                for run in task.runs.iter_mut().filter(|run| run.key != last.key).take(1) {
+                    (run.at, run.bytes, run.mark) = (last.at, last.bytes, last.mark);
+                }
+            }
             (Lie::PullsTooLittle, Task::Store(task)) => {
                 for parcel in &mut task.parcels {
                     let last = record_batch::batches(&parcel.batches).last();
@@ -63,7 +72,8 @@ impl World {
         let dense = &mut self.hosts[node].disk.dense;
         let Some(Directory { blocks, class, .. }) = dense.directory(name) else { return };
         let Some(file) = dense.files.get_mut(&name) else { return };
-        for (key, block) in blocks.into_iter().filter(|(_, block)| block.bytes > 0) {
+        for (key, block) in blocks.into_iter().filter(|(_, it)| it.bytes > 0 && !it.is_scattered())
+        {
             let (batches, rest) = file[block.at as usize..].split_at_mut(block.bytes as usize);
             if self.lie == Lie::SealsWithoutHead {
                 batches[EPOCH_AT] ^= 1;
@@ -75,6 +85,20 @@ impl World {
             }
             let seal = block.seal(key, batches);
             rest[..seal.len()].copy_from_slice(&seal);
+        }
+    }
+
+    /// Uses a removed segment again, although it was kept.
+    pub(crate) fn bend_removal(&mut self, node: usize, group: GroupId, segment: SegmentId) {
+        if self.lie != Lie::ReusesKeptSegment {
+            return;
+        }
+        for file in self.hosts[node].disk.dense.files.values_mut() {
+            if SegmentHeader::decode(file)
+                .is_ok_and(|it| (it.group, it.segment) == (group, segment))
+            {
+                file[..self.plan.segment_bytes as usize].fill(0);
+            }
         }
     }
 

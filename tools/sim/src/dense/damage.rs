@@ -6,6 +6,7 @@
 
 use hutong::dense::block::SEAL_BYTES;
 use hutong::dense::format::FOOTER_BYTES;
+use hutong::dense::gather::LINE_BYTES;
 use hutong::model::ids::GroupId;
 
 use crate::dense::files::Name;
@@ -55,11 +56,17 @@ impl World {
         let (random, footer) = (&mut self.random, FOOTER_BYTES as u64);
         let lines = directory.encode(name.0).len() as u64 / 2 - footer;
         let (_, block) = random.pick(&directory.blocks);
-        let sealed = u64::from(block.bytes) + SEAL_BYTES as u64;
+        let (mut at, mut sealed) = (block.first_byte(), (block.stored().len() + SEAL_BYTES) as u64);
+        if block.is_scattered() && random.chance(75) {
+            // One of its runs is hit, and not their list.
+            let line = at as usize + LINE_BYTES * random.below(block.runs().into()) as usize;
+            let words = self.hosts[node].disk.dense.files[&name][line..].as_chunks().0;
+            [at, sealed] = [0, 1].map(|nth| u32::from_le_bytes(words[nth]).into());
+        }
         let (end, size) = match random.below(10) {
             // The checksum of a batch doesn't cover its first 16 bytes.
-            0..2 if block.bytes > 0 => return Some(vec![block.at + random.below(16)]),
-            2..5 if block.bytes > 0 => return Some(vec![block.at + random.below(sealed)]),
+            0..2 if block.bytes > 0 => return Some(vec![at + random.below(16)]),
+            2..5 if block.bytes > 0 => return Some(vec![at + random.below(sealed)]),
             0..7 => (directory.file_bytes - 2 * footer, lines),
             7 => (directory.file_bytes, footer),
             _ => return None,

@@ -3,9 +3,12 @@
 //! A crash loses the files that aren't finished. A removal is only certain once the group's
 //! directory is synced, which happens when the next file is finished.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use hutong::dense::gather::read_blocks;
 use hutong::dense::{Block, Directory, Storage};
+use hutong::journal::format::SegmentHeader;
 use hutong::journal::source::SegmentSource;
 use hutong::limits::ENTRY_ALIGN_BYTES;
 use hutong::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
@@ -52,6 +55,11 @@ impl DenseFiles {
         Ok(())
     }
 
+    /// Whether a file is a kept segment.
+    pub fn is_kept(&self, name: Name) -> bool {
+        self.files.get(&name).is_some_and(|file| SegmentHeader::decode(file).is_ok())
+    }
+
     /// The directory of a file, if all its copies are intact.
     pub fn directory(&self, name: Name) -> Option<Directory> {
         let bytes = self.files.get(&name)?.len() as u64;
@@ -60,9 +68,20 @@ impl DenseFiles {
     }
 
     /// The batches that count of a block, if it is intact.
-    pub fn batches(&self, group: GroupId, key: PartitionKey, block: &Block) -> Option<&[u8]> {
-        let extent = self.files.get(&(group, block.file))?.get(block.extent().0 as usize..)?;
-        block.is_intact(key, extent).then(|| &extent[block.batches(extent)])
+    pub fn batches(
+        &self,
+        group: GroupId,
+        key: PartitionKey,
+        block: &Block,
+    ) -> Option<Cow<'_, [u8]>> {
+        let name = (group, block.file);
+        if block.is_scattered() {
+            let (mut read, mut whole) = (|at, to: &mut [u8]| self.read(name, at, to), None);
+            read_blocks(&[(key, *block)], &mut read, |_, _, found| whole = found.ok());
+            return whole.map(|whole| whole[block.batches(&whole)].to_vec().into());
+        }
+        let extent = self.files.get(&name)?.get(block.extent().0 as usize..)?;
+        block.is_intact(key, extent).then(|| extent[block.batches(extent)].into())
     }
 
     /// Removes a file, if it exists.
@@ -109,6 +128,8 @@ pub struct JobDisk<'a> {
     pub has_failed: bool,
     /// The files that have got their names.
     pub finished: Vec<Name>,
+    /// The segment that has become one of them.
+    pub kept: Option<SegmentId>,
     /// A file to remove after the step. It is checked first, because a crash may bring it back.
     pub discarded: Option<Name>,
 }
@@ -189,6 +210,27 @@ impl Storage for JobDisk<'_> {
         self.call()?;
         self.disk.dense.removed.retain(|(of, _), _| *of != group);
         Ok(())
+    }
+
+    fn keep(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        file: DenseId,
+        end: &[u8],
+    ) -> Result<(), IoFailure> {
+        assert_aligned(0, end);
+        // The file is the one that has the segment's name now.
+        let mut bytes = vec![0; self.disk.segment_bytes() as usize];
+        self.read_journal(group, segment, 0, &mut bytes)?;
+        self.create(group, file, 0, true)?;
+        self.disk.dense.unfinished.insert((group, file), (bytes, true));
+        let named = self.append(group, file, end).and_then(|()| self.finish(group, file));
+        self.kept = Some(segment);
+        named.inspect_err(|_| {
+            self.disk.dense.unfinished.remove(&(group, file));
+            self.discarded = Some((group, file));
+        })
     }
 
     fn discard(&mut self, group: GroupId, file: DenseId) {

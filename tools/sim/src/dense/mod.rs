@@ -15,6 +15,9 @@ pub struct Counts {
     pub merged: u64,
     pub compacted: u64,
     pub pulled: u64,
+    /// Segments that were kept, and the reads of them for consumers.
+    pub kept: u64,
+    pub kept_reads: u64,
     /// Files that were made on a full disk.
     pub when_full: u64,
     pub removed: u64,
@@ -35,9 +38,10 @@ pub struct Counts {
 }
 
 impl Counts {
-    fn fields(&mut self) -> [(&mut u64, &'static str); 14] {
+    fn fields(&mut self) -> [(&mut u64, &'static str); 16] {
         [
             (&mut self.settled, "dense files settled"),
+            (&mut self.kept, "kept"),
             (&mut self.merged, "merged"),
             (&mut self.compacted, "compacted"),
             (&mut self.pulled, "pulled"),
@@ -49,6 +53,7 @@ impl Counts {
             (&mut self.failed, "jobs failed"),
             (&mut self.interrupted, "jobs interrupted"),
             (&mut self.reads, "dense reads"),
+            (&mut self.kept_reads, "of kept segments"),
             (&mut self.skipped, "compacted records skipped"),
             (&mut self.tombstones, "tombstones dropped"),
         ]

@@ -1,9 +1,10 @@
 //! The driver's part for dense files: runs jobs step by step, and reads and removes files.
 
-use hutong::dense::jobs::Done;
-use hutong::dense::{Job, Report};
+use hutong::dense::jobs::{Done, Task};
+use hutong::dense::{Job, Lane, Report};
 use hutong::journal::page::{MemoryPage, Page};
-use hutong::model::ids::GroupId;
+use hutong::model::ids::{GroupId, SegmentId};
+use hutong::model::position::Position;
 use hutong::model::release::Level;
 use hutong::shard::input::{Input, IoFailure};
 
@@ -61,9 +62,21 @@ impl World {
         if self.checks.consensus.level() == Level::FIRST {
             return Err(format!("group {group} has a job before the level has risen"));
         }
+        if self.checks.consensus.level() < Level(3) && matches!(job.task, Task::Keep(_)) {
+            return Err(format!("group {group} keeps a segment below level 3"));
+        }
         self.bend_job(place.node, &mut job);
         self.begin_work(place, Work::Job(job));
         Ok(())
+    }
+
+    /// A shard makes a job urgent.
+    pub(crate) fn hurry_job(&mut self, node: usize, group: GroupId, lane: Lane) {
+        for work in self.hosts[node].work.values_mut() {
+            if let Work::Job(job) = work {
+                job.is_urgent |= job.group == group && job.lane() == lane;
+            }
+        }
     }
 
     /// Lets the disk do something after a while.
@@ -128,6 +141,8 @@ impl World {
                     format!("node {node} has read {bytes} at {at} of {name:?}: {result:?}")
                 });
                 self.report.dense.reads += 1;
+                self.report.dense.kept_reads +=
+                    u64::from(self.hosts[node].disk.dense.is_kept(name));
                 let now = self.now;
                 if let Some(running) = self.running(place) {
                     (running.reads, running.last_read_at) = (running.reads - 1, now);
@@ -152,17 +167,21 @@ impl World {
         if self.lie == Lie::KeepsNoReserve {
             disk.dense.reserve = 0;
         }
+        let (finished, kept, discarded) = Default::default();
         let mut disk =
-            JobDisk { disk, is_full, calls, has_failed: false, finished: vec![], discarded: None };
+            JobDisk { disk, is_full, calls, has_failed: false, finished, kept, discarded };
         let report = job.step(&mut disk, wallclock);
-        let JobDisk { has_failed, finished, discarded, .. } = disk;
+        let JobDisk { has_failed, finished, kept, discarded, .. } = disk;
         let (life, runs) = (host.life, host.node.is_some());
+        let segment = |at: &Position| SegmentId(at.0 / self.plan.segment_bytes);
+        let is_rotten =
+            host.rotten.iter().any(|(group, at)| *group == job.group && kept == Some(segment(at)));
         if has_failed && runs {
             self.hurt(node, job.group);
         }
         for name in finished {
             self.report.dense.when_full += u64::from(is_full);
-            self.check_file(node, name)?;
+            self.check_file(node, name, is_rotten)?;
             self.bend_file(node, name);
             if self.random.chance(self.plan.settling.crash_percent) {
                 // Jobs are short, so other crashes would seldom hit one, or what follows it.
@@ -184,6 +203,9 @@ impl World {
         });
         let counts = &mut self.report.dense;
         match report.outcome {
+            Ok(Done::Settled(_)) if report.files.iter().any(|file| file.class.is_kept()) => {
+                counts.kept += 1;
+            }
             Ok(Done::Settled(_)) => counts.settled += files,
             Ok(Done::Merged) => counts.merged += files,
             Ok(Done::Compacted { .. }) => counts.compacted += files,

@@ -165,6 +165,11 @@ impl Disk {
         self.groups.get_mut(&group.0).expect("a group of this node")
     }
 
+    /// The size of its segments.
+    pub fn segment_bytes(&self) -> u64 {
+        self.segment_bytes
+    }
+
     /// Marks the disk for a level, unless it is already marked for a later one.
     pub fn mark(&mut self, level: Level) {
         self.marked = level.max(self.marked);

@@ -1,33 +1,29 @@
 //! The thread of a node that runs the jobs on dense files, and frees removed files.
 //!
-//! It runs one job of each lane at a time, and the lanes take turns by steps. While journals are
-//! written, jobs that aren't urgent rest after each short stretch of work ([`Pace`]).
+//! It runs one job of each lane at a time, and the lanes take turns by steps. Jobs that aren't
+//! urgent only get the disk's [spare time](super::spare_time).
 //!
 //! Nobody waits for the thread. It ends with the process, and only then is the data directory
 //! unlocked. A file that it leaves incomplete is deleted by the next start.
-
-mod extra;
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use flume::RecvTimeoutError;
 
+use crate::dense::jobs::Task;
 use crate::dense::{Job, Lane};
-use crate::limits::SETTLE_THREADS_MAX;
-use crate::model::ids::{DenseId, GroupId, SegmentId};
+use crate::model::ids::{DenseId, GroupId};
 use crate::runtime::clock::Clock;
-use crate::runtime::dense_files::{DenseFiles, Pace};
+use crate::runtime::dense_files::DenseFiles;
 use crate::runtime::host;
 use crate::runtime::mesh::ShardMail;
-use extra::ExtraThreads;
+use crate::runtime::spare_time::{Pace, SpareTime};
 
-/// When no journal was written for this long, there is nobody to rest for.
-const QUIET_AFTER: Duration = Duration::from_millis(250);
 /// A thread that has settled nothing for this long frees its memory.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// How many steps urgent settling does for each step of another lane. Otherwise the lanes get equal
@@ -41,15 +37,13 @@ enum Order {
     Run(Box<Job>, flume::Sender<ShardMail>),
     Remove(GroupId, DenseId),
     SpareRemoved,
-    Grown(GroupId, SegmentId),
+    Hurry(GroupId, Lane),
 }
 
 /// Gives work to the thread. When the last copy of this is dropped, unfinished jobs are given up.
 #[derive(Clone)]
 pub struct DenseWorker {
     orders: flume::Sender<Order>,
-    /// The size of the largest journal write since the thread has last looked.
-    journal_written: Arc<AtomicUsize>,
     /// Whether an urgent job waits for the thread.
     is_awaited: Arc<AtomicBool>,
 }
@@ -59,16 +53,15 @@ impl DenseWorker {
     ///
     /// # Errors
     /// If the system refuses a thread.
-    pub fn start(files: DenseFiles) -> io::Result<DenseWorker> {
+    pub fn start(files: DenseFiles, spare: Arc<SpareTime>) -> io::Result<DenseWorker> {
         let (orders, received) = flume::unbounded();
-        let journal_written = Arc::new(AtomicUsize::new(0));
         let is_awaited = Arc::new(AtomicBool::new(false));
-        let (written, awaited) = (journal_written.clone(), is_awaited.clone());
+        let awaited = is_awaited.clone();
         std::thread::Builder::new().name("dense-files".to_string()).spawn(move || {
             host::lower_thread_priority();
-            work(files, &received, &written, &awaited);
+            work(files, &received, &spare, &awaited);
         })?;
-        Ok(DenseWorker { orders, journal_written, is_awaited })
+        Ok(DenseWorker { orders, is_awaited })
     }
 
     /// Runs a job after the earlier ones of its lane.
@@ -89,35 +82,23 @@ impl DenseWorker {
         let _ = self.orders.send(Order::SpareRemoved);
     }
 
-    /// Notes that a journal asks for this segment.
-    pub fn note_segment(&self, group: GroupId, segment: SegmentId) {
-        let _ = self.orders.send(Order::Grown(group, segment));
-    }
-
-    /// Notes a journal write of this size.
-    pub fn note_write(&self, bytes: usize) {
-        // Shards that only read the number don't take its cache line from each other.
-        if self.journal_written.load(Ordering::Relaxed) < bytes {
-            self.journal_written.store(bytes, Ordering::Relaxed);
-        }
+    /// Makes a job urgent, unless it is over.
+    pub fn hurry(&self, group: GroupId, lane: Lane) {
+        let _ = self.orders.send(Order::Hurry(group, lane));
+        self.is_awaited.store(true, Ordering::Relaxed);
     }
 }
 
 fn work(
     mut files: DenseFiles,
     orders: &flume::Receiver<Order>,
-    journal_written: &AtomicUsize,
+    spare: &Arc<SpareTime>,
     is_awaited: &Arc<AtomicBool>,
 ) {
     let (clock, mut lanes) = (Clock::start(), Lanes::default());
-    let (mut rest_until, mut quiet_from) = (Instant::now(), Instant::now());
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut extra = ExtraThreads::new((cpus / 2).min(SETTLE_THREADS_MAX - 1));
-    let (mut settled_at, mut write_bytes) = (Instant::now(), 0);
+    let (mut rest_until, mut settled_at) = (Instant::now(), Instant::now());
     loop {
-        let settling = &mut lanes.0[Lane::Settle as usize];
-        if !settling.jobs.is_empty() {
-            extra.relieve(settling, &files);
+        if !lanes.0[Lane::Settle as usize].jobs.is_empty() {
             settled_at = Instant::now();
         } else if settled_at.elapsed() >= IDLE_AFTER {
             files.free_memory();
@@ -132,22 +113,16 @@ fn work(
             orders.recv_deadline(rest_until)
         };
         match order {
-            Ok(Order::Run(job, to)) => lanes.0[job.lane() as usize].jobs.push_back((job, to)),
+            Ok(Order::Run(job, to)) => lanes.add((job, to)),
             Ok(Order::Remove(group, file)) => files.remove(group, file),
             Ok(Order::SpareRemoved) => files.note_removed(),
-            Ok(Order::Grown(group, segment)) => lanes.on_growth(group, segment),
+            Ok(Order::Hurry(group, lane)) => lanes.hurry(group, lane),
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {
-                let began = Instant::now();
-                if let bytes @ 1.. = journal_written.swap(0, Ordering::Relaxed) {
-                    (write_bytes, quiet_from) = (bytes, began + QUIET_AFTER);
-                }
-                let haste = lanes.haste();
-                let queue = lanes.take_turn(began < rest_until);
-                let is_paced =
-                    began < quiet_from && !queue.as_deref().is_some_and(Queue::is_urgent);
-                let pace = is_paced.then(|| Pace::begin(haste, write_bytes, is_awaited.clone()));
-                let rest = files.at_pace(pace, |files| {
+                let queue = lanes.take_turn(Instant::now() < rest_until);
+                let is_urgent = queue.as_deref().is_some_and(Queue::is_urgent);
+                let pace = (!is_urgent).then(|| Pace::begin(spare, is_awaited.clone()));
+                let rest = files.at_pace(pace.filter(Pace::is_needed), |files| {
                     files.free_removed();
                     queue.into_iter().for_each(|queue| queue.step(files, clock));
                 });
@@ -172,19 +147,13 @@ impl Queue {
     }
 
     fn step(&mut self, files: &mut DenseFiles, clock: Clock) {
-        if self.jobs.front_mut().is_some_and(|job| step(job, files, clock)) {
-            self.jobs.pop_front();
-        }
+        let Some((job, report_to)) = self.jobs.front_mut() else { return };
+        let Some(report) = job.step(files, clock.now().wallclock) else { return };
+        // A shard that has stopped needs no report.
+        let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
+        files.end_job();
+        self.jobs.pop_front();
     }
-}
-
-/// Does one step of a job. Returns whether the job is over.
-fn step((job, report_to): &mut Waiting, files: &mut DenseFiles, clock: Clock) -> bool {
-    let Some(report) = job.step(files, clock.now().wallclock) else { return false };
-    // A shard that has stopped needs no report.
-    let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
-    files.end_job();
-    true
 }
 
 /// A queue for each [`Lane`].
@@ -192,22 +161,15 @@ fn step((job, report_to): &mut Waiting, files: &mut DenseFiles, clock: Clock) ->
 struct Lanes([Queue; 3]);
 
 impl Lanes {
-    /// A burst may begin long before a job at a gentle pace would end.
-    fn on_growth(&mut self, group: GroupId, segment: SegmentId) {
-        for (job, _) in &mut self.0[Lane::Settle as usize].jobs {
-            let is_due = job.haste.urgent_from.is_some_and(|from| from <= segment);
-            job.is_urgent |= is_due && job.group == group;
-        }
+    fn add(&mut self, waiting: Waiting) {
+        // In its own lane, it would hurry the copies of other groups.
+        let is_brief = matches!(&waiting.0.task, Task::Keep(task) if task.is_brief());
+        let lane = if is_brief { Lane::Answer } else { waiting.0.lane() };
+        self.0[lane as usize].jobs.push_back(waiting);
     }
 
-    /// A job in haste also hurries those that it has to wait for, in any lane.
-    fn haste(&self) -> u64 {
-        self.0
-            .iter()
-            .flat_map(|queue| &queue.jobs)
-            .map(|(job, _)| job.haste.degree)
-            .max()
-            .unwrap_or(0)
+    fn hurry(&mut self, group: GroupId, lane: Lane) {
+        self.0[lane as usize].jobs.iter_mut().for_each(|(it, _)| it.is_urgent |= it.group == group);
     }
 
     /// The lane that does the next step: the one that has waited longest, by its weight.
@@ -228,49 +190,25 @@ impl Lanes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dense::jobs::Task;
     use crate::dense::jobs::settle::{Settle, Stretch};
     use crate::model::position::Position;
-    use crate::runtime::spares::Ring;
 
     fn job(group: GroupId, is_urgent: bool) -> Box<Job> {
         let at = Position(4096);
-        let (segment_bytes, memory_bytes) = (1 << 20, 1 << 20);
-        let stretch = Stretch { from: at, until: at, limit: at, segment_bytes, memory_bytes };
+        let stretch =
+            Stretch { from: at, until: at, limit: at, segment_bytes: 1 << 20, memory_bytes: 0 };
         let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
-        Box::new(Job::new(group, task, is_urgent))
+        Box::new(Job::new(group, task, is_urgent, 0))
     }
 
     #[test]
-    fn an_extra_thread_takes_the_urgent_jobs_that_wait_unless_the_disk_is_full() {
-        let (report_to, reports) = flume::unbounded();
-        let jobs = (0..).zip([true, true, false, true]);
-        let jobs = jobs.map(|(group, urgent)| (job(GroupId(group), urgent), report_to.clone()));
-        let mut queue = Queue { jobs: jobs.collect(), waited: 0 };
-        let mut extra = ExtraThreads::new(1);
-        let mut next_report = |segment_bytes, tries| {
-            let files =
-                DenseFiles::new(&std::env::temp_dir(), Ring { segment_bytes, journal_bytes: 0 });
-            (0..tries).find_map(|_| {
-                extra.relieve(&mut queue, &files);
-                match reports.recv_timeout(Duration::from_millis(10)) {
-                    Ok(ShardMail::JobDone(report)) => Some(report.group.0),
-                    _ => None,
-                }
-            })
-        };
-        assert_eq!(next_report(1 << 60, 10), None);
-        let done = [6000, 6000, 10].map(|tries| next_report(1 << 20, tries));
-        assert_eq!(done, [Some(1), Some(3), None]);
-    }
-
-    #[test]
-    fn a_job_becomes_urgent_when_its_own_journal_has_grown_too_far() {
-        let (mut lanes, mut job) = (Lanes::default(), job(GroupId(1), false));
-        job.haste.urgent_from = Some(SegmentId(9));
-        lanes.0[0].jobs.push_back((job, flume::unbounded().0));
-        for (group, segment, is_urgent) in [(1, 8, false), (2, 9, false), (1, 9, true)] {
-            lanes.on_growth(GroupId(group), SegmentId(segment));
+    fn only_the_job_of_that_group_and_lane_is_hurried() {
+        let mut lanes = Lanes::default();
+        lanes.add((job(GroupId(1), false), flume::unbounded().0));
+        for (group, lane, is_urgent) in
+            [(1, Lane::Rewrite, false), (2, Lane::Settle, false), (1, Lane::Settle, true)]
+        {
+            lanes.hurry(GroupId(group), lane);
             assert_eq!(lanes.0[0].is_urgent(), is_urgent);
         }
     }
