@@ -11,7 +11,7 @@ use crate::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use crate::runtime::backup::first_start::NEW_COPY;
 use crate::shard::start::loss::CURE_ALONE;
 
-/// What to do about the folder of a group that doesn't exist.
+/// The choices for a group whose folder doesn't exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
     Make,

@@ -16,7 +16,7 @@ use crate::shard::replication::counting::Lag;
 use crate::shard::replication::fitness::Fitness;
 use crate::shard::replication::follow::Following;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
-use crate::shard::replication::snapshot_transfer::send::Snapshots;
+use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
 
 pub mod catch_up;
 pub mod counting;

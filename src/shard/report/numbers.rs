@@ -13,7 +13,7 @@ use crate::shard::peers::PeerMetrics;
 use crate::shard::repair::RepairMetrics;
 use crate::shard::repair::scrub::Scrub;
 use crate::shard::replication::Group;
-use crate::shard::replication::snapshot_transfer::send::SnapshotMetrics;
+use crate::shard::replication::snapshot_transfer::transfers::SnapshotMetrics;
 use crate::shard::{Shard, State};
 pub use crate::transactions::Numbers as TransactionNumbers;
 

@@ -24,6 +24,7 @@
 pub mod fill;
 pub mod member_reads;
 pub mod send;
+pub mod transfers;
 
 use crate::model::position::Chain;
 use crate::shard::peers::wire::Reach;
