@@ -5,6 +5,7 @@ use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch;
 use hutong::model::ids::GroupId;
 use hutong::model::release::Level;
+use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::output::Output;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -163,6 +164,30 @@ fn a_kept_segment_is_rewritten_once_less_than_half_of_it_counts() {
     cluster.run_ms(45_000);
     assert_eq!(kept(&mut cluster, 0), 0);
     read(&mut cluster, &["b"], count);
+}
+
+#[test]
+fn on_a_full_disk_a_file_is_rewritten_to_free_a_third_of_it() {
+    for level in [Level(2), Level::NEWEST] {
+        let mut cluster = cluster_at(level, 1);
+        let count = fill(&mut cluster, 4, |cluster, at| produce(cluster, "t", at, VALUE_BYTES));
+        let bytes = |it: &mut Cluster| it.dense_files(0).values().map(Vec::len).sum::<usize>();
+        cluster.delete_records(0, "t", count as i64);
+        cluster.run_ms(45_000);
+        let before = bytes(&mut cluster) / cluster.dense_files(0).len();
+        assert!(before > SEGMENT_BYTES as usize / 10 * 9, "{before}");
+        let old: Vec<_> = cluster.dense_files(0).keys().copied().collect();
+        cluster.hang(0, |output| matches!(output, Output::CreateSegment { .. }));
+        (count..count + 70).for_each(|offset| produce(&mut cluster, "t", offset, VALUE_BYTES));
+        let Some(Output::CreateSegment { group, segment, .. }) = cluster.take_hanging(0).pop()
+        else {
+            panic!("no segment was asked for")
+        };
+        cluster.tell(0, Input::SegmentCreated { group, segment, result: Err(IoFailure::NoSpace) });
+        cluster.run_ms(11_000);
+        assert!(old.iter().all(|file| !cluster.dense_files(0).contains_key(file)));
+        read(&mut cluster, &["a", "b"], count);
+    }
 }
 
 #[test]

@@ -25,6 +25,8 @@ const LARGE_FILE_BYTES: u64 = 2 << 30;
 /// A file of which less than half counts is rewritten after this time. Often the rest expires
 /// before.
 const SPARSE_WAIT: Duration = Duration::from_secs(30);
+/// On a full disk, a file is rewritten at once to free this part of it.
+const FULL_DISK_PART: u64 = 32;
 /// After a rewrite has found no room, only smaller ones are begun for this long.
 const NO_ROOM_WAIT: Duration = Duration::from_secs(30);
 /// Joined blocks span at most this part of the time and the size that their topic keeps.
@@ -57,8 +59,10 @@ impl Merges {
     }
 }
 
-fn is_sparse(file: &File) -> bool {
-    2 * file.live_bytes < if file.class.is_kept() { file.bytes } else { file.batch_bytes }
+/// Whether a rewrite would free more than this part of a file.
+fn frees_over(part: u64, file: &File) -> bool {
+    let bytes = if file.class.is_kept() { file.bytes } else { file.batch_bytes };
+    part * bytes.saturating_sub(file.live_bytes) > bytes
 }
 
 impl<P: Page> Settle<'_, P> {
@@ -100,7 +104,7 @@ impl<P: Page> Settle<'_, P> {
 
     fn merge(&mut self) -> bool {
         if let Some(file) = self.wasteful_file() {
-            let frees_space = is_sparse(&self.group.settled.shelf.files()[&file]);
+            let frees_space = frees_over(FULL_DISK_PART, &self.group.settled.shelf.files()[&file]);
             self.copy_blocks(&[file], |_, _| true, frees_space)
         } else if let Some(files) = self.thin_files() {
             self.copy_blocks(&files, |_, _| true, false)
@@ -140,11 +144,11 @@ impl<P: Page> Settle<'_, P> {
         let due = files.iter().filter(|(id, file)| {
             // Its neighbours had expired in the journal already.
             let was_sparse = file.class.is_kept() && 2 * file.batch_bytes < file.bytes;
-            let is_due = is_sparse(file)
+            let is_due = frees_over(2, file)
                 && (now.since(*merges.sparse_since.entry(**id).or_insert(now)) >= SPARSE_WAIT
-                    || was_sparse
-                    || is_full);
-            (is_due || file.is_frail) && file.flaws.is_empty()
+                    || was_sparse);
+            let helps = is_full && frees_over(FULL_DISK_PART, file);
+            (is_due || helps || file.is_frail) && file.flaws.is_empty()
         });
         let (id, file) = due.min_by_key(|(_, file)| file.live_bytes)?;
         merges.has_room(file.live_bytes, now).then_some(*id)
