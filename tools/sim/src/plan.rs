@@ -276,7 +276,9 @@ impl Plan {
     pub fn may_keep(&mut self, seed: u64) {
         let mut random = Random::new(seed ^ 0x6b65_6570);
         if self.settling.dwells && random.chance(40) {
-            (self.settling.has_large_runs, self.think) = (true, self.think.max(150 * MS));
+            self.settling.has_large_runs = true;
+            // The runs must outweigh the padding of transactions.
+            self.think = if self.transactions.is_some() { 40 * MS } else { 150 * MS };
             // A segment with records of a compacted topic is soon rewritten.
             self.settling.topics *= random.below(2) as u32;
         }
