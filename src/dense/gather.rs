@@ -122,7 +122,7 @@ impl Gathered {
                 let follows = next.is_none_or(|next| next == batch.base_offset)
                     && *epoch.get_or_insert(batch.leader_epoch) == batch.leader_epoch;
                 end = range.end;
-                if !follows || !record_batch::crc_matches(&run[range]) {
+                if !follows || !batch.has_crc_of(&run[range]) {
                     return false;
                 }
                 next = Some(batch.base_offset.wrapping_add(i64::from(batch.last_offset_delta) + 1));

@@ -136,6 +136,11 @@ impl BatchHeader {
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
+
+    /// Whether its crc is that of `batch`, which must be its whole batch and nothing else.
+    pub fn has_crc_of(&self, batch: &[u8]) -> bool {
+        crc32c(&batch[ATTRIBUTES_AT..]) == self.crc
+    }
 }
 
 #[inline]
@@ -308,7 +313,7 @@ pub fn check(
 
 /// Whether the crc of a batch is right. `batch` must be the whole batch and nothing else.
 pub fn crc_matches(batch: &[u8]) -> bool {
-    BatchHeader::read(batch).is_some_and(|header| crc32c(&batch[ATTRIBUTES_AT..]) == header.crc)
+    BatchHeader::read(batch).is_some_and(|header| header.has_crc_of(batch))
 }
 
 /// Whether `records` begin with a message of magic 0 or 1, as old logs of Kafka have them.
