@@ -109,6 +109,16 @@ impl DenseFile {
         self.directory.blocks[number].1
     }
 
+    /// The bytes of a block's batches. In a kept segment, those of its first run.
+    fn batches(&self, block: &Block) -> Range<u64> {
+        let words = self.content[block.first_byte() as usize..].as_chunks().0;
+        let [at, bytes] = match block.is_scattered() {
+            true => [0, 1].map(|nth| u64::from(u32::from_le_bytes(words[nth]))),
+            false => [block.at, block.bytes.into()],
+        };
+        at..at + bytes
+    }
+
     /// Harms the file. Returns the offsets that it loses.
     pub fn harm(&self, harm: Harm) -> Range<i64> {
         let (blocks, bytes) = (self.directory.blocks.len(), self.directory.file_bytes);
@@ -116,16 +126,16 @@ impl DenseFile {
         let (directories, footers) = (last.extent().0 + last.extent().1 as u64, bytes - 2 * PAGE);
         let directory = |copy| directories + copy * (footers - directories) / 2 + 14;
         let footer = |copy| footers + copy * PAGE + 25;
-        let flip = |at| self.flip(at);
+        let (flip, batches) = (|at| self.flip(at), self.batches(&block));
         match harm {
-            Harm::Batch => flip(block.at + u64::from(block.bytes) / 2),
-            Harm::BaseOffset => flip(block.at + 7),
-            Harm::Seal => flip(block.at + u64::from(block.bytes)),
+            Harm::Batch => flip(batches.start.midpoint(batches.end)),
+            Harm::BaseOffset => flip(batches.start + 7),
+            Harm::Seal => flip(block.extent().0 + block.stored().end as u64),
             Harm::Directory(copy) => flip(directory(copy)),
             Harm::Footer(copy) => flip(footer(copy)),
             Harm::Directories => (0..2).map(directory).for_each(flip),
             Harm::Footers => (0..2).map(footer).for_each(flip),
-            Harm::CutShort => self.open().set_len(block.at).unwrap(),
+            Harm::CutShort => self.open().set_len(batches.start).unwrap(),
             Harm::Lost => fs::remove_file(&self.path).unwrap(),
         }
         match harm {
@@ -138,7 +148,7 @@ impl DenseFile {
     /// Damages the block with this offset.
     pub fn rot_at(&self, offset: i64) {
         let (_, block) = self.directory.blocks.iter().find(|it| offset < it.1.next.0).unwrap();
-        self.flip(block.at + 1000);
+        self.flip(self.batches(block).start + 1000);
     }
 
     fn flip(&self, at: u64) {

@@ -28,7 +28,13 @@ const SMALL_JOURNAL: [&str; 4] = ["--journal-bytes", "32MiB", "--groups", "1"];
 
 /// Starts a node that is alone.
 fn lone_node() -> Broker {
-    Broker::start(1, &[&SMALL_JOURNAL[..], &["--segment-bytes", "32MiB"]].concat())
+    lone_node_that(true)
+}
+
+/// Starts one that keeps the segments of large batches, or one that copies them as at level 2.
+fn lone_node_that(keeps: bool) -> Broker {
+    let more = ["--segment-bytes", "32MiB", "--cluster-level", if keeps { "3" } else { "2" }];
+    Broker::start(1, &[&SMALL_JOURNAL[..], &more].concat())
 }
 
 /// Runs a command. Returns its exit code and all that it has printed.

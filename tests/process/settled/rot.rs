@@ -2,18 +2,19 @@
 
 use super::files::{DenseFile, Harm, dense, wait_until_trimmed};
 use super::stream::{Client, PER_BATCH, SEGMENT, Stream};
-use super::{PATIENCE, SMALL_JOURNAL, assert_whole, journal, leave_alone, lone_node};
+use super::{PATIENCE, SMALL_JOURNAL, assert_whole, journal, leave_alone, lone_node_that};
 use crate::broker::wait_until;
 use crate::membership::addresses_of_running;
 use crate::nodes::Nodes;
 
-fn harm_a_lone_node(harms: &[Harm]) {
-    let mut node = lone_node();
+fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
+    let mut node = lone_node_that(keeps);
     let client = &mut Client::new(&node.address());
     let plain = Stream::plain(client, "plain", &[]);
     plain.send(client, 2 * SEGMENT);
     wait_until_trimmed(&node, 1);
     node.kill();
+    assert_eq!(DenseFile::oldest(&node).directory.class.is_kept(), keeps);
     for harm in harms {
         println!("{harm:?}");
         let (file, said) = (DenseFile::oldest(&node), node.said().len());
@@ -81,13 +82,14 @@ fn rot_in_any_part_of_a_dense_file_and_a_lost_file_are_mended_from_another_node(
 
 #[test]
 fn a_lone_node_reports_a_rotten_block_or_a_lost_file_and_serves_all_else() {
-    harm_a_lone_node(&[Harm::BaseOffset, Harm::Lost]);
+    harm_a_lone_node(true, &[Harm::BaseOffset, Harm::Lost]);
 }
 
 #[test]
 #[ignore = "the node is started again for each part"]
 fn a_lone_node_serves_no_rot_in_any_part_of_a_dense_file() {
-    harm_a_lone_node(&Harm::ALL);
+    harm_a_lone_node(true, &Harm::ALL);
+    harm_a_lone_node(false, &Harm::ALL);
 }
 
 #[test]

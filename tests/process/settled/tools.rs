@@ -8,14 +8,23 @@ use serde_json::{Value, json};
 
 use super::files::{DenseFile, Harm, dense, first_segment, wait_until_trimmed};
 use super::stream::{Client, PER_BATCH, SEGMENT, Stream, under_load};
-use super::{PATIENCE, SMALL_JOURNAL, hutong, journal, journal_json, lone_node};
+use super::{PATIENCE, SMALL_JOURNAL, hutong, journal, journal_json, lone_node_that};
 use crate::broker::{Broker, Scratch, wait_until};
 use crate::membership::addresses_of_running;
 use crate::nodes::Nodes;
 
 #[test]
 fn dense_files_are_listed_and_counted_and_damage_in_any_part_is_named() {
-    let mut node = lone_node();
+    list_count_and_harm(false);
+}
+
+#[test]
+fn so_are_kept_segments() {
+    list_count_and_harm(true);
+}
+
+fn list_count_and_harm(keeps: bool) {
+    let mut node = lone_node_that(keeps);
     let client = &mut Client::new(&node.address());
     let plain = Stream::plain(client, "plain", &[]);
     plain.send(client, 1);
@@ -25,6 +34,7 @@ fn dense_files_are_listed_and_counted_and_damage_in_any_part_is_named() {
     wait_until_trimmed(&node, 1);
     assert!(node.stop().0.success());
     let file = DenseFile::oldest(&node);
+    assert_eq!(file.directory.class.is_kept(), keeps);
     check_shown(&node, &file);
     for harm in Harm::ALL {
         let lost = file.harm(harm);
