@@ -95,7 +95,7 @@ impl Demand {
                 peer_unsent: part(usual.peer_unsent, 16),
                 unwritten: part(usual.unwritten, 8),
                 peer_queue: part(usual.peer_queue, 8),
-                settle: part(usual.settle, 8),
+                settle: part(usual.settle, 4),
                 has_huge_pages: percent >= 50,
                 ..usual
             },
@@ -110,7 +110,7 @@ impl Demand {
         let chunks = shares.journal_cache.min(READ_CHUNKS_KEPT * READ_CHUNK_BYTES);
         let for_consumers = shares.journal_cache + chunks + 2 * sizes.dense_cache + sizes.unsent;
         let frames = sizes.small_frames + sizes.large_frames + sizes.spare_buffers;
-        let outlines = shares.journal_cache / 2;
+        let outlines = shares.journal_cache / 4;
         let mut of_shard = SHARD_BYTES + outlines + for_consumers + frames + sizes.request_queue;
         let mut of_group = sizes.unwritten;
         if !self.is_alone {

@@ -257,13 +257,13 @@ impl Settled {
 }
 
 impl<P: Page> Log<P> {
-    /// Notes the runs of the entry that is applied next, and ends here. They get half as much
+    /// Notes the runs of the entry that is applied next, and ends here. They get a quarter as much
     /// memory as the cache.
     pub(super) fn outline(&mut self, end: Position) {
         let cached = self.journal.cached_from(self.applied().end).filter(|it| it.end == end);
         let Some(cached) = cached else { return };
         let entry = Entry::of_page(cached.page.bytes(), cached.position);
-        let memory_bytes = self.journal.cache_bytes_max() / 2;
+        let memory_bytes = self.journal.cache_bytes_max() / 4;
         self.settled.outlines.note(&entry, self.journal.locate(cached.position), memory_bytes);
     }
 
