@@ -2,17 +2,19 @@
 
 use bytes::Bytes;
 use hutong::kafka::error_code::ErrorCode;
+use hutong::model::ids::GroupId;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, FindCoordinatorResponse, HeartbeatResponse, JoinGroupResponse,
     LeaveGroupResponse, OffsetCommitResponse, OffsetFetchResponse, SyncGroupResponse,
 };
 
-use crate::checkers::groups::Given;
+use crate::checkers::groups::{Given, owners};
 use crate::clients::group_requests::{assigned, claim};
 use crate::clients::member::BOTH;
 use crate::connection::{Asked, Claim, PartitionId, Reply, Speaker, What};
 use crate::host::Place;
 use crate::lie;
+use crate::membership::held;
 use crate::wire;
 use crate::world::World;
 
@@ -148,13 +150,22 @@ impl World {
             if by.owner.is_empty() {
                 by.owner.clone_from(&member);
             }
-            if let Some(owns) = &owns {
+            if let Some(owns) = owns.as_ref().filter(|_| !self.has_left(place, &by)) {
                 self.checks.groups.in_epoch(&by, epoch, owns, asked.sent_at)?;
             }
             let given = owns.as_deref().map(|partitions| Given { partitions, by_leader: false });
             self.is_well(place, asked, &by, given)?;
         }
         Ok(Reply::Beaten { code, member, epoch, owns })
+    }
+
+    /// Whether a member of a group that switches was removed while its answer waited for the disk.
+    /// Its epoch may have been used again by then.
+    fn has_left(&self, place: Place, by: &Speaker) -> bool {
+        let home = self.checks.consensus.home_of(&by.group);
+        let home = home.and_then(|home| held(&self.hosts[place.node], GroupId(home)));
+        let stored = home.and_then(|home| home.consumer_groups.group(&by.group));
+        by.group.starts_with(BOTH) && stored.is_some_and(|it| owners(it).all(|it| it != by.owner))
     }
 
     /// A member hears that it is still in the group, and perhaps which partitions it should own.

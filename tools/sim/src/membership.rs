@@ -9,6 +9,7 @@ use hutong::journal::page::MemoryPage;
 use hutong::metadata::Layout;
 use hutong::metadata::layout::NodeState;
 use hutong::model::ids::{GroupId, NodeId};
+use hutong::model::position::Position;
 use hutong::replica::Members;
 use hutong::shard::peers::visit::{self, Change};
 use hutong::shard::replication::Group;
@@ -263,7 +264,8 @@ impl World {
         if self.phase != Phase::Faults {
             return Ok(());
         }
-        let node = self.dispensable_node().filter(|_| self.may_lose_a_disk());
+        let may_wipe = self.may_lose_a_disk() && !self.may_need_a_snapshot();
+        let node = self.dispensable_node().filter(|_| may_wipe);
         let Some(node) = node else {
             self.events.push(self.now + self.random.around(SECOND), Event::Wipe);
             return Ok(());
@@ -301,6 +303,17 @@ impl World {
             && in_state(self.layout(), NodeState::Leaving).is_empty()
             && !asked.any(|asked| matches!(asked.what, What::Change(_)))
             && self.operations.removed_at.is_none_or(|at| at + FORGOTTEN < self.now)
+    }
+
+    /// Whether a replica lacks entries that another one may trim. It gives up its journal for a
+    /// snapshot then, which counts as a failure, too.
+    fn may_need_a_snapshot(&self) -> bool {
+        let segment = |at: Position| at.0 / self.plan.segment_bytes;
+        self.replicas().any(|(_, behind)| {
+            let mut others = self.replicas().filter(|(_, it)| it.id == behind.id);
+            others
+                .any(|(_, it)| segment(it.applied().end) > segment(behind.journal.flush_position()))
+        })
     }
 
     /// The number of nodes that hold a group. 0 if its members are changing, or if a copy was lost.

@@ -379,7 +379,7 @@ fn forget_the_gone(given: &mut Generations, stored: &StoredGroup, known: &mut Ve
 }
 
 /// The names by which a group's members own partitions.
-fn owners(stored: &StoredGroup) -> impl Iterator<Item = &str> {
+pub fn owners(stored: &StoredGroup) -> impl Iterator<Item = &str> {
     let classic = stored.classic().into_iter().flat_map(|classic| &classic.members);
     let classic = classic.map(|member| member.instance_id.as_deref().unwrap_or(&member.id));
     let modern = stored.modern().into_iter().flat_map(ModernState::members);

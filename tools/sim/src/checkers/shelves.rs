@@ -148,7 +148,7 @@ impl World {
     }
 
     /// The replicas of all running nodes.
-    pub(super) fn replicas(&self) -> impl Iterator<Item = (usize, &Replica)> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = (usize, &Replica)> {
         self.hosts.iter().enumerate().flat_map(|(node, host)| {
             let shards = host.node.iter().flat_map(|process| &process.shards);
             shards.flat_map(|running| running.shard.groups().iter()).map(move |it| (node, it))
