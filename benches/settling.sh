@@ -167,7 +167,7 @@ raw_beside() {
 }
 # sustained NAME RETENTION_BYTES: the journal is full before and after, so that as much has to leave it as is produced.
 sustained() {
-    local new again durable bytes settled began acknowledged speed
+    local new again durable bytes copied began acknowledged speed written read
     topic create load --partitions 4 --config "retention.bytes=$2"
     # Enough to write each segment of the ring once.
     produce $((journal + 4 * segment)) "${large[@]}"
@@ -175,18 +175,21 @@ sustained() {
     (($2 > 0)) || await has_caught_up
     await is_idle
     new=$(raw new) again=$(raw again)
-    bytes=$(total record) settled=$(total settled) began=$EPOCHREALTIME
+    bytes=$(total record) copied=$(($(total settled) - $(total kept))) began=$EPOCHREALTIME
+    written=$(process io write_bytes) read=$(process io read_bytes)
     produce $((10 * journal)) "${large[@]}"
     acknowledged=$EPOCHREALTIME
     bytes=$(($(total record) - bytes))
     (($2 > 0)) || await has_caught_up
     speed=$(calc "$bytes / 1e6 / ($EPOCHREALTIME - $began)")
-    settled=$(($(total settled) - settled))
+    copied=$(($(total settled) - $(total kept) - copied))
+    written=$(($(process io write_bytes) - written)) read=$(($(process io read_bytes) - read))
     topic delete load
     await is_idle
     durable=$(raw_beside "$speed")
-    echo "$speed $(calc "$bytes / 1e6 / ($acknowledged - $began)") $(calc "$settled / $bytes") $new $(calc "$speed / $new")" \
-        "$again $(calc "$speed / $again") $durable $(calc "$speed / $durable")" >>"$data/$1"
+    echo "$speed $(calc "$bytes / 1e6 / ($acknowledged - $began)") $(calc "$copied / $bytes") $new $(calc "$speed / $new")" \
+        "$again $(calc "$speed / $again") $durable $(calc "$speed / $durable")" \
+        "$(calc "$written / $bytes") $(calc "$read / $bytes")" >>"$data/$1"
 }
 part_produce() {
     local round name
@@ -198,6 +201,7 @@ part_produce() {
     for name in 'all kept' 'retention of a quarter of the journal'; do
         echo "$name: $(spread "$name" 1 0) MB/s until settling has caught up, $(spread "$name" 2 0) until the last answer"
         echo "  share of the bytes that were copied: $(spread "$name" 3 2)"
+        echo "  for each byte of batches, the broker wrote $(spread "$name" 10 2) and read $(spread "$name" 11 2)"
         echo "  $(spread "$name" 5 2) of raw writes to a new file, $(spread "$name" 4 0) MB/s"
         echo "  $(spread "$name" 7 2) of raw writes over written blocks, $(spread "$name" 6 0) MB/s"
         echo "  $(spread "$name" 9 2) of durable writes over them beside the same requests, $(spread "$name" 8 0) MB/s"
@@ -380,10 +384,12 @@ restarts() {
 }
 # How many blocks the directories of the dense files list. docs/journal-format.md draws them.
 blocks() {
-    local file directory count=0
+    local file directory skip count=0
     for file in "$data"/broker/group-*/dense-*.records; do
         directory=$(tail -c 4096 "$file" | od -An -t u8 -j 24 -N 8)
-        count=$((count + $(od -An -t u4 -j $(($(stat -c %s "$file") - 2 * 4096 - directory)) -N 4 "$file")))
+        # The directory of a kept segment begins with the place of its lists.
+        skip=$(($(tail -c 4096 "$file" | od -An -t u1 -j 9 -N 1) > 3 ? 8 : 0))
+        count=$((count + $(od -An -t u4 -j $(($(stat -c %s "$file") - 2 * 4096 - directory + skip)) -N 4 "$file")))
     done
     echo "$count"
 }
