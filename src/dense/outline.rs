@@ -43,7 +43,7 @@ impl Run {
     }
 }
 
-/// What is known about one segment.
+/// The runs of one segment, as far as they are known.
 #[derive(Debug)]
 pub struct Outline {
     segment: SegmentId,

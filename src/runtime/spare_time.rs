@@ -34,7 +34,7 @@ const REST_MAX: Duration = Duration::from_millis(100);
 /// A thread that wakes up this much too late has waited for a CPU, and not for its timer.
 const LATE_MIN: Duration = Duration::from_millis(2);
 
-/// What all journals of a node have written so far.
+/// The writes of all journals of a node so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     pub writes: u64,
@@ -82,7 +82,7 @@ impl SpareTime {
     }
 }
 
-/// What background work may do while journals are written.
+/// The limits of background work while journals are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Allowance {
     speed: u32,

@@ -29,7 +29,7 @@ impl BlockOf {
     }
 }
 
-/// What a read is for.
+/// The purpose of a read.
 #[derive(Debug)]
 enum Reading {
     /// A block, or the list of a scattered one.

@@ -21,7 +21,7 @@ use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
 use crate::shard::clients::fetch::session::FetchSession;
 use crate::shard::clients::fetch::{Fetches, Parts};
 
-/// What becomes of a request.
+/// The ways in which a request is answered.
 #[derive(Clone, Copy, Debug)]
 pub enum Route {
     /// Its partitions are read, without a session.

@@ -10,7 +10,7 @@ use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, Partition
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 use uuid::Uuid;
 
-/// What a consumer knows of its session. It keeps that over lost connections and restarts of nodes.
+/// A consumer's view of its session, which outlasts lost connections and restarts of nodes.
 #[derive(Clone, Debug, Default)]
 pub struct FetchSession {
     id: i32,
