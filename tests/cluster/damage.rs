@@ -482,23 +482,6 @@ fn what_nobody_else_has_is_waited_for_and_what_was_never_committed_is_let_go_of(
 }
 
 #[test]
-fn a_tail_that_a_repair_has_replaced_by_a_shorter_one_is_no_lost_file() {
-    let (mut cluster, old) = cut_off_with(20, 0);
-    // Meanwhile its vote file learns how much of the journal is on disk.
-    cluster.run_ms(7000);
-    let position = cluster.position_of(old, 3);
-    cluster.kill(old);
-    cluster.rot(old, position, 60);
-    let new = cluster.leader();
-    assert!(matches!(cluster.mend_at_start(old, new), Some(Ok(Mended::Entries(1..)))));
-    cluster.cut_off(old, false);
-    cluster.restart(old);
-    cluster.run_ms(2000);
-    assert_eq!(cluster.said(old, "snapshot"), 0, "{:#?}", cluster.log_of(old));
-    cluster.assert_tails_agree();
-}
-
-#[test]
 fn a_leader_that_needs_who_is_damaged_gives_it_what_it_can_not_commit_without() {
     let (mut cluster, old) = damaged_in_what_nobody_else_has();
     // One of the other nodes is elected. The node that voted for it dies before anything is

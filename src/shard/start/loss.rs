@@ -76,11 +76,7 @@ pub fn loss_of(files: &GroupFiles, found: &Replayed) -> Option<Loss> {
     match vote_of(files) {
         Err(known) if lacks(known.flushed) || last_term < known.vote.term => Some(Loss::Folder),
         Err(_) => Some(Loss::Vote),
-        // A repair at the start may have put a later leader's entries in the place of a longer tail
-        // that was never committed. No older copy has a term that the vote doesn't know.
-        Ok(VoteFile { flushed, vote, .. }) if lacks(flushed) && last_term <= vote.term => {
-            Some(Loss::Tail { end, flushed })
-        }
+        Ok(VoteFile { flushed, .. }) if lacks(flushed) => Some(Loss::Tail { end, flushed }),
         Ok(own) => (!found.has_checkpoint() && was_left_alone(found, own.vote.term))
             .then_some(Loss::Checkpoint),
     }

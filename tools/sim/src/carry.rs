@@ -172,7 +172,10 @@ impl World {
             }
             Output::Log { line, .. } => {
                 self.trace.event(self.now, &[5], || format!("  {place:?} says: {line}"));
-                consensus::alarm(place.node, &line, self.losses.has_hit(place.node))
+                // A node can't tell a repaired tail from a lost one, so it must ask for a snapshot.
+                let is_shorter =
+                    self.hosts[place.node].was_overwritten && line.contains("was on disk up to");
+                consensus::alarm(place.node, &line, self.losses.has_hit(place.node) || is_shorter)
             }
             Output::Admit { .. } | Output::Audit(_) => Ok(()),
             Output::Ready => self.ready(place),

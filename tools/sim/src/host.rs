@@ -57,6 +57,8 @@ pub struct Host {
     pub rotten: Vec<(GroupId, Position)>,
     /// When such an entry was last repaired or trimmed.
     pub mended_at: u64,
+    /// Whether a repair at a start has replaced intact entries. Its journal may be shorter then.
+    pub was_overwritten: bool,
     /// Damaged entries that are being written again.
     pub mending: BTreeMap<(GroupId, WriteId), Position>,
     /// The work on dense files that is under way.
@@ -101,6 +103,7 @@ impl Host {
             failed_at: None,
             rotten: Vec::new(),
             mended_at: 0,
+            was_overwritten: false,
             mending: BTreeMap::new(),
             work: BTreeMap::new(),
             unchecked: BTreeSet::new(),

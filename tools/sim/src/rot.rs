@@ -206,6 +206,8 @@ impl World {
         for (position, bytes) in &written {
             let host = &mut self.hosts[node];
             let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
+            host.was_overwritten |=
+                host.disk.entry(group, *position).is_some_and(|it| it != *bytes);
             host.disk.mend(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
             let page = MemoryPage::from(bytes.clone());
