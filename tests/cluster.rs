@@ -16,6 +16,8 @@ mod clocks;
 mod compaction_lag;
 #[path = "cluster/damage.rs"]
 mod damage;
+#[path = "cluster/erasing.rs"]
+mod erasing;
 #[path = "cluster/fetch_sessions.rs"]
 mod fetch_sessions;
 #[path = "cluster/full_disks.rs"]

@@ -28,6 +28,9 @@ struct Row {
     blocks: Vec<Block>,
     bytes: u64,
     cleaned: Option<Cleaned>,
+    /// The files that still have blocks which compaction has replaced. A tombstone from this offset
+    /// on may have deleted one of their values.
+    outdated: BTreeMap<DenseId, Offset>,
 }
 
 /// How much of a file still counts.
@@ -48,6 +51,12 @@ pub struct File {
     pub flaws: BTreeMap<u64, Flaw>,
     /// How far its own blocks of each partition are compacted.
     compacted: BTreeMap<PartitionKey, Offset>,
+}
+
+impl File {
+    fn compacted_until(&self, key: PartitionKey) -> Offset {
+        self.compacted.get(&key).copied().unwrap_or_default()
+    }
 }
 
 /// The reason why a block must be replaced.
@@ -85,7 +94,12 @@ impl Shelf {
 
     /// The number for a new file.
     pub fn next_file(&mut self) -> DenseId {
-        self.last_file += 1;
+        self.skip_files(1)
+    }
+
+    /// Sets this many numbers aside for new files. Returns the last one.
+    pub fn skip_files(&mut self, count: u32) -> DenseId {
+        self.last_file += count;
         DenseId(self.last_file)
     }
 
@@ -111,7 +125,7 @@ impl Shelf {
             let (key, Block { first, .. }) = stretch[0];
             let next = stretch[stretch.len() - 1].1.next;
             if self.files[&file].compacted.contains_key(&key) {
-                self.note_compacted(key, first..next);
+                self.note_outdated(key, first..next, file);
             }
             for free in self.uncovered(key, first..next, |block| block.file > file) {
                 let parts = stretch.iter().map(|(_, block)| block.within(free.clone()));
@@ -126,22 +140,40 @@ impl Shelf {
         doubted.into_iter().for_each(|key| self.correct_cleaned(key));
     }
 
-    /// A topic may have become a compacted one after its segments were kept.
-    fn note_compacted(&mut self, key: PartitionKey, offsets: Range<Offset>) {
-        let near = self.blocks_from(key, offsets.start).iter();
-        let kept = near.take_while(|it| it.first < offsets.end).filter(|it| it.is_scattered());
-        for id in kept.map(|block| block.file).collect::<Vec<_>>() {
-            self.files.entry(id).and_modify(|file| file.class = Class::SegmentWithCompacted);
+    /// Notes the older files that have these offsets of a compacted partition.
+    fn note_outdated(&mut self, key: PartitionKey, offsets: Range<Offset>, by: DenseId) {
+        let Some(Row { blocks, outdated, .. }) = self.rows.get_mut(&key) else { return };
+        let near = &blocks[blocks.partition_point(|block| block.next <= offsets.start)..];
+        let near = near.iter().take_while(|block| block.first < offsets.end);
+        for block in near.filter(|block| block.file < by && block.bytes > 0) {
+            let file = self.files.get_mut(&block.file).expect("a file stays while it has blocks");
+            let from = file.compacted_until(key).max(block.first);
+            outdated.entry(block.file).and_modify(|it| *it = from.min(*it)).or_insert(from);
+            // A topic may have become a compacted one after its segments were kept.
+            if block.is_scattered() {
+                file.class = Class::SegmentWithCompacted;
+            }
         }
     }
 
-    /// A state knows nothing of blocks that another job has written meanwhile, or that a lost file
-    /// had replaced.
+    /// The files that hold values of a partition which compaction may have removed, each with the
+    /// first offset at which their tombstones can lie.
+    pub fn outdated(&self, key: PartitionKey) -> impl Iterator<Item = (DenseId, Offset)> {
+        self.rows.get(&key).into_iter().flat_map(|row| &row.outdated).map(|(id, at)| (*id, *at))
+    }
+
+    /// A state knows nothing of blocks that its round hasn't got to, that another job has written
+    /// meanwhile, or that a lost file had replaced.
     fn correct_cleaned(&mut self, key: PartitionKey) {
-        let until = self.cleaned(key).map_or(Offset(0), Cleaned::until);
-        let Some(dirty) = self.never_compacted(key, Offset(0)..until).next() else { return };
-        if let Some(cleaned) = self.rows.get_mut(&key).and_then(|row| row.cleaned.as_mut()) {
-            cleaned.undo_from(dirty.first);
+        let Some(Row { blocks, cleaned: Some(cleaned), .. }) = self.rows.get_mut(&key) else {
+            return;
+        };
+        for stretch in blocks.chunk_by(|a, b| a.file == b.file) {
+            let Block { first, file, .. } = stretch[0];
+            if first >= cleaned.until() {
+                break;
+            }
+            cleaned.undo_from(self.files[&file].compacted_until(key).max(first));
         }
     }
 
@@ -153,8 +185,7 @@ impl Shelf {
     ) -> impl Iterator<Item = Block> {
         let blocks = self.blocks_from(key, start).iter().take_while(move |it| it.first < end);
         let parts = blocks.map(move |block| {
-            let compacted = self.files[&block.file].compacted.get(&key);
-            block.within(compacted.map_or(start, |until| start.max(*until))..end)
+            block.within(self.files[&block.file].compacted_until(key).max(start)..end)
         });
         parts.filter(|part| part.first < part.next)
     }
@@ -172,7 +203,13 @@ impl Shelf {
 
     /// Forgets the files of which nothing counts, and returns them.
     pub fn take_dead(&mut self) -> Vec<DenseId> {
-        self.files.extract_if(.., |_, file| file.live_blocks == 0).map(|(id, _)| id).collect()
+        let dead = self.files.extract_if(.., |_, file| file.live_blocks == 0);
+        let dead: Vec<DenseId> = dead.map(|(id, _)| id).collect();
+        if !dead.is_empty() {
+            let is_there = |id: &DenseId, _: &mut Offset| self.files.contains_key(id);
+            self.rows.values_mut().for_each(|row| row.outdated.retain(is_there));
+        }
+        dead
     }
 
     /// A partition's blocks, from the first one that ends behind `offset`.

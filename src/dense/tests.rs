@@ -10,7 +10,7 @@ use super::jobs::Task;
 use super::jobs::copy::{Parcel, Store};
 use super::jobs::key_map::KeyMap;
 use super::jobs::outcomes::Outcomes;
-use super::jobs::rewrite::{Rewrite, Round, Source};
+use super::jobs::rewrite::{Pieces, Rewrite, Round, Source};
 use super::reader::BlockReader;
 use super::*;
 use crate::kafka::compact;
@@ -35,6 +35,10 @@ struct Node {
     files: BTreeMap<DenseId, Vec<u8>>,
     shelf: Shelf,
     aborted: Vec<Aborted>,
+    /// How many files a round may write besides its first one.
+    more_pieces: u32,
+    /// After this many reports, the next job ends as by a crash.
+    reports_max: Option<usize>,
 }
 
 impl Storage for Node {
@@ -74,12 +78,19 @@ impl Storage for Node {
 impl Node {
     fn run(&mut self, task: Task) {
         let mut job = Job::new(GROUP, task, false, 0);
-        let report = std::iter::repeat_with(|| job.step(self, Wallclock(9))).flatten().next();
-        for file in report.unwrap().files {
-            assert_eq!(self.directory(file.file).as_ref(), Ok(&file));
-            self.shelf.add(file);
+        for _ in 0..self.reports_max.take().unwrap_or(usize::MAX) {
+            let report = std::iter::repeat_with(|| job.step(self, Wallclock(9))).flatten().next();
+            let report = report.unwrap();
+            assert!(report.outcome.is_ok(), "{report:?}");
+            for file in &report.files {
+                assert_eq!(self.directory(file.file).as_ref(), Ok(file));
+                self.shelf.add(file.clone());
+            }
+            self.shelf.take_dead().iter().for_each(|file| self.discard(GROUP, *file));
+            if report.is_last() {
+                return;
+            }
         }
-        self.shelf.take_dead().iter().for_each(|file| self.discard(GROUP, *file));
     }
 
     fn directory(&mut self, file: DenseId) -> Result<Directory, String> {
@@ -107,7 +118,9 @@ impl Node {
         let source =
             Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
         let output = (self.shelf.next_file(), Class::Compacted);
-        self.run(Task::Rewrite(Rewrite::new(output, vec![source], KeyMap::new(1, 7), false)));
+        let pieces = Pieces { bytes: 200, last: self.shelf.skip_files(self.more_pieces), room: 0 };
+        let task = Rewrite::new(output, vec![source], KeyMap::new(1, 7), false);
+        self.run(Task::Rewrite(task.in_pieces(pieces, 0)));
         self.shelf.cleaned(KEY).unwrap().until()
     }
 
@@ -185,6 +198,19 @@ fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
         node.files.get_mut(&file).unwrap().truncate(length);
         assert!(!node.directory(file).is_ok_and(|it| !it.is_frail), "{length} bytes");
     }
+}
+
+#[test]
+fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_piece() {
+    let mut old = compacted_file(1, 0..20);
+    old.cleaned[0].1.rounds[0].0 = Offset(20);
+    let (first, second) = (compacted_file(2, 0..20), compacted_file(3, 20..50));
+    let until = |shelf: &Shelf| shelf.cleaned(KEY).unwrap().until();
+    let mut shelf = shelf_of(&[old.clone(), first, second.clone()]);
+    assert_eq!(until(&shelf), Offset(50));
+    assert!(shelf.outdated(KEY).eq([(DenseId(1), Offset(20))]));
+    assert_eq!((shelf.take_dead(), shelf.outdated(KEY).count()), (vec![DenseId(1)], 0));
+    assert_eq!(until(&shelf_of(&[old, second])), Offset(20));
 }
 
 proptest! {
@@ -266,15 +292,25 @@ proptest! {
     }
 
     #[test]
-    fn rounds_with_too_small_a_map_leave_the_last_value_of_each_key(
-        batches in vec(vec((0..20u8, any::<bool>()), 1..15), 1..8),
+    fn rounds_that_are_too_small_or_cut_short_leave_the_last_value_of_each_key(
+        batches in vec(vec((0..20u8, any::<bool>()), 1..15), 1..12),
+        more_pieces in 0..6u32,
+        crashes in vec(prop::option::of(1..4usize), 0..6),
     ) {
-        let (mut node, mut end) = (Node::default(), 0);
+        let (mut node, mut end) = (Node { more_pieces, ..Node::default() }, 0);
         for records in &batches {
             node.store(end..end + records.len(), batch(end, records));
             end += records.len();
         }
         let (until, mut reached) = (Offset(end as i64), Offset(0));
+        for reports_max in crashes {
+            node.reports_max = reports_max;
+            reached = node.compact(until);
+            let records = node.records().unwrap();
+            let mut clean = records.iter().filter(|(at, _)| (*at as i64) < reached.0);
+            let mut keys = std::collections::BTreeSet::new();
+            prop_assert!(clean.all(|(_, key)| keys.insert(key)), "{records:?} {reached}");
+        }
         while reached < until {
             let before = std::mem::replace(&mut reached, node.compact(until));
             prop_assert!(reached > before);
@@ -286,6 +322,6 @@ proptest! {
         };
         let expected: Vec<_> = (0..end).filter(stays).map(|at| (at, all[at].0)).collect();
         prop_assert_eq!(node.records().unwrap(), expected);
-        prop_assert_eq!(node.files.len(), 1);
+        prop_assert!(node.files.len() as u32 <= 1 + more_pieces);
     }
 }

@@ -33,6 +33,11 @@ impl Writer {
         self.directory.file
     }
 
+    /// The size of the file so far.
+    pub fn bytes(&self) -> u64 {
+        self.directory.file_bytes + self.buffer.len() as u64
+    }
+
     /// Adds all batches that exist of these offsets. `undated` is the time of batches without one.
     pub fn add(
         &mut self,
@@ -65,7 +70,7 @@ impl Writer {
     }
 
     fn block(&mut self, key: PartitionKey, first: Offset) -> &mut Block {
-        let (file, at) = (self.file(), self.directory.file_bytes + self.buffer.len() as u64);
+        let (file, at) = (self.file(), self.bytes());
         let empty = Block { first, next: first, max_timestamp: i64::MIN, at, bytes: 0, file };
         &mut self.open.get_or_insert((key, empty)).1
     }

@@ -52,6 +52,8 @@ pub struct Journal<P> {
     flush: Flush,
     /// Where the next entry begins, if it fits into that segment.
     append: Position,
+    /// The end of the last segment that was closed before it was full.
+    closed: Position,
     /// The end of the last requested write. Entries behind it are only in the cache.
     written: Position,
     /// How many bytes may wait behind `written`.
@@ -148,6 +150,7 @@ impl<P: Page> Journal<P> {
             entry_starts: EntryStarts::default(),
             flush: Flush::new(tail.append),
             append: tail.append,
+            closed: Position(0),
             written: tail.append,
             unwritten_bytes_max: JOURNAL_UNWRITTEN_BYTES_MAX,
             last_crc: tail.last_crc,
@@ -181,15 +184,48 @@ impl<P: Page> Journal<P> {
     /// What the entry has to wait for.
     pub fn make_room(&mut self, bytes: usize) -> Result<(), Blocked> {
         let room = self.room(bytes);
-        if room == Err(Blocked::NoSegment) && self.segments.want_space(self.append, bytes as u64) {
-            self.prepare_segments();
+        if room == Err(Blocked::NoSegment) {
+            self.grow_for(bytes as u64);
         }
         room
     }
 
+    /// Lets a young journal grow until it has room for this many more bytes.
+    pub fn grow_for(&mut self, bytes: u64) {
+        if self.segments.want_space(self.free_from(), bytes) {
+            self.prepare_segments();
+        }
+    }
+
+    fn free_from(&self) -> Position {
+        self.append.max(self.closed)
+    }
+
+    /// Puts the next entry into the next segment, so that this one can be removed. This needs
+    /// cluster level 3.
+    pub fn close_segment(&mut self) {
+        self.closed = Position(self.append.0.next_multiple_of(self.segment_bytes()));
+    }
+
+    /// Takes that back.
+    pub fn reopen_segment(&mut self) {
+        self.closed = Position(0);
+    }
+
+    /// Another node's entry comes next. Its place tells whether that node has closed the segment.
+    pub fn expect(&mut self, position: Position, bytes: usize) {
+        self.reopen_segment();
+        if position != self.append
+            && position == self.next_segment_start(self.append)
+            && self.segments.locate(self.append).1 + bytes as u64 <= self.segment_bytes()
+        {
+            self.close_segment();
+        }
+    }
+
     /// How many bytes are free behind the last entry, in all existing segments.
     pub fn space_left(&self) -> u64 {
-        self.segments.left_behind(self.append)
+        self.segments.left_behind(self.free_from())
     }
 
     /// Whether `copy` may be called for entries that have `bytes` bytes together.
@@ -214,8 +250,7 @@ impl<P: Page> Journal<P> {
         fill: impl FnOnce(&mut [u8]),
     ) -> Appended {
         let bytes = entry_bytes(runs);
-        let position =
-            self.segments.place(self.append, bytes as u64).expect("room was asked in this turn");
+        let position = self.due(bytes).expect("room was asked in this turn");
         let header = EntryHeader {
             position,
             index: stamp.index,
@@ -233,14 +268,14 @@ impl<P: Page> Journal<P> {
     }
 
     /// Appends an entry that another node made, byte for byte, and requests its write. The caller
-    /// has checked that the entry is intact, and has called `room` in the same turn.
+    /// has checked that the entry is intact, and has called `expect` and `room` in the same turn.
     ///
     /// # Errors
     /// A message, if this entry doesn't follow the last one here. Then the journals of the two
     /// nodes differ, and this node must not continue.
     pub fn adopt(&mut self, head: &EntryHead, bytes: &[u8]) -> Result<Appended, String> {
         let position = head.header.position;
-        let due = self.segments.place(self.append, bytes.len() as u64);
+        let due = self.due(bytes.len());
         if due != Some(position) {
             return Err(format!(
                 "entry {} of node {} lies at position {position}, and here it is due at {}",
@@ -262,7 +297,7 @@ impl<P: Page> Journal<P> {
 
     /// Where an entry of `bytes` bytes would go now, if that segment exists.
     pub fn due(&self, bytes: usize) -> Option<Position> {
-        self.segments.place(self.append, bytes as u64)
+        self.segments.place(self.free_from(), bytes as u64)
     }
 
     /// Appends entries of another node's journal as they lie there, in one write. `page` holds them
@@ -298,6 +333,7 @@ impl<P: Page> Journal<P> {
         let removed = others.iter().copied().chain(removed);
         self.outputs.extend(removed.map(|segment| JournalOutput::RemoveSegment { segment }));
         self.append = Position(first.0 * self.segments.segment_bytes());
+        self.reopen_segment();
         self.written = self.append;
         self.last_crc = last_crc;
         self.cache.truncate(Position(0));
@@ -317,6 +353,7 @@ impl<P: Page> Journal<P> {
         self.after_cut = Some(self.flush.truncate(cut));
         self.writes_held = true;
         self.append = cut;
+        self.reopen_segment();
         self.written = self.written.min(cut);
         self.last_crc = last_crc;
     }

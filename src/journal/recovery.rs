@@ -214,8 +214,8 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// The next entry that continues the chain. It is at the current place or, if it didn't fit
-    /// there, at the start of the next segment.
+    /// The next entry that continues the chain. It is at the current place, or at the start of the
+    /// next segment.
     fn next_entry(&mut self) -> Result<Option<Entry<'_>>, RecoverError> {
         let follows = |head: &EntryHead| self.chain.is_none_or(|chain| continues(&chain, head));
         let Some(entry) = self.window.entry_behind(self.source, self.at, follows)? else {

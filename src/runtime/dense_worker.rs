@@ -149,10 +149,13 @@ impl Queue {
     fn step(&mut self, files: &mut DenseFiles, clock: Clock) {
         let Some((job, report_to)) = self.jobs.front_mut() else { return };
         let Some(report) = job.step(files, clock.now().wallclock) else { return };
+        let is_last = report.is_last();
         // A shard that has stopped needs no report.
         let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
-        files.end_job();
-        self.jobs.pop_front();
+        if is_last {
+            files.end_job();
+            self.jobs.pop_front();
+        }
     }
 }
 

@@ -213,21 +213,29 @@ pub fn fill_holes(path: &Path) -> io::Result<()> {
 /// Deletes the files that all groups keep for reuse, and those whose space is still to be freed.
 /// Returns whether there were any.
 pub fn remove_spares(data_dir: &Path) -> bool {
-    remove_where(data_dir, |name| is_removed(name) || segment_of_name(name, "spare-").is_some())
+    remove_where(data_dir, is_unused)
+}
+
+/// Whether this is the name of a spare, or of a file whose space is still to be freed.
+pub fn is_unused(name: &str) -> bool {
+    is_removed(name) || segment_of_name(name, "spare-").is_some()
 }
 
 /// Deletes the files of all groups whose names are `chosen`. Returns whether there were any.
 pub fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
+    groups(data_dir).iter().filter(|group| remove_listed(data_dir, group, chosen)).count() > 0
+}
+
+/// Does the same for one group.
+pub fn remove_listed(data_dir: &Path, (group, names): &Listed, chosen: fn(&str) -> bool) -> bool {
     let mut any = false;
-    for (group, names) in groups(data_dir) {
-        for name in names.iter().filter(|name| chosen(name)) {
-            let path = group_dir(data_dir, group).join(name);
-            match fs::remove_file(&path) {
-                Ok(()) => any = true,
-                // Another thread was quicker.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => tracing::warn!("can't remove {}: {error}", path.display()),
-            }
+    for name in names.iter().filter(|name| chosen(name)) {
+        let path = group_dir(data_dir, *group).join(name);
+        match fs::remove_file(&path) {
+            Ok(()) => any = true,
+            // Another thread was quicker.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!("can't remove {}: {error}", path.display()),
         }
     }
     any

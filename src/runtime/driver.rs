@@ -188,6 +188,9 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
             io.files.forget(FileKey::Segment(group, segment));
             io.helper.send(FileJob::Remove { group, segment }, io.mailbox());
         }
+        Output::SetErasing { group, is_on } => {
+            io.helper.send(FileJob::SetErasing { group, is_on }, io.mailbox());
+        }
         Output::WriteCheckpoint { group, position, bytes } => {
             io.helper.send(FileJob::Checkpoint { group, position, bytes }, io.mailbox());
         }

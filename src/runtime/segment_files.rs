@@ -28,7 +28,7 @@ use crate::runtime::dense_worker::DenseWorker;
 use crate::runtime::mesh::ShardMail;
 use crate::runtime::metrics::process::disk;
 use crate::runtime::spare_time::SpareTime;
-use crate::runtime::spares::{Ring, remove_segment, take_spare};
+use crate::runtime::spares::{Erasing, Ring, remove_segment, take_spare};
 use crate::runtime::zeros::{Filling, Zeros, passes_mark};
 use crate::runtime::{data_dir, disk_room, group_dirs, known_nodes};
 use crate::shard::NodeAddress;
@@ -43,6 +43,8 @@ pub enum FileJob {
     Grow { group: GroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
     /// Keep a segment's file for reuse, or delete it. Has no answer.
     Remove { group: GroupId, segment: SegmentId },
+    /// Say whether a group's removed files must go at once. Has no answer.
+    SetErasing { group: GroupId, is_on: bool },
     /// Replace a group's checkpoint.
     Checkpoint { group: GroupId, position: Position, bytes: Bytes },
     /// Make a group's directory.
@@ -88,10 +90,12 @@ impl FileHelper {
     ) -> io::Result<FileHelper> {
         let ((filling, heard), spare) = (flume::unbounded(), SpareTime::new());
         let ring = Ring { segment_bytes, journal_bytes };
-        let dense = DenseWorker::start(DenseFiles::new(data_dir, ring), spare.clone())?;
+        let files = DenseFiles::new(data_dir, ring);
+        let erasing = files.erasing.clone();
+        let dense = DenseWorker::start(files, spare.clone())?;
         let start = |name, heard| {
             let zeros = Zeros::new(data_dir, spare.clone(), heard);
-            start_thread(name, data_dir, ring, zeros, dense.clone())
+            start_thread(name, data_dir, ring, zeros, erasing.clone(), dense.clone())
         };
         Ok(FileHelper {
             segments: start("segment-files", heard)?,
@@ -132,6 +136,7 @@ impl FileHelper {
             FileJob::Create { .. }
             | FileJob::Grow { .. }
             | FileJob::Remove { .. }
+            | FileJob::SetErasing { .. }
             | FileJob::CreateGroup { .. }
             | FileJob::RemoveGroup { .. }
             | FileJob::RememberNodes { .. } => &self.segments,
@@ -146,6 +151,7 @@ fn start_thread(
     data_dir: &Path,
     ring: Ring,
     mut zeros: Zeros,
+    erasing: Erasing,
     dense: DenseWorker,
 ) -> io::Result<flume::Sender<(FileJob, flume::Sender<ShardMail>)>> {
     let (sender, jobs) = flume::unbounded::<(FileJob, flume::Sender<ShardMail>)>();
@@ -153,7 +159,7 @@ fn start_thread(
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
         while let Ok((job, answer_to)) = jobs.recv() {
             let may_remove_spare = matches!(job, FileJob::Remove { .. });
-            if let Some(answer) = run(&data_dir, ring, &mut zeros, job) {
+            if let Some(answer) = run(&data_dir, ring, &mut zeros, &erasing, job) {
                 // A shard that has stopped needs no answers.
                 let _ = answer_to.send(answer);
             }
@@ -165,7 +171,13 @@ fn start_thread(
     Ok(sender)
 }
 
-fn run(data_dir: &Path, ring: Ring, zeros: &mut Zeros, job: FileJob) -> Option<ShardMail> {
+fn run(
+    data_dir: &Path,
+    ring: Ring,
+    zeros: &mut Zeros,
+    erasing: &Erasing,
+    job: FileJob,
+) -> Option<ShardMail> {
     let segment_bytes = ring.segment_bytes;
     match job {
         FileJob::Create { group, segment, header } => {
@@ -192,7 +204,13 @@ fn run(data_dir: &Path, ring: Ring, zeros: &mut Zeros, job: FileJob) -> Option<S
         FileJob::Remove { group, segment } => {
             let path = segment_path(data_dir, group, segment);
             let removed = remove_segment(data_dir, ring, group, segment);
+            erasing.erase(data_dir, group);
             warn_if_failed(format_args!("remove {}", path.display()), removed)
+        }
+        FileJob::SetErasing { group, is_on } => {
+            erasing.set(group, is_on);
+            erasing.erase(data_dir, group);
+            None
         }
         FileJob::Checkpoint { group, position, bytes } => {
             let dir = group_dir(data_dir, group);
@@ -205,6 +223,7 @@ fn run(data_dir: &Path, ring: Ring, zeros: &mut Zeros, job: FileJob) -> Option<S
             Some(ShardMail::GroupCreated { group, result })
         }
         FileJob::RemoveGroup { group, checkpoint } => {
+            erasing.set(group, false);
             let removed = group_dirs::remove(data_dir, group, &checkpoint);
             warn_if_failed(format_args!("delete group {group}"), removed)
         }

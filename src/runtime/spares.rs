@@ -1,10 +1,12 @@
 //! The ring of a node's segments. The files of removed segments become *spares* and are used again,
 //! so that a steady load needs no zeros and frees no blocks.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::journal::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::limits::SEGMENTS_AHEAD;
@@ -34,6 +36,29 @@ impl Ring {
         let files = groups.iter().map(|(_, it)| count(it, "segment-") + count(it, "spare-"));
         let shared = files.map(|files| files.saturating_sub(1 + SEGMENTS_AHEAD + SPARES_MIN));
         shared.sum::<u64>() * self.segment_bytes > self.journal_bytes
+    }
+}
+
+/// The groups whose old bytes must leave the disk. Only helper threads use this.
+#[derive(Clone, Default)]
+pub struct Erasing(Arc<Mutex<BTreeSet<GroupId>>>);
+
+impl Erasing {
+    fn groups(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a group, or takes it out.
+    pub fn set(&self, group: GroupId, is_on: bool) {
+        let _ = if is_on { self.groups().insert(group) } else { self.groups().remove(&group) };
+    }
+
+    /// Deletes the spares and the removed files of a group, if it is one of them.
+    pub fn erase(&self, data_dir: &Path, group: GroupId) {
+        if self.groups().contains(&group) {
+            let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
+            disk_room::remove_listed(data_dir, &(group, names), disk_room::is_unused);
+        }
     }
 }
 

@@ -48,10 +48,14 @@ fn cluster_at(level: Level, nodes: usize, settings: &[(&'static str, &'static st
 
 /// Produces a value for a key, or a tombstone.
 pub fn put(cluster: &mut Cluster, key: &str, has_value: bool) {
-    let (key, value) = (Some(key.as_bytes()), has_value.then_some(&[b'x'; 1000][..]));
+    put_into(cluster, "t", key, has_value.then_some(&[b'x'; 1000]));
+}
+
+/// Does the same with any topic and value.
+pub fn put_into(cluster: &mut Cluster, topic: &str, key: &str, value: Option<&[u8]>) {
     let now = 1_718_000_000_000 + cluster.now_ms() as i64;
-    let record = NewRecord { key, value, timestamp_delta_ms: 0 };
-    let mut request = produce_request(Producer::NONE, b"", "t", -1);
+    let record = NewRecord { key: Some(key.as_bytes()), value, timestamp_delta_ms: 0 };
+    let mut request = produce_request(Producer::NONE, b"", topic, -1);
     request.topic_data[0].partition_data[0].records =
         Some(build_timed_batch(&[record], now, Producer::NONE).into());
     let leader = cluster.leader();

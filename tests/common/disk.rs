@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::dense::Storage;
+use hutong::dense::{Report, Storage};
 use hutong::journal::format::SegmentHeader;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
@@ -135,6 +135,12 @@ impl Storage for ForJobs<'_> {
 }
 
 impl Disk {
+    /// Whether a dense file or a block of a segment has these bytes.
+    pub fn holds(&self, bytes: &[u8]) -> bool {
+        let mut all = self.blocks.values().chain(self.dense.values());
+        all.any(|stored| stored.windows(bytes.len()).any(|it| it == bytes))
+    }
+
     pub fn write(&mut self, segment: SegmentId, at: u64, bytes: &[u8]) {
         let end = at + bytes.len() as u64;
         let has_space = self.part.is_none_or(|(of, space)| of != segment || end <= space);
@@ -262,12 +268,16 @@ impl Disk {
 
     fn perform_dense(&mut self, output: Output<MemoryPage>) -> Option<Input<MemoryPage>> {
         match output {
-            Output::RunJob(mut job) => loop {
-                let now = self.job_time.unwrap_or(Wallclock(0));
-                if let Some(report) = job.step(&mut ForJobs(self), now) {
-                    return Some(Input::JobDone(Box::new(report)));
+            Output::RunJob(mut job) => {
+                let (now, mut pieces) = (self.job_time.unwrap_or(Wallclock(0)), Vec::new());
+                loop {
+                    let Some(mut report) = job.step(&mut ForJobs(self), now) else { continue };
+                    pieces.append(&mut report.files);
+                    if report.is_last() {
+                        return Some(Input::JobDone(Box::new(Report { files: pieces, ..report })));
+                    }
                 }
-            },
+            }
             Output::ReadDense { group, file, read, at, bytes } => {
                 self.read_bytes += bytes as u64;
                 let mut page = vec![0; bytes];

@@ -8,6 +8,8 @@ pub mod outcomes;
 pub mod rewrite;
 pub mod settle;
 
+use std::collections::BTreeSet;
+
 use crate::dense::reader::BlockReader;
 use crate::dense::writer::Writer;
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
@@ -50,7 +52,7 @@ pub enum Task {
     Store(copy::Store),
 }
 
-/// The result of a job.
+/// The result of a job, or of one of its pieces.
 #[derive(Debug)]
 pub struct Report {
     pub group: GroupId,
@@ -60,6 +62,13 @@ pub struct Report {
     pub outcome: Result<Done, Stop>,
 }
 
+impl Report {
+    /// Whether the job is over. Otherwise its next step begins the next piece.
+    pub fn is_last(&self) -> bool {
+        !matches!(&self.outcome, Ok(Done::Compacted { still_reads, .. }) if !still_reads.is_empty())
+    }
+}
+
 /// The findings of a finished job.
 #[derive(Debug)]
 pub enum Done {
@@ -67,9 +76,12 @@ pub enum Done {
     /// The segment must be copied. There is a failure if the disk was the reason.
     Unkept(Option<IoFailure>),
     Merged,
-    /// The blocks had this many bytes before.
+    /// A piece of a round.
     Compacted {
+        /// The size of its blocks before.
         read_bytes: u64,
+        /// The files from which the next pieces are made.
+        still_reads: BTreeSet<DenseId>,
     },
     Checked(check::Checked),
     Given(copy::Given),
@@ -127,7 +139,7 @@ impl Job {
         }
     }
 
-    /// Reads or writes about a megabyte. Returns the report once the job is over.
+    /// Reads or writes about a megabyte. Returns a report once the job or a piece of it is over.
     pub fn step(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
         let (desk, mut bytes) = (&mut self.desk, 0);
         let outcome = loop {

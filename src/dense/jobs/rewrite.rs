@@ -1,5 +1,8 @@
 //! Copies blocks into one new file, and joins neighbours. That is a merge. Compaction is a merge
-//! that drops records.
+//! that drops records. A round of compaction writes its files as *pieces*, and reports each one at
+//! once. So old files go while it runs, and the disk needs no room for a second copy.
+
+use std::collections::BTreeSet;
 
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::key_map::KeyMap;
@@ -39,17 +42,35 @@ pub struct Round {
     pub delete_retention_ms: i64,
 }
 
+/// How a round of compaction is divided into files.
+#[derive(Clone, Copy, Debug)]
+pub struct Pieces {
+    /// A piece ends once it has this size.
+    pub bytes: u64,
+    /// The number of the last piece that may be begun.
+    pub last: DenseId,
+    /// The free space without which no piece is begun, besides that for the first one.
+    pub room: u64,
+}
+
 /// The task.
 #[derive(Debug)]
 pub struct Rewrite {
     pub sources: Vec<Source>,
     output: (DenseId, Class),
     frees_space: bool,
+    /// The free space that the next file asks for, at most.
+    room: u64,
+    pieces: Option<Pieces>,
     keys: KeyMap,
+    /// The first source of the file that is being written.
+    first_source: usize,
     /// The current source, and how many of its blocks were searched for keys and were copied.
     source: usize,
     mapped: usize,
     copied: usize,
+    /// The size of the blocks that are still to be copied, and of those in the current file.
+    left_bytes: u64,
     read_bytes: u64,
     scratch: Vec<u8>,
     kept: Vec<u8>,
@@ -64,10 +85,14 @@ impl Rewrite {
         frees_space: bool,
     ) -> Rewrite {
         Rewrite {
+            left_bytes: bytes_of(sources.iter().flat_map(|source| &source.blocks)),
             sources,
             output,
             frees_space,
+            room: u64::MAX,
+            pieces: None,
             keys,
+            first_source: 0,
             source: 0,
             mapped: 0,
             copied: 0,
@@ -75,6 +100,11 @@ impl Rewrite {
             scratch: Vec::new(),
             kept: Vec::new(),
         }
+    }
+
+    /// The same task in pieces. The first one is only begun if the disk has this much `room`.
+    pub fn in_pieces(self, pieces: Pieces, room: u64) -> Rewrite {
+        Rewrite { pieces: Some(pieces), room, ..self }
     }
 
     pub(super) fn advance(
@@ -87,7 +117,7 @@ impl Rewrite {
             return Ok(progress);
         }
         let Some(writer) = &mut desk.writer else {
-            let bytes = bytes_of(self.sources.iter().flat_map(|source| &source.blocks));
+            let bytes = self.left_bytes.min(self.room);
             return desk.create(storage, self.output, bytes, self.frees_space);
         };
         let Some(source) = self.sources.get_mut(self.source) else {
@@ -100,7 +130,15 @@ impl Rewrite {
             (self.source, self.mapped, self.copied) = (self.source + 1, 0, 0);
             return Ok(Progress::Bytes(0));
         };
+        if let Some(pieces) = self.pieces
+            && writer.bytes() >= pieces.bytes
+            && self.output.0 < pieces.last
+        {
+            (self.output.0, self.room) = (DenseId(self.output.0.0 + 1), pieces.room);
+            return self.finish(desk, storage, now);
+        }
         self.copied += 1;
+        self.left_bytes -= u64::from(block.bytes);
         self.read_bytes += u64::from(block.bytes);
         let mut batches = desk.reader.read(storage, desk.group, (source.key, block))?;
         if let Some(round) = source.round {
@@ -163,27 +201,38 @@ impl Rewrite {
             });
         }
         if round.until < block.next {
-            source.blocks.truncate(self.mapped);
+            self.left_bytes -= bytes_of(&source.blocks.split_off(self.mapped));
         }
         Ok(Progress::Bytes(block.read_bytes()))
     }
 
+    /// Ends the file. A piece states the whole round, and the shelf finds out how far it has come.
     fn finish(
         &mut self,
         desk: &mut Desk,
         storage: &mut dyn Storage,
         now: Wallclock,
     ) -> Result<Progress, Stop> {
-        let (mut states, mut done) = (Vec::new(), Done::Merged);
-        for source in self.sources.drain(..) {
-            let Some(mut cleaned) = source.cleaned else { continue };
+        let (mut states, mut is_round) = (Vec::new(), false);
+        let until = self.source + usize::from(self.copied > 0);
+        for (nth, source) in self.sources.iter().enumerate().take(until).skip(self.first_source) {
+            let Some(mut cleaned) = source.cleaned.clone() else { continue };
             if let Some(round) = source.round {
                 cleaned.add_round(round.until, now, round.delete_retention_ms);
-                done = Done::Compacted { read_bytes: self.read_bytes };
+                is_round = true;
+            }
+            if nth == self.source {
+                // The blocks that follow may have some.
+                cleaned.tombstone.get_or_insert(source.blocks[self.copied].first);
             }
             states.push((source.key, cleaned));
         }
         desk.finish(storage, states)?;
+        self.first_source = self.source;
+        let still_reads: BTreeSet<_> = self.next_blocks().map(|(_, block)| block.file).collect();
+        let read_bytes = std::mem::take(&mut self.read_bytes);
+        let done =
+            if is_round { Done::Compacted { read_bytes, still_reads } } else { Done::Merged };
         Ok(Progress::Done(done))
     }
 }

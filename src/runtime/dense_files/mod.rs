@@ -25,7 +25,7 @@ use crate::runtime::removed::{Removed, remove_later};
 use crate::runtime::segment_files::failure;
 use crate::runtime::segment_source::read_all;
 use crate::runtime::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
-use crate::runtime::spares::{Ring, take_surplus};
+use crate::runtime::spares::{Erasing, Ring, take_surplus};
 use read_ahead::ReadAhead;
 use write_behind::{BEHIND_BYTES, WriteBehind};
 
@@ -48,6 +48,7 @@ pub struct DenseFiles {
     /// Set during a step that gives way to journals.
     pace: Option<Pace>,
     removed: Removed,
+    pub erasing: Erasing,
     /// For segments and for dense files, which jobs of different lanes read in turn.
     ahead: [ReadAhead; 2],
     sort_memory: Vec<u8>,
@@ -78,6 +79,7 @@ impl DenseFiles {
             piece: AlignedMemory::huge(PIECE_BYTES),
             pace: None,
             removed: Removed::new(data_dir, ring.segment_bytes),
+            erasing: Erasing::default(),
             ahead: Default::default(),
             sort_memory: Vec::new(),
         }
@@ -105,6 +107,7 @@ impl DenseFiles {
     /// back with [`DenseFiles::free_removed`].
     pub fn remove(&mut self, group: GroupId, file: DenseId) {
         remove_or_warn(&dense_path(&self.data_dir, group, file), remove_later);
+        self.erasing.erase(&self.data_dir, group);
         self.note_removed();
     }
 

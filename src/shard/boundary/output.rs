@@ -51,8 +51,9 @@ pub enum Output<P> {
     ReadDense { group: GroupId, file: DenseId, read: u64, at: u64, bytes: usize },
     /// Delete a dense file. It does no harm if the file is back after a crash.
     RemoveDense { group: GroupId, file: DenseId },
-    /// Do the steps of a job, away from the shard's thread. It gets exactly one `Input::JobDone`,
-    /// unless the node stops. A group has one job of each lane at a time.
+    /// Do the steps of a job, away from the shard's thread. It gets an `Input::JobDone` for each
+    /// of its pieces, in their order, and a last one, unless the node stops. A group has one job of
+    /// each lane at a time.
     RunJob(Box<Job>),
     /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
     HurryJob { group: GroupId, lane: Lane },
@@ -70,6 +71,9 @@ pub enum Output<P> {
     /// Segments of a group must be deleted in the order of these actions, the oldest first, so that
     /// a crash leaves no gap.
     RemoveSegment { group: GroupId, segment: SegmentId },
+    /// While this is on, the group's files are deleted as soon as they are removed, and none is used
+    /// again. Those that wait for either are deleted now. `RemoveGroup` turns it off.
+    SetErasing { group: GroupId, is_on: bool },
     /// Replace the group's checkpoint atomically. A group has one such write at a time.
     WriteCheckpoint { group: GroupId, position: Position, bytes: Bytes },
     /// Create a group's directory. If it still has files from when this node last had the group,

@@ -75,7 +75,7 @@ pub enum Waits {
     Members,
     /// It is due, or under way.
     Turn,
-    /// The disk has no room for the new file.
+    /// The disk has no room for the next piece.
     Space,
     /// Some of its records are missing or damaged.
     Repair,

@@ -251,11 +251,14 @@ impl<P: Page> Group<P> {
     ) -> Result<(), String> {
         match work {
             Work::AppendEmpty { term, index } => {
+                // The last leader may have gone on in a segment for which this disk has no room.
+                self.log.journal.reopen_segment();
                 if !self.log.append_empty(term, index, now) {
                     self.following.blocked = Some(work);
                 }
             }
             Work::Append { term, index, place } => {
+                self.log.journal.expect(place.position, place.bytes as usize);
                 if self.log.journal.make_room(place.bytes as usize).is_err() {
                     self.following.blocked = Some(work);
                 } else {

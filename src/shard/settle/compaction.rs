@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::dense::block::bytes_of;
-use crate::dense::jobs::rewrite::{Round, Source};
-use crate::dense::{Block, Cleaned, Lane};
+use crate::dense::jobs::outcomes::Outcomes;
+use crate::dense::jobs::rewrite::{Pieces, Round, Source};
+use crate::dense::{Block, Class, Cleaned, Lane};
 use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::model::position::Offset;
@@ -15,6 +16,10 @@ use crate::shard::settle::{Allowed, Settle, settings};
 
 /// The dirty ratio of a partition that was never compacted.
 const ALL_PPM: u128 = 1_000_000;
+/// A round takes no more partitions once it has this many bytes.
+const ROUND_BYTES: u64 = 2 << 30;
+/// A piece is this part of a segment, which is what a full disk keeps in reserve.
+const PIECES_PER_SEGMENT: u64 = 4;
 
 impl<P: Page> Settle<'_, P> {
     /// The partitions whose compaction is due: first the late ones, then the dirtiest. Also returns
@@ -101,7 +106,7 @@ impl<P: Page> Settle<'_, P> {
             ];
             return Err(reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason)));
         }
-        if !self.plan.merges.has_room(bytes_of(blocks), self.now.time) {
+        if !self.plan.merges.has_room(self.room_for_round(blocks), self.now.time) {
             return Err(Some(Waits::Space));
         }
         let round = Some(Round {
@@ -111,5 +116,51 @@ impl<P: Page> Settle<'_, P> {
             delete_retention_ms: rules.delete_retention_ms,
         });
         Ok(((is_late, dirty_ppm), Source { round, ..self.source(key, blocks.to_vec()) }))
+    }
+
+    /// Begins one job for the first of these rounds.
+    pub(super) fn compact(&mut self, mut rounds: Vec<Source>) -> bool {
+        let (mut bytes, mut room) = (0, 0);
+        rounds.retain(|source| {
+            let more = bytes + bytes_of(&source.blocks);
+            let needs = self.room_for_round(&source.blocks).max(more.min(self.piece_room()));
+            let fits = bytes < ROUND_BYTES && self.plan.merges.has_room(needs, self.now.time);
+            (bytes, room) = if fits { (more, needs.max(room)) } else { (bytes, room) };
+            fits
+        });
+        rounds.sort_unstable_by_key(|source| source.key);
+        for source in &mut rounds {
+            let found = self.group.partitions.by_key(source.key).zip(source.round);
+            let (partition, round) = found.expect("its round was just planned");
+            let aborted = partition.aborted_by_marker(partition.log_start(), round.until);
+            source.outcomes = Outcomes::new(aborted.collect());
+        }
+        let Some(task) = self.rewrite_task(Class::Compacted, rounds, self.is_disk_full()) else {
+            return false;
+        };
+        let more_pieces = (bytes / self.piece_bytes()) as u32;
+        let last = self.group.log.settled.shelf.skip_files(more_pieces);
+        let pieces = Pieces { bytes: self.piece_bytes(), last, room: self.piece_room() };
+        self.begin_rewrite(task.in_pieces(pieces, room), room);
+        true
+    }
+
+    /// The size of the files that compaction writes.
+    pub(super) fn piece_bytes(&self) -> u64 {
+        self.config.segment_bytes / PIECES_PER_SEGMENT
+    }
+
+    /// Pieces may free nothing for a while, as long as their old files have other blocks. So they
+    /// leave half of a full disk's reserve, with which those files can be rewritten.
+    fn piece_room(&self) -> u64 {
+        self.piece_bytes() + if self.is_disk_full() { self.config.segment_bytes / 2 } else { 0 }
+    }
+
+    /// The free space that a round needs for these blocks. An old file only goes once all its blocks
+    /// are replaced. On a full disk it is worth a try all the same, since most may be dropped.
+    fn room_for_round(&self, blocks: &[Block]) -> u64 {
+        let by_file = blocks.chunk_by(|a, b| a.file == b.file).map(bytes_of);
+        let largest = by_file.max().filter(|_| !self.is_disk_full()).unwrap_or(0);
+        largest.max(self.piece_room()).min(bytes_of(blocks))
     }
 }

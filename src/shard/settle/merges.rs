@@ -20,7 +20,7 @@ use crate::shard::settle::{PAUSE, Settle, class_of, settings};
 
 /// Files with less than this are merged, because there would be too many.
 const SMALL_FILE_BYTES: u64 = 16 << 20;
-/// A file of this size isn't merged again. A round of compaction takes no more partitions then.
+/// A file of this size isn't merged again.
 const LARGE_FILE_BYTES: u64 = 2 << 30;
 /// A file of which less than half counts is rewritten after this time. Often the rest expires
 /// before.
@@ -37,7 +37,7 @@ const PERIODS: i64 = 8;
 pub struct Merges {
     not_before: Time,
     sparse_since: BTreeMap<DenseId, Time>,
-    /// The size of the last rewrite.
+    /// The free space that the last rewrite has asked for.
     bytes: u64,
     /// A size for which the disk had no room, and until when that is believed.
     no_room: Option<(u64, Time)>,
@@ -84,24 +84,6 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
-    fn compact(&mut self, mut rounds: Vec<Source>) -> bool {
-        let mut bytes = 0;
-        rounds.retain(|source| {
-            let more = bytes + bytes_of(&source.blocks);
-            let fits = bytes < LARGE_FILE_BYTES && self.plan.merges.has_room(more, self.now.time);
-            bytes = if fits { more } else { bytes };
-            fits
-        });
-        rounds.sort_unstable_by_key(|source| source.key);
-        for source in &mut rounds {
-            let found = self.group.partitions.by_key(source.key).zip(source.round);
-            let (partition, round) = found.expect("its round was just planned");
-            let aborted = partition.aborted_by_marker(partition.log_start(), round.until);
-            source.outcomes = Outcomes::new(aborted.collect());
-        }
-        self.begin_rewrite(Class::Compacted, rounds, self.is_disk_full())
-    }
-
     fn merge(&mut self) -> bool {
         if let Some(file) = self.wasteful_file() {
             let frees_space = frees_over(FULL_DISK_PART, &self.group.settled.shelf.files()[&file]);
@@ -133,12 +115,15 @@ impl<P: Page> Settle<'_, P> {
                 sources.push(self.source(key, blocks));
             }
         }
-        class.is_some_and(|class| self.begin_rewrite(class, sources, frees_space))
+        let bytes = sources.iter().map(|source| bytes_of(&source.blocks)).sum();
+        let task = class.and_then(|class| self.rewrite_task(class, sources, frees_space));
+        task.map(|task| self.begin_rewrite(task, bytes)).is_some()
     }
 
     /// A file that is rewritten alone.
     fn wasteful_file(&mut self) -> Option<DenseId> {
         let (now, is_full) = (self.now.time, self.is_disk_full());
+        let outdated = self.files_to_erase();
         let (files, merges) = (self.group.settled.shelf.files(), &mut self.plan.merges);
         merges.sparse_since.retain(|id, _| files.contains_key(id));
         let due = files.iter().filter(|(id, file)| {
@@ -148,7 +133,7 @@ impl<P: Page> Settle<'_, P> {
                 && (now.since(*merges.sparse_since.entry(**id).or_insert(now)) >= SPARSE_WAIT
                     || was_sparse);
             let helps = is_full && frees_over(FULL_DISK_PART, file);
-            (is_due || helps || file.is_frail) && file.flaws.is_empty()
+            (is_due || helps || file.is_frail || outdated.contains(id)) && file.flaws.is_empty()
         });
         let (id, file) = due.min_by_key(|(_, file)| file.live_bytes)?;
         merges.has_room(file.live_bytes, now).then_some(*id)
@@ -160,7 +145,9 @@ impl<P: Page> Settle<'_, P> {
         let mut tiers: BTreeMap<_, Vec<DenseId>> = BTreeMap::new();
         for (id, file) in self.group.settled.shelf.files() {
             let (bytes, times) = (file.live_bytes, DENSE_MERGE_FILES as u64);
-            let thin_below = SMALL_FILE_BYTES.max(file.live_blocks * SMALL_BLOCK_BYTES);
+            // Larger files would need more room for their next round.
+            let piece = if file.class == Class::Compacted { self.piece_bytes() } else { u64::MAX };
+            let thin_below = SMALL_FILE_BYTES.min(piece).max(file.live_blocks * SMALL_BLOCK_BYTES);
             if bytes < thin_below.min(LARGE_FILE_BYTES)
                 && !file.class.is_kept()
                 && file.flaws.is_empty()
@@ -192,17 +179,24 @@ impl<P: Page> Settle<'_, P> {
         Source { key, blocks, period_ms, joined_bytes_max, cleaned, round: None, outcomes }
     }
 
-    fn begin_rewrite(&mut self, class: Class, sources: Vec<Source>, frees_space: bool) -> bool {
-        if sources.is_empty() {
-            return false;
-        }
-        let blocks = sources.iter().flat_map(|source| &source.blocks);
-        self.plan.in_use = blocks.map(|block| block.file).collect();
-        self.plan.merges.bytes = sources.iter().map(|source| bytes_of(&source.blocks)).sum();
+    /// The task that rewrites these sources, unless there are none.
+    pub(super) fn rewrite_task(
+        &mut self,
+        class: Class,
+        sources: Vec<Source>,
+        frees_space: bool,
+    ) -> Option<Rewrite> {
+        sources.first()?;
         let output = (self.group.log.settled.shelf.next_file(), class);
         let keys = KeyMap::new(self.config.seed ^ self.now.time.0, self.config.compaction_keys);
-        let task = Task::Rewrite(Rewrite::new(output, sources, keys, frees_space));
-        self.run(task, self.is_disk_full());
-        true
+        Some(Rewrite::new(output, sources, keys, frees_space))
+    }
+
+    /// Runs a task that needs this much free space.
+    pub(super) fn begin_rewrite(&mut self, task: Rewrite, room: u64) {
+        let blocks = task.sources.iter().flat_map(|source| &source.blocks);
+        self.plan.in_use = blocks.map(|block| block.file).collect();
+        self.plan.merges.bytes = room;
+        self.run(Task::Rewrite(task), self.is_disk_full());
     }
 }

@@ -28,6 +28,7 @@ use crate::shard::replication::Group;
 mod ages;
 mod compaction;
 mod damage;
+mod erasing;
 mod give;
 mod keeping;
 mod merges;
@@ -57,6 +58,7 @@ pub struct Plan {
     /// The first record of each partition that no round has reached.
     dirty: ages::Ages,
     merges: merges::Merges,
+    erasing: Option<erasing::Erasing>,
     scrub: damage::Scrub,
     pull: pull::Pull,
     questions: give::Questions,
@@ -110,6 +112,7 @@ impl<P: Page> Settle<'_, P> {
         if self.allowed < Allowed::Settling {
             return;
         }
+        self.erase_journal();
         self.settle();
         self.ask_about_tombstones();
         let (rounds, is_late) = self.due_rounds();
@@ -117,7 +120,7 @@ impl<P: Page> Settle<'_, P> {
         if !self.is_running(Lane::Rewrite) && !self.plan.pull.is_asking() {
             self.rewrite(rounds);
         }
-        if is_late || self.is_disk_full() || self.is_crowded() {
+        if is_late || self.is_disk_full() || self.is_crowded() || self.is_erasing_late() {
             self.hurry(Lane::Rewrite);
         }
     }
@@ -134,9 +137,12 @@ impl<P: Page> Settle<'_, P> {
         self.outputs.extend(unused.map(|file| Output::RemoveDense { group, file }));
     }
 
-    /// A job is over.
-    pub fn on_report(&mut self, Report { lane, files, outcome, .. }: Report) {
-        self.plan.running.remove(&lane);
+    /// A job is over, or a piece of it.
+    pub fn on_report(&mut self, report: Report) {
+        if report.is_last() {
+            self.plan.running.remove(&report.lane);
+        }
+        let Report { lane, files, outcome, .. } = report;
         let written: u64 = files.iter().map(|file| file.file_bytes).sum();
         let is_kept = files.iter().any(|file| file.class.is_kept());
         files.into_iter().for_each(|file| self.shelve(file));
@@ -157,7 +163,10 @@ impl<P: Page> Settle<'_, P> {
             }
             Ok(Done::Unkept(failure)) => self.on_unkept(self.plan.passes.until(), failure),
             Ok(Done::Merged) => settled.metrics.merged_bytes += written,
-            Ok(Done::Compacted { read_bytes }) => settled.metrics.compacted_bytes += read_bytes,
+            Ok(Done::Compacted { read_bytes, still_reads }) => {
+                settled.metrics.compacted_bytes += read_bytes;
+                self.plan.in_use = still_reads;
+            }
             Ok(Done::Stored) => settled.metrics.pulled_bytes += written,
             Ok(Done::Checked(checked)) => self.on_checked(&checked),
             Ok(Done::Given(given)) => self.on_given(given),

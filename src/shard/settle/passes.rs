@@ -32,6 +32,8 @@ pub struct Passes {
     pub not_before: Time,
     /// The end of a segment with a lost entry. No member can be brought up while it is there.
     pub doomed: Position,
+    /// The end of the segments that may have values which compaction has removed.
+    pub erased: Position,
     /// Other members need these partitions settled up to these offsets.
     urged: BTreeMap<PartitionKey, Offset>,
     /// For compacted partitions, an offset that was committed at this time and isn't settled yet.
@@ -56,6 +58,11 @@ impl Passes {
     /// Where the last pass was to end.
     pub fn until(&self) -> Position {
         self.stretch.map_or(Position(0), |stretch| stretch.until)
+    }
+
+    /// The end of the segments that are copied and removed, however short the journal is.
+    fn must_go(&self) -> Position {
+        self.doomed.max(self.erased)
     }
 
     /// Whether the records that a compacted partition has in the journal have waited long enough.
@@ -119,8 +126,9 @@ impl<P: Page> Settle<'_, P> {
         if is_far {
             self.plan.keeping.fell_behind(self.now.time);
         }
+        let is_late = is_far || oldest < self.plan.passes.erased;
         if self.is_running(Lane::Settle) {
-            if is_far || !self.plan.passes.urged.is_empty() {
+            if is_late || !self.plan.passes.urged.is_empty() {
                 self.hurry(Lane::Settle);
             }
             return;
@@ -129,7 +137,7 @@ impl<P: Page> Settle<'_, P> {
         if !self.has_come(self.plan.passes.not_before) {
             return;
         }
-        let is_doomed = oldest < self.plan.passes.doomed;
+        let is_doomed = oldest < self.plan.passes.must_go();
         let (keys, until) = match behind > size || is_doomed {
             true => (self.group.partitions.iter().map(|it| it.key).collect(), segment_end),
             false => (self.due_early(), limit.0),
@@ -143,7 +151,7 @@ impl<P: Page> Settle<'_, P> {
         let stretch = Stretch { from, until, limit, segment_bytes, memory_bytes };
         (self.group.log.settled.reading, self.plan.passes.stretch) = (Some(from), Some(stretch));
         self.plan.passes.began = None;
-        let is_urgent = is_far || !self.plan.passes.urged.is_empty();
+        let is_urgent = is_late || !self.plan.passes.urged.is_empty();
         let settlers = match behind > size && until.0 == segment_end && !is_doomed {
             true => self.keep(stretch, settlers, is_urgent),
             false => Some(settlers),
@@ -178,7 +186,7 @@ impl<P: Page> Settle<'_, P> {
         let log = &mut self.group.log;
         let segment = |position| log.journal.locate(position).0;
         let frees = log.settled.unsaved().is_some_and(|old| segment(old) < segment(needed));
-        let doomed = self.plan.passes.doomed;
+        let doomed = self.plan.passes.must_go();
         let ends_doomed = log.checkpoint.position < doomed && doomed <= needed;
         if (frees || is_awaited || ends_doomed) && !log.checkpoint.is_writing() {
             log.checkpoint.hurry(log.applied().end);

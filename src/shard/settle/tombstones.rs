@@ -63,9 +63,12 @@ impl<P: Page> Settle<'_, P> {
         (first < until).then_some(until)
     }
 
-    /// A deleted value is only gone for good once no start can settle it from the journal again.
+    /// A deleted value is only gone for good once no start can settle it from the journal again,
+    /// and no file has it that would count again after the loss of a newer one.
     fn ripe(&self, partition: &Partition, age_ms: i64) -> Offset {
-        self.cleaned_ago(partition.key, age_ms).min(self.group.settled.saved_until(partition))
+        let (key, settled) = (partition.key, &self.group.settled);
+        let until = self.cleaned_ago(key, age_ms).min(settled.saved_until(partition));
+        settled.shelf.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
     }
 
     /// Whether a new checkpoint would let more tombstones go, here or on another member.
@@ -78,7 +81,8 @@ impl<P: Page> Settle<'_, P> {
         })
     }
 
-    fn cleaned_ago(&self, key: PartitionKey, age_ms: i64) -> Offset {
+    /// How far a partition was compacted this long ago.
+    pub(super) fn cleaned_ago(&self, key: PartitionKey, age_ms: i64) -> Offset {
         let then = Wallclock(self.now.wallclock.0.saturating_sub(age_ms));
         self.group.settled.shelf.cleaned(key).map_or(Offset(0), |it| it.until_at(then))
     }

@@ -7,6 +7,7 @@ mod files;
 mod stream;
 
 mod backups;
+mod compaction;
 mod kept;
 mod kills;
 mod limited;

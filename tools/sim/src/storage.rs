@@ -91,6 +91,8 @@ impl World {
         match output {
             Output::RunJob(job) => self.run_job(place, job)?,
             Output::HurryJob { group, lane } => self.hurry_job(place.node, group, lane),
+            // No simulated file outlives its removal.
+            Output::SetErasing { .. } => {}
             Output::RemoveDense { group, file } => self.remove_dense(place.node, (group, file)),
             Output::ReadDense { group, file, read, at, bytes } => {
                 let found = self.hosts[place.node].disk.dense.files.get(&(group, file));

@@ -503,6 +503,7 @@ impl<P: Page> Group<P> {
         while let Some(piece) = self.filling_mut().waiting.pop_front() {
             let first = EntryHead::read(&piece.bytes, piece.at).expect("it was checked");
             let bytes = first.entry_bytes();
+            self.log.journal.expect(piece.at, bytes);
             if self.log.journal.room_for_copy(piece.bytes.len()).is_err() {
                 self.filling_mut().waiting.push_front(piece);
                 return Ok(());

@@ -15,6 +15,8 @@ pub struct Counts {
     pub merged: u64,
     pub compacted: u64,
     pub pulled: u64,
+    /// Files of compaction that were reported while their job went on.
+    pub pieces: u64,
     /// Segments that were kept, and the reads of them for consumers.
     pub kept: u64,
     pub kept_reads: u64,
@@ -38,12 +40,13 @@ pub struct Counts {
 }
 
 impl Counts {
-    fn fields(&mut self) -> [(&mut u64, &'static str); 16] {
+    fn fields(&mut self) -> [(&mut u64, &'static str); 17] {
         [
             (&mut self.settled, "dense files settled"),
             (&mut self.kept, "kept"),
             (&mut self.merged, "merged"),
             (&mut self.compacted, "compacted"),
+            (&mut self.pieces, "as early pieces"),
             (&mut self.pulled, "pulled"),
             (&mut self.when_full, "made on a full disk"),
             (&mut self.removed, "removed"),

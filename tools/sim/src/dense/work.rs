@@ -125,8 +125,14 @@ impl World {
         match host.work.remove(&number).expect("each work has one event") {
             Work::Job(mut job) => {
                 let calls = if fails { self.random.below(6) } else { u64::MAX };
-                let report = self.step_job(node, &mut job, calls)?;
-                self.begin_work(place, report.map_or(Work::Job(job), |it| Work::Report(it.into())));
+                match self.step_job(node, &mut job, calls)?.map(Box::new) {
+                    Some(last) if last.is_last() => self.begin_work(place, Work::Report(last)),
+                    piece => {
+                        self.begin_work(place, Work::Job(job));
+                        self.report.dense.pieces += u64::from(piece.is_some());
+                        piece.into_iter().for_each(|piece| self.report_job(place, piece));
+                    }
+                }
             }
             Work::Report(report) => self.report_job(place, report),
             Work::Read { name, read, at, bytes } => {
