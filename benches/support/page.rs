@@ -39,4 +39,9 @@ impl Page for BenchPage {
     fn bytes(&self) -> &[u8] {
         &self.0.memory[..self.0.bytes]
     }
+
+    fn bytes_mut(&mut self) -> &mut [u8] {
+        let Buffer { memory, bytes } = Rc::get_mut(&mut self.0).expect("nobody else has it");
+        &mut memory[..*bytes]
+    }
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::dense::Block;
 use crate::dense::format::ReadAt;
-use crate::journal::page::align_up;
+use crate::journal::page::{Page, align_up};
 use crate::kafka::record_batch;
 use crate::limits::{DENSE_CACHE_BYTES, ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use crate::model::ids::PartitionKey;
@@ -25,10 +25,39 @@ pub fn mark(batches: &[u8]) -> u32 {
     words.iter().fold(0, |mark, word| mark ^ u32::from_le_bytes(*word))
 }
 
+/// The memory in which a block is put together.
+pub trait Memory {
+    /// Memory that has at least this many bytes.
+    fn with_bytes(bytes: usize) -> Self;
+
+    fn all(&mut self) -> &mut [u8];
+}
+
+impl Memory for Vec<u8> {
+    fn with_bytes(bytes: usize) -> Self {
+        vec![0; bytes]
+    }
+
+    fn all(&mut self) -> &mut [u8] {
+        self
+    }
+}
+
+/// Consumers get their batches from the same page, without another copy.
+impl<P: Page> Memory for P {
+    fn with_bytes(bytes: usize) -> Self {
+        P::build(align_up(bytes), |into| into[bytes..].fill(0))
+    }
+
+    fn all(&mut self) -> &mut [u8] {
+        self.bytes_mut()
+    }
+}
+
 /// Reads several blocks of one file in one sweep, so that neighbouring runs share their reads.
-#[derive(Debug, Default)]
-pub struct Gather {
-    blocks: Vec<Gathered>,
+#[derive(Debug)]
+pub struct Gather<M = Vec<u8>> {
+    blocks: Vec<Gathered<M>>,
     /// Once a read was given out, they are in the order of the file.
     pieces: Vec<Piece>,
     /// How many pieces have their reads.
@@ -36,12 +65,14 @@ pub struct Gather {
 }
 
 #[derive(Debug)]
-struct Gathered {
+struct Gathered<M> {
     key: PartitionKey,
     block: Block,
     /// The size and the mark of each run.
     runs: Vec<(u32, u32)>,
-    batches: Vec<u8>,
+    batches: M,
+    /// How many of its bytes were read. The others may be anything.
+    filled: u32,
 }
 
 /// A run, and where it goes.
@@ -61,7 +92,13 @@ pub struct Read {
     pieces: Range<usize>,
 }
 
-impl Gather {
+impl<M> Default for Gather<M> {
+    fn default() -> Self {
+        Gather { blocks: Vec::new(), pieces: Vec::new(), asked: 0 }
+    }
+}
+
+impl<M: Memory> Gather<M> {
     /// Adds a block, before the first read. `extent` has its list, which must be intact.
     pub fn add(&mut self, key: PartitionKey, block: Block, extent: &[u8]) {
         let (mut runs, mut to) = (Vec::new(), 0);
@@ -73,7 +110,8 @@ impl Gather {
             runs.push((bytes, mark));
             to += bytes;
         }
-        self.blocks.push(Gathered { key, block, runs, batches: vec![0; block.bytes as usize] });
+        let batches = M::with_bytes(block.bytes as usize);
+        self.blocks.push(Gathered { key, block, runs, batches, filled: 0 });
     }
 
     /// The next read, if there is one. Several may be under way.
@@ -101,21 +139,27 @@ impl Gather {
     pub fn fill(&mut self, read: &Read, bytes: &[u8]) {
         for piece in &self.pieces[read.pieces.clone()] {
             let run = &bytes[(u64::from(piece.at) - read.at) as usize..][..piece.bytes as usize];
-            let batches = &mut self.blocks[piece.block as usize].batches;
-            batches[piece.to as usize..][..run.len()].copy_from_slice(run);
+            let block = &mut self.blocks[piece.block as usize];
+            block.batches.all()[piece.to as usize..][..run.len()].copy_from_slice(run);
+            block.filled += piece.bytes;
         }
     }
 
     /// The blocks in the order in which they were added, each with its batches if they are intact.
-    pub fn finish(self) -> impl Iterator<Item = (PartitionKey, Block, Option<Vec<u8>>)> {
-        self.blocks.into_iter().map(|it| (it.key, it.block, it.is_intact().then_some(it.batches)))
+    pub fn finish(self) -> impl Iterator<Item = (PartitionKey, Block, Option<M>)> {
+        self.blocks
+            .into_iter()
+            .map(|mut it| (it.key, it.block, it.is_intact().then_some(it.batches)))
     }
 }
 
-impl Gathered {
+impl<M: Memory> Gathered<M> {
     /// The offsets of a block follow each other, and the batches of a run have one leader epoch.
-    fn is_intact(&self) -> bool {
-        let (mut rest, mut next) = (&self.batches[..], None);
+    fn is_intact(&mut self) -> bool {
+        if self.filled != self.block.bytes {
+            return false;
+        }
+        let (mut rest, mut next) = (&self.batches.all()[..self.filled as usize], None);
         for &(bytes, expected) in &self.runs {
             let (run, mut epoch, mut end) = (&rest[..bytes as usize], None, 0);
             for (range, batch) in record_batch::batches(run) {
@@ -148,7 +192,7 @@ pub fn read_blocks(
 ) {
     let wrong = || "its checksum is wrong".to_owned();
     while !blocks.is_empty() {
-        let (mut gather, mut extents, mut bytes) = (Gather::default(), Vec::new(), 0);
+        let (mut gather, mut extents, mut bytes) = (<Gather>::default(), Vec::new(), 0);
         while bytes < DENSE_CACHE_BYTES
             && let Some(&(key, block)) = blocks.split_off_first()
         {

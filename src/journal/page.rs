@@ -15,6 +15,12 @@ pub trait Page: Clone + 'static {
 
     /// The content of the page.
     fn bytes(&self) -> &[u8];
+
+    /// The content of a page that is filled bit by bit.
+    ///
+    /// # Panics
+    /// If it has another handle.
+    fn bytes_mut(&mut self) -> &mut [u8];
 }
 
 /// Rounds `bytes` up to whole alignment units.
@@ -36,6 +42,10 @@ impl Page for MemoryPage {
 
     fn bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    fn bytes_mut(&mut self) -> &mut [u8] {
+        std::rc::Rc::get_mut(&mut self.0).expect("nobody else has it")
     }
 }
 

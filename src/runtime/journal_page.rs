@@ -19,4 +19,8 @@ impl Page for JournalPage {
     fn bytes(&self) -> &[u8] {
         self.0.bytes()
     }
+
+    fn bytes_mut(&mut self) -> &mut [u8] {
+        Rc::get_mut(&mut self.0).expect("nobody else has it").bytes_mut()
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::dense::Block;
 use crate::dense::gather::Read;
-use crate::journal::page::{Page, align_up};
+use crate::journal::page::Page;
 use crate::limits::DENSE_BLOCK_BYTES;
 use crate::model::ids::{DenseId, GroupId, PartitionKey};
 use crate::shard::boundary::output::Output;
@@ -131,13 +131,7 @@ impl<P: Page> Blocks<P> {
             None => {}
         }
         self.begin_reads(outputs);
-        let into_page = |batches: Vec<u8>| {
-            P::build(align_up(batches.len()), |into| {
-                into[..batches.len()].copy_from_slice(&batches);
-                into[batches.len()..].fill(0);
-            })
-        };
-        whole.into_iter().chain(gathered.into_iter().map(move |(of, it)| (of, it.map(into_page))))
+        whole.into_iter().chain(gathered)
     }
 
     /// Keeps a block that was read. Returns who has waited for it.

@@ -20,16 +20,16 @@ pub struct Sweeps<P> {
     /// The blocks whose lists have come, oldest first, and their size.
     listed: Vec<(BlockOf, P)>,
     listed_bytes: usize,
-    running: BTreeMap<u64, Sweep>,
+    running: BTreeMap<u64, Sweep<P>>,
     last_sweep: u64,
     /// The memory of all sweeps, unless a single block is larger.
     bytes_max: usize,
 }
 
 #[derive(Debug)]
-struct Sweep {
+struct Sweep<P> {
     name: Name,
-    gather: Gather,
+    gather: Gather<P>,
     bytes: usize,
     /// How many of its reads are under way, and the one that comes next.
     reads: usize,
@@ -108,7 +108,7 @@ impl<P: Page> Sweeps<P> {
         number: u64,
         read: &Read,
         page: Option<P>,
-    ) -> Vec<(BlockOf, Option<Vec<u8>>)> {
+    ) -> Vec<(BlockOf, Option<P>)> {
         let sweep = self.running.get_mut(&number).expect("a sweep stays while it has reads");
         page.iter().for_each(|page| sweep.gather.fill(read, page.bytes()));
         sweep.reads -= 1;
