@@ -162,6 +162,11 @@ impl Shelf {
         self.rows.get(&key).into_iter().flat_map(|row| &row.outdated).map(|(id, at)| (*id, *at))
     }
 
+    /// The partitions that have such files.
+    pub fn with_outdated(&self) -> impl Iterator<Item = PartitionKey> {
+        self.rows.iter().filter(|(_, row)| !row.outdated.is_empty()).map(|(key, _)| *key)
+    }
+
     /// A state knows nothing of blocks that its round hasn't got to, that another job has written
     /// meanwhile, or that a lost file had replaced.
     fn correct_cleaned(&mut self, key: PartitionKey) {

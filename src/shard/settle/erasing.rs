@@ -11,8 +11,9 @@ use std::time::Duration;
 use crate::dense::{Class, Cleaned};
 use crate::journal::page::Page;
 use crate::limits::SEGMENTS_AHEAD;
-use crate::model::ids::DenseId;
-use crate::model::position::Position;
+use crate::metadata::topic_config::Compaction;
+use crate::model::ids::{DenseId, PartitionKey};
+use crate::model::position::{Offset, Position};
 use crate::model::release::Level;
 use crate::model::time::Time;
 use crate::partition::Partition;
@@ -44,8 +45,8 @@ impl<P: Page> Settle<'_, P> {
     /// The partitions that have records and a deadline, with their `max.compaction.lag.ms`.
     fn with_deadline(&self) -> impl Iterator<Item = (&Partition, i64)> {
         self.group.partitions.iter().filter_map(|partition| {
-            let lag_ms = settings(self.catalog, partition.key)?.compaction?.max_lag_ms;
-            (lag_ms < i64::MAX && partition.high_watermark().0 > 0).then_some((partition, lag_ms))
+            let lag_ms = self.rules(partition.key).filter(has_deadline)?.max_lag_ms;
+            (partition.high_watermark().0 > 0).then_some((partition, lag_ms))
         })
     }
 
@@ -122,15 +123,13 @@ impl<P: Page> Settle<'_, P> {
     /// otherwise before their tombstones go.
     pub(super) fn files_to_erase(&self) -> BTreeSet<DenseId> {
         let (shelf, mut files) = (&self.group.settled.shelf, BTreeSet::new());
-        for (key, _) in shelf.partitions() {
-            for (file, from) in shelf.outdated(key) {
-                let rules = settings(self.catalog, key).and_then(|it| it.compaction);
-                if rules.is_some_and(|it| {
-                    it.max_lag_ms < i64::MAX || from < self.cleaned_ago(key, it.delete_retention_ms)
-                }) {
-                    files.insert(file);
-                }
-            }
+        for key in shelf.with_outdated() {
+            let until = match self.rules(key) {
+                Some(rules) if has_deadline(&rules) => Offset(i64::MAX),
+                Some(rules) => self.cleaned_ago(key, rules.delete_retention_ms),
+                None => continue,
+            };
+            files.extend(shelf.outdated(key).filter(|(_, from)| *from < until).map(|(id, _)| id));
         }
         files
     }
@@ -138,11 +137,17 @@ impl<P: Page> Settle<'_, P> {
     /// Whether a deadline waits for the rewrite of a file.
     pub(super) fn is_erasing_late(&self) -> bool {
         let shelf = &self.group.settled.shelf;
-        let mut old = self.plan.erasing.iter().flat_map(|it| it.last_old_file);
-        let has_compacted = |last| {
-            shelf.files().range(..=last).any(|(_, file)| file.class == Class::SegmentWithCompacted)
-        };
-        old.any(has_compacted)
-            || self.with_deadline().any(|(it, _)| shelf.outdated(it.key).next().is_some())
+        let last_old = self.plan.erasing.as_ref().and_then(|it| it.last_old_file);
+        let mut old = last_old.into_iter().flat_map(|last| shelf.files().range(..=last));
+        old.any(|(_, file)| file.class == Class::SegmentWithCompacted)
+            || shelf.with_outdated().filter_map(|key| self.rules(key)).any(|it| has_deadline(&it))
     }
+
+    fn rules(&self, key: PartitionKey) -> Option<Compaction> {
+        settings(self.catalog, key)?.compaction
+    }
+}
+
+fn has_deadline(rules: &Compaction) -> bool {
+    rules.max_lag_ms < i64::MAX
 }
