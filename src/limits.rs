@@ -94,6 +94,9 @@ pub const SNAPSHOT_CHECKPOINT_BYTES_MAX: u64 = 4 << 30;
 /// How many bytes of a leader's messages may wait for the writer of a follower. Messages beyond
 /// that are dropped, and Raft sends them again.
 pub const PEER_QUEUE_BYTES_MAX: usize = 96 << 20;
+/// How many bytes a leader may append before its followers have committed them. Its cache must keep
+/// all of them, and a follower would drop more.
+pub const UNCOMMITTED_BYTES_MAX: usize = PEER_QUEUE_BYTES_MAX;
 
 /// The size of a segment file.
 pub const SEGMENT_BYTES_DEFAULT: u64 = 128 << 20;
@@ -513,7 +516,7 @@ impl MemorySizes {
         settled_gather: SETTLED_GATHER_BYTES,
         peer_unsent: PEER_UNSENT_BYTES_MAX,
         unwritten: JOURNAL_UNWRITTEN_BYTES_MAX as usize,
-        uncommitted: usize::MAX,
+        uncommitted: UNCOMMITTED_BYTES_MAX,
         peer_queue: PEER_QUEUE_BYTES_MAX,
         consumer_groups: CONSUMER_GROUPS_BYTES_MAX,
         staged_offsets: STAGED_OFFSETS_BYTES_MAX,

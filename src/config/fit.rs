@@ -149,7 +149,6 @@ fn counted(count: f64, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::MemorySizes;
 
     /// The settings of a node on eight CPUs.
     fn config(text: &str, memory_mib: Option<u64>, cpus: Option<f64>) -> Config {
@@ -221,7 +220,7 @@ mod tests {
         assert_eq!(small.memory.fetch_session_partitions, 32_768);
         assert!(small.memory.uncommitted <= small.memory.peer_queue);
         let (large, usual) = (fitted(8192).0, config("", None, None));
-        assert_eq!(large.memory, MemorySizes { uncommitted: 2 << 30, ..usual.memory });
+        assert_eq!(large.memory, usual.memory);
         assert_eq!(large.journal_cache_bytes, usual.journal_cache_bytes);
         assert_eq!(large.settling.compaction_keys, usual.settling.compaction_keys);
     }

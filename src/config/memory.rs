@@ -50,8 +50,7 @@ impl Demand {
         let mut shares = self.shares((1..=100).rev().find(fits).unwrap_or(0));
         let (sizes, of_group) = (&mut shares.sizes, (limit / 4 / self.groups).max(4 * MIB));
         // A follower with the same limit would drop more, and the leader would send it again.
-        let is_short = sizes.peer_queue < MemorySizes::DEFAULT.peer_queue;
-        sizes.uncommitted = if is_short { of_group.min(sizes.peer_queue) } else { of_group };
+        sizes.uncommitted = of_group.min(sizes.peer_queue);
         sizes.consumer_groups = sizes.consumer_groups.min(of_group);
         sizes.staged_offsets = sizes.staged_offsets.min(of_group);
         // The widest request must be able to wait.

@@ -1,10 +1,11 @@
-//! Tests clusters whose queues are as small as under a memory limit.
+//! Tests clusters whose queues are as small as under a memory limit, and the bound without one.
 
 use hutong::kafka::record_batch::Producer;
+use hutong::limits::PEER_QUEUE_BYTES_MAX;
 use kafka_protocol::messages::ProduceRequest;
 
 use crate::rig::Cluster;
-use crate::rig::clients::produce_request;
+use crate::rig::clients::{Outcome, produce_request};
 
 const RECORDS: usize = 24;
 
@@ -39,4 +40,15 @@ fn a_leader_waits_for_slow_followers_and_then_replicates_all_through_small_queue
     }
     cluster.run_ms(3000);
     cluster.assert_journals_agree();
+}
+
+#[test]
+fn a_leader_without_a_memory_limit_waits_for_stalled_followers_too() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_topic("t", 1);
+    (1..3).for_each(|node| cluster.stall_disk(node, true));
+    let (value, fit) = (vec![7; 1_000_000], PEER_QUEUE_BYTES_MAX / 1_000_000);
+    let is_taken = |_: &usize| matches!(cluster.produce_value(0, "t", 1, &value), Outcome::At(_));
+    let taken = (0..fit + 10).take_while(is_taken).count();
+    assert!((fit..fit + 5).contains(&taken), "{taken} MB");
 }
