@@ -32,6 +32,13 @@ use crate::runtime::data_dir::{
 /// larger.
 const CHECKPOINT_GROWTH_BYTES: u64 = 8 << 20;
 
+/// How much even the smallest part of a segment leaves free. A group must write a marker before a
+/// snapshot can free its space.
+const MARKER_ROOM_BYTES: u64 = 64 << 10;
+
+/// ext4 counts a fiftieth of its blocks as free, up to this many, and gives them not even to root.
+const WITHHELD_BLOCKS_MAX: u64 = 4096;
+
 /// The unit in which the system counts a file's blocks.
 const BLOCK_UNIT: u64 = 512;
 /// How many of these bytes may be the file system's own metadata.
@@ -41,7 +48,10 @@ const MAP_BYTES_MAX: u64 = 64 << 10;
 pub fn free_bytes(dir: &Path) -> u64 {
     let Some(told) = statvfs(dir).ok().filter(|told| told.blocks() > 0) else { return u64::MAX };
     let blocks = match Uid::effective().is_root() {
-        true => told.blocks_free(),
+        true => {
+            let withheld = WITHHELD_BLOCKS_MAX.min(told.blocks() / 50);
+            told.blocks_free().saturating_sub(withheld).max(told.blocks_available())
+        }
         false => told.blocks_available(),
     };
     blocks * told.fragment_size()
@@ -168,13 +178,14 @@ pub fn check(data_dir: &Path, group: GroupId, segment_bytes: u64) -> io::Result<
     require(room.free, segment_bytes + kept + room.checkpoint)
 }
 
-/// Checks whether a young journal may grow by this many bytes. Only the small part that a journal
+/// Checks whether a segment may grow by this many bytes. Only the small part that a journal
 /// can't continue without may take the room of a checkpoint.
 ///
 /// # Errors
 /// The system's error for a full disk, if it may not.
 pub fn check_part(data_dir: &Path, bytes: u64) -> io::Result<()> {
-    let kept = if bytes > SEGMENT_PART_BYTES_MAX { CHECKPOINT_GROWTH_BYTES } else { 0 };
+    let kept =
+        if bytes > SEGMENT_PART_BYTES_MAX { CHECKPOINT_GROWTH_BYTES } else { MARKER_ROOM_BYTES };
     require(free_bytes(data_dir), bytes + kept)
 }
 

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,7 @@ use crate::runtime::zeros::{Filling, Zeros, passes_mark};
 use crate::runtime::{data_dir, disk_room, group_dirs, known_nodes};
 use crate::shard::NodeAddress;
 use crate::shard::input::{DiskSpace, IoFailure};
+use crate::shard::log::marker::is_marker;
 
 /// A job for a helper thread. The answer goes to the mailbox that was sent with it.
 #[derive(Debug)]
@@ -191,13 +192,11 @@ fn run(
         }
         FileJob::Grow { group, segment, bytes, header } => {
             let path = segment_path(data_dir, group, segment);
-            let made = match segment {
-                SegmentId(0) => before_spares(data_dir, || {
-                    disk_room::check_part(data_dir, bytes.end - bytes.start)?;
-                    grow_segment(&path, segment_bytes, &bytes, &header, Some(zeros))
-                }),
-                _ => grow_segment(&path, segment_bytes, &bytes, &header, None),
-            };
+            let made = before_spares(data_dir, || {
+                disk_room::check_part(data_dir, bytes.end - bytes.start)?;
+                let zeros = (segment == SegmentId(0)).then_some(&mut *zeros);
+                grow_segment(&path, segment_bytes, &bytes, &header, zeros)
+            });
             let result = made.map_err(|error| failure("make", &path, &error));
             Some(ShardMail::SegmentCreated { group, segment, result })
         }
@@ -214,8 +213,15 @@ fn run(
         }
         FileJob::Checkpoint { group, position, bytes } => {
             let dir = group_dir(data_dir, group);
-            let result = replace_file(&dir, "checkpoint", &bytes)
-                .map_err(|error| failure("write", &dir.join("checkpoint"), &error));
+            let path = dir.join("checkpoint");
+            let written = match before_spares(data_dir, || replace_file(&dir, "checkpoint", &bytes))
+            {
+                Err(full) if is_full(&full) && is_marker(&bytes) => {
+                    overwrite(&path, &bytes).or(Err(full))
+                }
+                written => written,
+            };
+            let result = written.map_err(|error| failure("write", &path, &error));
             Some(ShardMail::CheckpointWritten { group, position, result })
         }
         FileJob::CreateGroup { group, checkpoint } => {
@@ -263,6 +269,18 @@ fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> i
         Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => make(),
         made => made,
     }
+}
+
+/// Writes a marker over a checkpoint, which needs no disk space. The marker lies in one sector, so
+/// a crash leaves either of the two. A file with another name may be a backup's, and isn't changed.
+fn overwrite(path: &Path, marker: &[u8]) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    if file.metadata()?.nlink() > 1 {
+        return Err(Errno::EMLINK.into());
+    }
+    file.write_all_at(marker, 0)?;
+    file.sync_data()?;
+    file.set_len(marker.len() as u64)
 }
 
 /// Translates a system error for the core.
@@ -388,6 +406,21 @@ mod tests {
     fn remove(dir: &Path, number: u64) {
         let ring = Ring { segment_bytes: BYTES, journal_bytes: 0 };
         remove_segment(dir, ring, GROUP, SegmentId(number)).unwrap();
+    }
+
+    #[test]
+    fn a_marker_takes_the_place_of_a_checkpoint_unless_that_has_another_name() {
+        let dir = new_dir("marker");
+        let (path, link) = (dir.join("checkpoint"), dir.join("backup"));
+        let marker = crate::shard::log::marker::marker(GROUP, None);
+        fs::write(&path, [7; 9000]).unwrap();
+        fs::hard_link(&path, &link).unwrap();
+        assert!(overwrite(&path, &marker).is_err());
+        assert_eq!(fs::read(&link).unwrap(), [7; 9000]);
+        fs::remove_file(&link).unwrap();
+        overwrite(&path, &marker).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), marker);
+        fs::remove_dir_all(&dir).unwrap();
     }
 
     fn calm() -> Zeros {
