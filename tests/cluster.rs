@@ -18,6 +18,8 @@ mod compaction_lag;
 mod damage;
 #[path = "cluster/erasing.rs"]
 mod erasing;
+#[path = "cluster/fetch_limits.rs"]
+mod fetch_limits;
 #[path = "cluster/fetch_sessions.rs"]
 mod fetch_sessions;
 #[path = "cluster/full_disks.rs"]

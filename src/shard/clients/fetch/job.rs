@@ -36,6 +36,8 @@ pub struct Job<P> {
     /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
     /// partitions.
     pub taken: usize,
+    /// The first part that has something to read. As in Kafka, it gets a batch of any size.
+    pub first: usize,
     /// The parts whose records aren't in the cache, and how far they are.
     pub behind: Behind,
     /// The blocks of dense files that it reads.
@@ -279,6 +281,7 @@ impl<P> Job<P> {
             parts,
             at: 0,
             taken: 0,
+            first: usize::MAX,
             behind,
             reads: Reads::default(),
             lacking: 0,
@@ -288,6 +291,20 @@ impl<P> Job<P> {
 }
 
 impl<P: Page> Job<P> {
+    /// Takes back the records of the other parts if the first one has filled the response. They may
+    /// have come from the cache while the disk was read for it.
+    pub fn make_way_for_first(&mut self) {
+        if !matches!(&self.purpose, Purpose::Fetch(fetch) if self.taken > fetch.bytes_max) {
+            return;
+        }
+        for part in &mut self.parts[self.first + 1..] {
+            if let Some(reader) = &mut part.reader {
+                self.taken -= reader.bytes;
+                reader.begin_again(part.asked.offset);
+            }
+        }
+    }
+
     /// The job of a Fetch request, still without partitions.
     pub fn of_fetch(
         now: Time,

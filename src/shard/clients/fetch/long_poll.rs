@@ -102,7 +102,7 @@ impl<P: Page> Fetches<P> {
         let job = &mut self.jobs[id];
         job.parked = false;
         self.parked_parts -= job.parts.len();
-        (job.at, job.taken, job.lacking) = (0, 0, 0);
+        (job.at, job.taken, job.lacking, job.first) = (0, 0, 0, usize::MAX);
         (job.behind, job.reads) = Default::default();
         for part in &job.parts {
             if let Some(parked) = self.parked_on.get_mut(&part.asked.key)

@@ -274,20 +274,26 @@ impl<P: Page> Fetches<P> {
             part.asked.offset = partition.log_start();
             reader.begin_again(part.asked.offset);
         }
+        job.first = job.first.min(at);
+        let (others, had) = (job.taken - reader.bytes, reader.bytes);
+        let is_overtaken = at == job.first && others > 0;
         if let Purpose::Fetch(fetch) = &job.purpose {
-            let others = job.taken - reader.bytes;
             let mut room = fetch.bytes_max.saturating_sub(others);
             if !allowed && !part.needs_block && (!job.behind.is_empty() || job.reads.waiting > 0) {
                 // Parts that lag behind come later. Half of the response is kept for them, because
                 // they may come before this part in the request.
                 room = room.saturating_sub(fetch.bytes_max / 2);
             }
-            reader.bound(part.asked.bytes_max.min(room), others == 0);
+            reader.bound(part.asked.bytes_max.min(room), others == 0 || is_overtaken);
         }
         reader.end = end;
         let sift_from = part.asked.committed_only.then_some(reader.next_offset());
         if self.take_settled((id, at), group, partition, parts) {
             self.take_journal((id, at), allowed, group, partition, parts);
+        }
+        let job = &mut self.jobs[id];
+        if is_overtaken && job.taken > others + had {
+            job.make_way_for_first();
         }
         if let Some(from) = sift_from
             && let Some(reader) = &mut self.jobs[id].parts[at].reader
