@@ -24,6 +24,8 @@ mod fetch_limits;
 mod fetch_sessions;
 #[path = "cluster/full_disks.rs"]
 mod full_disks;
+#[path = "cluster/full_follower.rs"]
+mod full_follower;
 #[path = "cluster/kept.rs"]
 mod kept;
 #[path = "cluster/last_node.rs"]

@@ -30,6 +30,8 @@ pub struct Disk {
     pub dense: BTreeMap<DenseId, Vec<u8>>,
     /// The time that jobs are told. Without it, the disk has no room for dense files.
     pub job_time: Option<Wallclock>,
+    /// The room for a dense file, if it is limited, and the room for one that frees space.
+    pub job_room: Option<(u64, u64)>,
     /// Whether its file system can't give a file a second name.
     pub lacks_links: bool,
     /// The bytes that jobs have read, and those that they have copied into new files.
@@ -94,8 +96,17 @@ impl Storage for ForJobs<'_> {
         self.0.read_dense(group, file, at, into).map_err(IoFailure::Failed)
     }
 
-    fn create(&mut self, _: GroupId, file: DenseId, _: u64, _: bool) -> Result<(), IoFailure> {
+    fn create(
+        &mut self,
+        _: GroupId,
+        file: DenseId,
+        bytes: u64,
+        frees_space: bool,
+    ) -> Result<(), IoFailure> {
         self.0.job_time.ok_or(IoFailure::NoSpace)?;
+        if self.0.job_room.is_some_and(|room| bytes > if frees_space { room.1 } else { room.0 }) {
+            return Err(IoFailure::NoSpace);
+        }
         assert!(self.0.dense.insert(file, Vec::new()).is_none(), "file {file} exists");
         Ok(())
     }

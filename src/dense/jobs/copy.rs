@@ -66,6 +66,8 @@ impl Give {
 #[derive(Debug)]
 pub struct Store {
     pub parcels: Vec<Parcel>,
+    /// Whether the parcels replace larger blocks, so that the file may use the disk's reserve.
+    pub frees_space: bool,
     output: (DenseId, Class),
     cleaned: Vec<(PartitionKey, Cleaned)>,
     stored: usize,
@@ -78,7 +80,7 @@ impl Store {
         parcels: Vec<Parcel>,
         cleaned: Vec<(PartitionKey, Cleaned)>,
     ) -> Store {
-        Store { parcels, output, cleaned, stored: 0 }
+        Store { parcels, frees_space: false, output, cleaned, stored: 0 }
     }
 
     pub(super) fn advance(
@@ -88,7 +90,7 @@ impl Store {
     ) -> Result<Progress, Stop> {
         let Some(writer) = &mut desk.writer else {
             let bytes = self.parcels.iter().map(|parcel| parcel.batches.len() as u64).sum();
-            return desk.create(storage, self.output, bytes, false);
+            return desk.create(storage, self.output, bytes, self.frees_space);
         };
         let Some(parcel) = self.parcels.get(self.stored) else {
             desk.finish(storage, std::mem::take(&mut self.cleaned))?;

@@ -481,7 +481,7 @@ impl CatalogControl {
             Applied::TopicDeleted { keys, .. } => {
                 for group in groups.iter_mut() {
                     for key in keys {
-                        group.log.partitions.remove(*key);
+                        group.log.delete_partition(*key);
                     }
                 }
                 self.deleted.extend(keys);
@@ -515,7 +515,7 @@ fn adopt<P: Page>(catalog: &Catalog, groups: &mut Groups<P>) -> Vec<PartitionKey
             .filter(|key| catalog.was_deleted(*key))
             .collect();
         for key in deleted {
-            group.log.partitions.remove(key);
+            group.log.delete_partition(key);
             gone.push(key);
         }
     }

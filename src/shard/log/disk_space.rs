@@ -26,7 +26,7 @@ use crate::journal::page::Page;
 use crate::limits::SEGMENT_BYTES_MIN;
 use crate::metadata::Command;
 use crate::model::ids::{PartitionKey, SegmentId};
-use crate::model::position::{Offset, Position};
+use crate::model::position::{LogIndex, Offset, Position};
 use crate::model::time::Time;
 use crate::partition::Partition;
 use crate::shard::boundary::input::IoFailure;
@@ -56,9 +56,50 @@ pub struct DiskSpace {
     pub lacks_majority: bool,
     /// The earliest time for the next checkpoint that is taken to free space.
     next_checkpoint: Time,
+    /// Whether partitions were deleted, whose segments a checkpoint may free.
+    pub has_lost_partitions: bool,
+    /// A member that has applied less than this may keep records that were deleted here.
+    pub freed: LogIndex,
+    /// When the disk last had no space for a file of the snapshot that is arriving.
+    pub refused: Option<Time>,
+}
+
+impl DiskSpace {
+    /// The group continues from a checkpoint of this entry. Any entry before may have freed space.
+    pub(super) fn go_on_from(&mut self, applied: LogIndex) {
+        (self.freed, self.refused) = (applied, None);
+    }
+
+    /// Notes an entry with this command, if that deletes records or lets topics keep less.
+    pub(super) fn note_command(&mut self, command: &Command, entry: LogIndex) {
+        use Command::{AlterBrokerConfig, AlterTopicConfig, DeleteTopic};
+        if matches!(
+            command,
+            DeleteTopic { .. } | AlterTopicConfig { .. } | AlterBrokerConfig { .. }
+        ) {
+            self.freed = self.freed.max(entry);
+        }
+    }
 }
 
 impl<P: Page> Log<P> {
+    /// Removes a partition whose topic was deleted, if the group has it, and frees its space.
+    pub fn delete_partition(&mut self, key: PartitionKey) {
+        if self.partitions.slot(key).is_some() {
+            self.partitions.remove(key);
+            // No entry of this group tells of it, so it counts as the next one.
+            self.space.freed = LogIndex(self.applied().index.0 + 1);
+            self.space.has_lost_partitions = true;
+            self.settled.plan_now();
+        }
+    }
+
+    /// About how much disk space the group's records need.
+    pub fn live_bytes(&self) -> u64 {
+        let settled: u64 = self.settled.shelf.files().values().map(|file| file.live_bytes).sum();
+        settled + self.applied().end.0 - self.oldest_needed(Partition::oldest_position).0
+    }
+
     fn reserve(&self) -> usize {
         (self.journal.segment_bytes() / 4).min(RESERVE_BYTES_MAX) as usize
     }
@@ -112,11 +153,11 @@ impl<P: Page> Log<P> {
 
     /// Whether to warn people about a full disk. As the leader, this node warns if it refuses
     /// records. As a follower, it warns if its own disk is one of those that make the leader refuse
-    /// them.
+    /// them, or has no space for a snapshot.
     pub fn suffers_from_full_disk(&self) -> bool {
         match self.replica.is_leader() {
             true => self.refuses_records(0),
-            false => self.is_disk_filling_up(),
+            false => self.is_disk_filling_up() || self.space.refused.is_some(),
         }
     }
 
@@ -226,6 +267,7 @@ impl<P: Page> Log<P> {
         if self.checkpoint.is_writing() || now < self.space.next_checkpoint {
             return;
         }
+        self.space.has_lost_partitions = false;
         let needed = self.oldest_needed(Partition::oldest_position);
         let covered = needed.min(self.checkpoint.position);
         if self.is_behind_first_segment(needed) && !self.is_behind_first_segment(covered) {

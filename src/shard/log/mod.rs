@@ -119,7 +119,8 @@ pub struct LogParts<P> {
 impl<P: Page> Log<P> {
     /// A log that continues from what is on disk.
     pub fn new(parts: LogParts<P>) -> Log<P> {
-        let append = parts.journal.append_position();
+        let (append, mut space) = (parts.journal.append_position(), DiskSpace::default());
+        space.go_on_from(parts.applied.index);
         Log {
             id: parts.id,
             memory: parts.memory,
@@ -147,7 +148,7 @@ impl<P: Page> Log<P> {
             entries: parts.entries,
             applied: parts.applied,
             is_stuck: false,
-            space: DiskSpace::default(),
+            space,
             waits_for_room: false,
             votes: Votes::default(),
         }
@@ -403,6 +404,7 @@ impl<P: Page> Log<P> {
         self.progress = Progress { append: end, flush: end, received: end, commit: end };
         self.entries.clear();
         self.lost.clear();
+        self.space.go_on_from(applied.index);
         (self.applied, self.led, self.serves) = (applied, None, false);
     }
 
@@ -462,10 +464,14 @@ impl<P: Page> Log<P> {
         for item in entry.control {
             match item {
                 ControlItem::Command { command, ticket } => {
+                    self.space.note_command(&command, entry.index);
                     event(LogEvent::Command { command, ticket });
                 }
                 ControlItem::LogStart { partition, offset, request } => {
                     if let Some(partition) = self.partitions.by_key_mut(partition) {
+                        if offset > partition.log_start() {
+                            self.space.freed = entry.index;
+                        }
                         partition.trim(offset);
                     }
                     event(LogEvent::LogStart { partition, request });

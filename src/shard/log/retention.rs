@@ -185,12 +185,23 @@ fn retained_from(partition: &Partition, settled: &Settled, retention: &Retention
     offset.unwrap_or_default().max(partition.log_start())
 }
 
+/// The oldest position that this node's partitions and jobs need.
+fn needed<P: Page>(log: &Log<P>) -> Position {
+    let oldest = log.partitions.iter().filter_map(Partition::oldest_position);
+    oldest.chain(log.settled.pin()).min().unwrap_or(Position(u64::MAX))
+}
+
+/// Where the journal could begin once a checkpoint up to `until` is on disk.
+pub fn start_after<P: Page>(log: &Log<P>, until: Position) -> Position {
+    let segment = log.journal.locate(needed(log).min(until)).0;
+    let start = log.journal.entry_start(Position(segment.0 * log.journal.segment_bytes()));
+    start.max(log.journal.start())
+}
+
 /// Frees the segments that no partition needs. Other members need everything from `pinned` on.
 /// Returns how many segments were freed.
 pub fn trim<P: Page>(log: &mut Log<P>, pinned: Option<Position>) -> usize {
-    let oldest = log.partitions.iter().filter_map(|partition| partition.oldest_position()).min();
-    let needed = oldest.unwrap_or(Position(u64::MAX));
-    let needed = pinned.into_iter().chain(log.settled.pin()).fold(needed, Position::min);
+    let needed = pinned.into_iter().fold(needed(log), Position::min);
     let freed = log.journal.trim(needed.min(log.checkpoint.position));
     log.settled.outlines.trim(log.journal.locate(log.journal.start()).0);
     freed

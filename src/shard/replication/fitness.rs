@@ -74,7 +74,7 @@ impl Fitness {
         self.others.get(&node).is_none_or(|heard| *heard + UNFIT_FOR <= now)
     }
 
-    fn is_full(&self, node: NodeId, now: Time) -> bool {
+    pub(super) fn is_full(&self, node: NodeId, now: Time) -> bool {
         self.full.get(&node).is_some_and(|heard| *heard + FULL_FOR > now)
     }
 }
@@ -114,7 +114,13 @@ impl<P: Page> Group<P> {
 
     /// Whether the other members must be told now that this node's disk is full.
     pub fn must_tell_of_full_disk(&mut self, now: Time) -> bool {
-        let is_due = self.is_disk_filling_up() && self.fitness.next_notice <= now;
+        // A report makes the leader refuse records if it has no other member, so it must be fresh.
+        let was_refused = self.space.refused.is_some_and(|at| now.since(at) < FULL_INTERVAL);
+        let is_full = match self.is_filling() {
+            true => self.snapshot_lacks_segment() || was_refused,
+            false => self.is_disk_filling_up(),
+        };
+        let is_due = is_full && self.fitness.next_notice <= now;
         if is_due {
             self.fitness.next_notice = now + FULL_INTERVAL;
         }

@@ -84,10 +84,20 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
+    /// Begins to rewrite a file that has deleted records, if there is one.
+    pub(super) fn shrink_file(&mut self) -> bool {
+        self.has_come(self.plan.merges.not_before)
+            && self.wasteful_file().is_some_and(|file| self.copy_file(file))
+    }
+
+    fn copy_file(&mut self, file: DenseId) -> bool {
+        let frees_space = frees_over(FULL_DISK_PART, &self.group.settled.shelf.files()[&file]);
+        self.copy_blocks(&[file], |_, _| true, frees_space)
+    }
+
     fn merge(&mut self) -> bool {
         if let Some(file) = self.wasteful_file() {
-            let frees_space = frees_over(FULL_DISK_PART, &self.group.settled.shelf.files()[&file]);
-            self.copy_blocks(&[file], |_, _| true, frees_space)
+            self.copy_file(file)
         } else if let Some(files) = self.thin_files() {
             self.copy_blocks(&files, |_, _| true, false)
         } else {

@@ -34,10 +34,13 @@ mod keeping;
 mod merges;
 mod passes;
 mod pull;
+mod room;
 mod tombstones;
 
 /// How long a lane rests after a job that has failed or achieved nothing.
 const PAUSE: Duration = Duration::from_secs(3);
+/// The longest pause between two attempts that a full disk may defeat.
+const BACKOFF_MAX: Duration = Duration::from_secs(24);
 /// The shortest time between two log lines about failed jobs.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(600);
 /// Records that are kept longer than this are lasting. It is a day more than the default.
@@ -61,6 +64,7 @@ pub struct Plan {
     erasing: Option<erasing::Erasing>,
     scrub: damage::Scrub,
     pull: pull::Pull,
+    refetch: room::Refetch,
     questions: give::Questions,
     tombstones: tombstones::Tombstones,
 }
@@ -69,6 +73,17 @@ impl Plan {
     /// Whether no job is under way.
     pub fn is_quiet(&self) -> bool {
         self.running.is_empty()
+    }
+}
+
+/// A pause that doubles with each attempt.
+#[derive(Clone, Copy, Debug, Default)]
+struct Backoff(Duration);
+
+impl Backoff {
+    fn lengthen(&mut self) -> Duration {
+        self.0 = (2 * self.0).clamp(PAUSE, BACKOFF_MAX);
+        self.0
     }
 }
 
@@ -107,6 +122,7 @@ impl<P: Page> Settle<'_, P> {
         self.remove_dead();
         self.pull();
         if self.group.is_filling() {
+            self.make_room();
             return self.hurry(Lane::Settle);
         }
         if self.allowed < Allowed::Settling {
@@ -126,13 +142,20 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn remove_dead(&mut self) {
-        if !self.group.is_filling() {
+        if self.group.is_filling() {
+            // The snapshot may be older than the deletion of a topic.
+            let start = |key| (!self.catalog.was_deleted(key)).then_some(Offset(i64::MIN));
+            self.group.log.settled.shelf.trim(start);
+        } else {
             let log = &mut self.group.log;
             log.settled.trim(&log.partitions);
             log.settled.forget_aborted(&mut log.partitions);
         }
+        self.plan.dead.extend(self.group.log.settled.shelf.take_dead());
+        if !self.plan.dead.is_empty() {
+            self.on_room();
+        }
         let (group, Plan { dead, in_use, .. }) = (self.group.id, &mut *self.plan);
-        dead.extend(self.group.log.settled.shelf.take_dead());
         let unused = dead.extract_if(.., |file| !in_use.contains(file));
         self.outputs.extend(unused.map(|file| Output::RemoveDense { group, file }));
     }
@@ -167,7 +190,10 @@ impl<P: Page> Settle<'_, P> {
                 settled.metrics.compacted_bytes += read_bytes;
                 self.plan.in_use = still_reads;
             }
-            Ok(Done::Stored) => settled.metrics.pulled_bytes += written,
+            Ok(Done::Stored) => {
+                settled.metrics.pulled_bytes += written;
+                self.on_stored(None);
+            }
             Ok(Done::Checked(checked)) => self.on_checked(&checked),
             Ok(Done::Given(given)) => self.on_given(given),
             Err(Stop::Rotten(key, block)) => self.on_rotten(key, &block),
@@ -198,9 +224,11 @@ impl<P: Page> Settle<'_, P> {
         let now = self.now.time;
         if lane == Lane::Settle {
             self.plan.passes.not_before = now + PAUSE;
+        } else if lane == Lane::Rewrite && self.plan.pull.is_storing() {
+            self.on_stored(Some(failure));
         } else {
             self.plan.merges.failed(failure, now);
-            self.plan.pull.not_before = now + PAUSE;
+            self.plan.pull.not_before = self.plan.pull.not_before.max(now + PAUSE);
         }
         if now >= self.plan.next_complaint {
             self.plan.next_complaint = now + COMPLAINT_PAUSE;
@@ -257,7 +285,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn is_disk_full(&self) -> bool {
-        self.group.space_deadline().is_some()
+        self.group.space_deadline().is_some() || self.group.space.refused.is_some()
     }
 
     fn other_members(&self) -> Vec<NodeId> {

@@ -13,12 +13,13 @@ use crate::dense::shelf::Flaw;
 use crate::dense::{Cleaned, Lane};
 use crate::journal::page::Page;
 use crate::limits::SETTLED_QUESTION_ITEMS_MAX;
-use crate::model::ids::{NodeId, PartitionKey};
+use crate::model::failure::IoFailure;
+use crate::model::ids::{DenseId, NodeId, PartitionKey};
 use crate::model::position::{Offset, Position};
 use crate::model::time::Time;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion, Wanted};
-use crate::shard::settle::{Allowed, PAUSE, Settle, class_of, named};
+use crate::shard::settle::{Allowed, Backoff, PAUSE, Settle, class_of, named};
 
 /// How long a member may take for an answer.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -30,6 +31,10 @@ const NEXT_TRY: Duration = Duration::from_millis(300);
 pub struct Pull {
     pub not_before: Time,
     visit: Option<Visit>,
+    /// Set while a job stores the parcels of a visit: whether that was a refetch.
+    storing: Option<bool>,
+    /// The pause after parcels for a snapshot have found no room.
+    backoff: Backoff,
     /// How many visits have brought nothing. It chooses the next member.
     in_vain: usize,
     /// A damaged entry that no other journal could replace.
@@ -49,11 +54,17 @@ struct Visit {
     deadline: Time,
     parcels: Vec<Parcel>,
     bytes: usize,
+    /// The file that the parcels should replace, if the visit is a refetch (`room`).
+    refetches: Option<DenseId>,
 }
 
 impl Pull {
     pub fn is_asking(&self) -> bool {
         self.visit.is_some()
+    }
+
+    pub fn is_storing(&self) -> bool {
+        self.storing.is_some()
     }
 }
 
@@ -106,12 +117,17 @@ impl<P: Page> Settle<'_, P> {
             }
             return;
         }
-        let mut members = self.other_members();
-        let mut wanted = self.find_missing(!members.is_empty());
-        if members.is_empty() {
-            return;
+        let has_others = !self.other_members().is_empty();
+        let mut wanted = self.find_missing(has_others);
+        if has_others {
+            wanted.extend(self.bypass_lost_entry());
+            self.visit(wanted, None);
         }
-        wanted.extend(self.bypass_lost_entry());
+    }
+
+    /// Begins to ask a member for these records.
+    pub(super) fn visit(&mut self, mut wanted: Vec<Wanted>, refetches: Option<DenseId>) {
+        let mut members = self.other_members();
         // The members in a snapshot may all have been replaced since.
         members.splice(..0, self.group.snapshot_sender());
         if !wanted.is_empty() {
@@ -123,6 +139,7 @@ impl<P: Page> Settle<'_, P> {
                 deadline: self.now.time,
                 parcels: Vec::new(),
                 bytes: 0,
+                refetches,
             });
             self.ask();
         }
@@ -252,7 +269,12 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn end_visit(&mut self) {
-        let Some(Visit { parcels, .. }) = self.plan.pull.visit.take() else { return };
+        let Some(visit) = self.plan.pull.visit.take() else { return };
+        let Visit { parcels, wanted, refetches, .. } = visit;
+        // A part of a file would take the disk's reserve, and free nothing.
+        if refetches.is_some_and(|file| !wanted.is_empty() || !self.refetch_pays(file, &parcels)) {
+            return self.group.log.settled.plan_now();
+        }
         let Some(first) = parcels.first().filter(|_| !self.group.following.is_closed()) else {
             let members = self.other_members().len();
             let pull = &mut self.plan.pull;
@@ -266,7 +288,30 @@ impl<P: Page> Settle<'_, P> {
         let by_partition = parcels.chunk_by(|a, b| a.key == b.key);
         let cleaned = by_partition.filter_map(|parcels| self.cleaned_with(parcels)).collect();
         let output = (self.group.log.settled.shelf.next_file(), class);
-        self.run(Task::Store(Store::new(output, parcels, cleaned)), true);
+        let mut store = Store::new(output, parcels, cleaned);
+        store.frees_space = refetches.is_some();
+        self.plan.pull.storing = Some(store.frees_space);
+        self.run(Task::Store(store), true);
+    }
+
+    /// The disk may have room again, so a pull doesn't wait for its whole backoff.
+    pub fn on_room(&mut self) {
+        self.plan.pull.not_before = self.plan.pull.not_before.min(self.now.time + PAUSE);
+    }
+
+    /// The parcels of a visit are on disk, or have met this failure.
+    pub(super) fn on_stored(&mut self, failure: Option<&IoFailure>) {
+        let (now, pull) = (self.now.time, &mut self.plan.pull);
+        match (pull.storing.take() == Some(true), failure) {
+            (true, None) => self.plan.refetch.on_stored(),
+            (true, Some(_)) => {}
+            (false, None) => (pull.backoff, self.group.log.space.refused) = Default::default(),
+            (false, Some(IoFailure::NoSpace)) if self.group.is_filling() => {
+                self.group.log.space.refused = Some(now);
+                pull.not_before = now + pull.backoff.lengthen();
+            }
+            (false, Some(_)) => pull.not_before = now + PAUSE,
+        }
     }
 
     /// The state of a partition's compaction once it has these parcels.

@@ -135,7 +135,7 @@ impl<P: Page> Shard<P> {
                 self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
             }
             if group.fitness.has_trouble() {
-                // A member that is being filled refuses no records.
+                // A member that is being filled tells only its leader of a full disk.
                 let is_full = !is_filling && group.is_disk_full();
                 for node in group.replica.voters().iter().filter(|it| **it != self.config.node) {
                     self.peers.tell_unfit(*node, group.id, is_full);

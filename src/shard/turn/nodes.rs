@@ -175,11 +175,7 @@ impl<P: Page> Shard<P> {
                 self.transactions.on_node_messages(group, messages)
             }
             PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
-            PeerEvent::Unfit { node, group, is_full } => {
-                if let Some(group) = self.groups.get_mut(group) {
-                    group.fitness.heard_of(node, is_full, now.time);
-                }
-            }
+            PeerEvent::Unfit { node, group, is_full } => self.on_unfit(node, group, is_full, now),
             PeerEvent::Propose { command, reply } => {
                 self.control.on_proposal(&command, reply, &mut self.groups);
             }
@@ -205,6 +201,16 @@ impl<P: Page> Shard<P> {
             PeerEvent::Note(line) => {
                 self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
             }
+        }
+    }
+
+    /// A member's disk is full, hangs or is slow.
+    fn on_unfit(&mut self, node: NodeId, group: GroupId, is_full: bool, now: Now) {
+        let Some(own) = self.groups.get_mut(group) else { return };
+        own.fitness.heard_of(node, is_full, now.time);
+        if is_full && own.is_serving() {
+            // The answer shows whether the member is stuck, and a snapshot could help it.
+            self.peers.ask_where(node, group);
         }
     }
 

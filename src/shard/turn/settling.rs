@@ -69,6 +69,7 @@ impl<P: Page> Shard<P> {
     /// that records which have expired aren't copied. Settling is planned with that.
     pub(crate) fn on_journal_grown(&mut self, group: GroupId, now: Now) {
         let is_filling_up = self.settle(group, now, |settle| {
+            settle.on_room();
             let journal = &settle.group.journal;
             let bytes = journal.append_position().0.saturating_sub(journal.start().0);
             bytes > settle.journal_size() / 2

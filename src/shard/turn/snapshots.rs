@@ -86,13 +86,17 @@ impl<P: Page> Shard<P> {
         true
     }
 
-    /// Members that are being filled and hear nothing report to their leaders.
+    /// Members that are being filled report to their leaders if they hear nothing, or lack space.
     pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
         for group in self.groups.iter_mut().filter(|group| group.is_filling()) {
             let leader = self.cluster.leading(group.id).map(|leader| leader.node);
-            if let Some(leader) = leader.filter(|leader| *leader != self.config.node)
-                && let Some(standing) = group.nudge(now)
-            {
+            let Some(leader) = leader.filter(|leader| *leader != self.config.node) else {
+                continue;
+            };
+            if group.must_tell_of_full_disk(now) {
+                self.peers.tell_unfit(leader, group.id, true);
+            }
+            if let Some(standing) = group.nudge(now) {
                 self.peers.tell_standing(leader, group.id, standing);
             }
         }
@@ -133,6 +137,13 @@ impl<P: Page> Shard<P> {
                 FillWork::Cleared => {
                     self.fetches.on_truncated(group, Position(0));
                     self.repairs.forget(group);
+                }
+                FillWork::Catalog(catalog) => {
+                    let (cluster, outputs) = (&self.cluster, &mut self.outputs);
+                    self.control.replace(*catalog, cluster, &mut self.groups, outputs);
+                    if !self.control.has_catalog() {
+                        self.control.publish(cluster, &mut self.groups, outputs);
+                    }
                 }
                 FillWork::Filled => self.filled(index, now),
             }

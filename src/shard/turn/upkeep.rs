@@ -9,8 +9,8 @@ use crate::model::position::Position;
 use crate::model::time::Now;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::log::checkpoint;
 use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::{checkpoint, retention};
 use crate::shard::replication::Group;
 use crate::shard::{Shard, State};
 
@@ -70,8 +70,14 @@ impl<P: Page> Shard<P> {
         }
         // Segments can also become useless after a shutdown or when a topic is deleted. Then no log
         // start moves that would free them, and the next checkpoint may be far away.
+        let is_full = self.groups.iter().any(|group| group.space_deadline().is_some());
         for index in 0..self.groups.len() {
-            self.groups.at_mut(index).log.settled.plan_now();
+            let group = self.groups.at_mut(index);
+            // A quiet group doesn't notice that its neighbours lack space.
+            if (is_full || group.space.has_lost_partitions) && !group.is_filling() {
+                group.log.hurry_checkpoint(now.time);
+            }
+            group.log.settled.plan_now();
             if self.groups.at_mut(index).trim() > 0 {
                 self.groups.at_mut(index).log.give_out(&mut self.outputs);
             }
@@ -99,7 +105,7 @@ impl<P: Page> Shard<P> {
         }
         let flushed = group.progress().flush;
         if let Some((until, bytes)) = group.log.checkpoint.poll(flushed) {
-            group.snapshots.keep(group.journal.start(), until, &bytes);
+            group.snapshots.keep(|| retention::start_after(&group.log, until.end), until, &bytes);
             let (group, position) = (group.id, until.end);
             self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
         }
@@ -144,7 +150,8 @@ impl<P: Page> Shard<P> {
             self.on_journal_grown(group, now);
         }
         let Some(created) = self.groups.get_mut(group) else { return };
-        if result == Err(IoFailure::NoSpace) && created.space_deadline().is_none() {
+        let is_news = created.space_deadline().is_none() && !created.has_told_of_room();
+        if result == Err(IoFailure::NoSpace) && is_news {
             let what = match created.has_nothing_left() {
                 true => "Nothing can be written, and the group has no leader,",
                 false => {

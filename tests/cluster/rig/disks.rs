@@ -20,6 +20,28 @@ impl Node {
         }
     }
 
+    /// The bytes that the files of all groups take.
+    fn used_bytes(&self) -> u64 {
+        let of = |disk: &Disk| {
+            let dense: usize = disk.dense.values().map(Vec::len).sum();
+            disk.segments.len() as u64 * self.config.segment_bytes + dense as u64
+        };
+        self.more.values().map(of).sum::<u64>() + of(&self.disk)
+    }
+
+    /// The bytes that are free besides this many segments, if the disk has a size.
+    fn room_beside(&self, segments: u64) -> Option<u64> {
+        Some(
+            self.disk_bytes?
+                .saturating_sub(self.used_bytes() + segments * self.config.segment_bytes),
+        )
+    }
+
+    /// Whether a new segment would take the reserve for settling, as in the broker.
+    fn lacks_room_for_segment(&self) -> bool {
+        self.room_beside(1).is_some_and(|room| room < self.config.segment_bytes)
+    }
+
     /// How many of the oldest writes are done in this millisecond.
     fn writes_due(&mut self) -> usize {
         let Some(rate) = self.write_rate.filter(|_| !self.writes.is_empty()) else {
@@ -118,6 +140,16 @@ impl Cluster {
         self.nodes[node].segments_max = segments;
     }
 
+    /// Gives a node's disk a size, which the segments and dense files of all groups share.
+    pub fn size_disk(&mut self, node: usize, bytes: u64) {
+        self.nodes[node].disk_bytes = Some(bytes);
+    }
+
+    /// The bytes that the segments and dense files of a node take.
+    pub fn used_bytes(&self, node: usize) -> u64 {
+        self.nodes[node].used_bytes()
+    }
+
     /// Gives a node a file system without hard links.
     pub fn forbid_links(&mut self, node: usize) {
         self.nodes[node].disk.lacks_links = true;
@@ -190,7 +222,9 @@ impl Cluster {
                 this.left.insert(group, checkpoint);
             }
             Output::CreateSegment { group, segment, .. }
-                if this.disk_is_full || this.disk.segments.len() >= this.segments_max =>
+                if this.disk_is_full
+                    || this.disk.segments.len() >= this.segments_max
+                    || this.lacks_room_for_segment() =>
             {
                 let result = Err(IoFailure::NoSpace);
                 this.inputs.push_back(Input::SegmentCreated { group, segment, result });
@@ -198,6 +232,7 @@ impl Cluster {
             // There is always room for a part of a segment, unless the disk is completely full.
             Output::GrowSegment { group, segment, bytes, .. }
                 if this.disk_is_full
+                    || this.lacks_room_for_segment()
                     || bytes.end == this.config.segment_bytes
                         && this.disk.segments.len() > this.segments_max =>
             {
@@ -217,6 +252,9 @@ impl Cluster {
             output => {
                 let is_slow = matches!(output, Output::ReadJournal { .. } | Output::RunJob(_))
                     && this.read_ms > 0;
+                if let Output::RunJob(job) = &output {
+                    this.disk_of(job.group).job_room = this.room_beside(2).zip(this.room_beside(0));
+                }
                 let done = this.disk_of(group_of(&output)).perform(output);
                 match is_slow {
                     true => {

@@ -55,6 +55,8 @@ struct Node {
     disk_is_full: bool,
     /// How many segments the disk has room for.
     segments_max: usize,
+    /// How many bytes the files of all groups may take, if that is limited.
+    disk_bytes: Option<u64>,
     /// The writes in progress, the oldest first.
     writes: VecDeque<Output<MemoryPage>>,
     inputs: VecDeque<Input<MemoryPage>>,
@@ -100,6 +102,7 @@ impl Node {
             left: BTreeMap::new(),
             disk_is_full: false,
             segments_max: usize::MAX,
+            disk_bytes: None,
             writes: VecDeque::new(),
             inputs: VecDeque::new(),
             hangs: |_| false,

@@ -172,6 +172,7 @@ impl World {
             }
             Output::Log { line, .. } => {
                 self.trace.event(self.now, &[5], || format!("  {place:?} says: {line}"));
+                self.report.reliefs += u64::from(line.contains("too full for it to learn"));
                 // A node can't tell a repaired tail from a lost one, so it must ask for a snapshot.
                 let is_shorter =
                     self.hosts[place.node].was_overwritten && line.contains("was on disk up to");

@@ -225,12 +225,16 @@ impl World {
         // The nodes have equal journals, so their disks may fill up at the same time.
         let all = self.is_cluster() && self.random.chance(30);
         let node = self.random_node();
-        let until = self.now + self.random.around(if all { 12 * SECOND } else { 5 * SECOND });
+        let lasts = self.random.around(if all { 12 * SECOND } else { 5 * SECOND });
+        // A node with a smaller disk stays behind until the others have deleted records.
+        let is_small = self.is_cluster() && !all && self.random.chance(40);
+        let until = self.now + if is_small { 5 * lasts } else { lasts };
         for node in if all { 0..self.hosts.len() } else { node..node + 1 } {
             let host = &mut self.hosts[node];
             host.full_until = until;
             host.full_last = until;
             host.disk.dense.reserve = self.plan.segment_bytes;
+            host.disk.has_room_for_checkpoints = is_small;
             host.full_since_start = true;
             self.trace.event(self.now, &[55, node as u64, until], || {
                 format!("the disk of node {node} is full until {until}")

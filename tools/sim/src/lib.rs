@@ -108,6 +108,8 @@ pub struct Report {
     pub checkpoints: u64,
     /// How many members discarded a group's journal to get a snapshot.
     pub snapshots: u64,
+    /// How many snapshots were offered so that a member could free its full disk.
+    pub reliefs: u64,
     pub storage_errors: u64,
     /// Acknowledged assignments to members of consumer groups. `commits` counts their acknowledged
     /// commits.
@@ -158,6 +160,7 @@ impl Report {
         self.segments_removed += other.segments_removed;
         self.checkpoints += other.checkpoints;
         self.snapshots += other.snapshots;
+        self.reliefs += other.reliefs;
         self.storage_errors += other.storage_errors;
         self.assignments += other.assignments;
         self.commits += other.commits;

@@ -157,9 +157,10 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
          ({:.0} times real time), {} crashes, {} clean stops, {} failed disks, {} rotten bits, {} \
          entries mended, {} groups given up, {} changes of members, {} groups moved, {} disks \
          lost, {} losses of files, {} network troubles, {} elections, {} requests, {} records \
-         acknowledged, {} fetched, {} journal reads, {} checkpoints, {} snapshots, {} segments \
-         removed, {} group assignments, {} group commits, {} live switches of a group's protocol, \
-         {} rises of the level, {} logins, {} changes of access, {}; trace {:016x}",
+         acknowledged, {} fetched, {} journal reads, {} checkpoints, {} snapshots, {} offers to \
+         full disks, {} segments removed, {} group assignments, {} group commits, {} live switches \
+         of a group's protocol, {} rises of the level, {} logins, {} changes of access, {}; trace \
+         {:016x}",
         simulated / seconds,
         total.crashes,
         total.clean_stops,
@@ -179,6 +180,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
         total.journal_reads,
         total.checkpoints,
         total.snapshots,
+        total.reliefs,
         total.segments_removed,
         total.assignments,
         total.commits,

@@ -59,12 +59,12 @@ fn fixed_seeds_of_one_node_pass() {
 
 #[test]
 fn fixed_seeds_of_three_nodes_pass_and_do_everything_to_dense_files() {
-    let mut counts = all_pass(1..11, 3).dense;
+    let mut total = all_pass(1..11, 3);
     // Any change of the core changes the runs, so a rare event may need some more of them.
     let mut more = 11..60;
-    while let Some((_, never)) = counts.named().find(|(count, _)| *count == 0) {
-        let seed = more.next().unwrap_or_else(|| panic!("no seed has counted '{never}': {counts}"));
-        counts.add(all_pass(seed..=seed, 3).dense);
+    while total.reliefs == 0 || total.dense.named().any(|(count, _)| count == 0) {
+        let seed = more.next().unwrap_or_else(|| panic!("no seed has counted it all: {total:?}"));
+        total.add(&all_pass(seed..=seed, 3));
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::journal::format::{EntryHead, SEGMENT_HEADER_BYTES};
 use crate::journal::page::Page;
 use crate::limits::{PEER_QUEUE_BYTES_MAX, SNAPSHOT_CHECKPOINT_BYTES_MAX};
+use crate::metadata::Catalog;
 use crate::model::ids::{NodeId, SegmentId};
 use crate::model::position::{Chain, LogIndex, Position};
 use crate::model::time::Time;
@@ -26,6 +27,10 @@ const NUDGE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait before writing a checkpoint again that could not be written.
 const WRITE_RETRY: Duration = Duration::from_secs(1);
+
+/// A snapshot that has lacked disk space for this long is stuck. Files that it has made needless
+/// are gone by then.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// What a group that is being filled asks its shard to do.
 #[derive(Debug)]
@@ -49,6 +54,8 @@ pub enum FillWork<P> {
     Note(LogLevel, String),
     /// The old journal is gone.
     Cleared,
+    /// The snapshot is stuck on a full disk. Its catalog can tell other groups what was deleted.
+    Catalog(Box<Catalog>),
     /// Everything is on disk. The shard can open the group.
     Filled,
 }
@@ -81,6 +88,12 @@ pub struct Filling {
     began: Time,
     /// No checkpoint is written before this time.
     retry: Option<Time>,
+    /// Since when the snapshot has waited for disk space.
+    full_since: Option<Time>,
+    /// Whether the log says so.
+    is_told: bool,
+    /// The node uses the catalog as of this entry already, and can't go back to an older snapshot.
+    published: LogIndex,
 }
 
 /// What the member waits for.
@@ -134,6 +147,9 @@ impl Filling {
             heard: now,
             began: now,
             retry: None,
+            full_since: None,
+            is_told: false,
+            published: LogIndex(0),
         }
     }
 
@@ -235,7 +251,9 @@ impl<P: Page> Group<P> {
         let takes_it = match &self.filling {
             // An earlier leader may lack entries that a later one had acknowledged here.
             Some(filling) => {
-                filling.stage != Stage::Finishing && offer.term >= self.log.replica.term()
+                filling.stage != Stage::Finishing
+                    && offer.term >= self.log.replica.term()
+                    && offer.until.index >= filling.published
             }
             None => self.may_be_filled() && helps(&offer.until, &self.reach()),
         };
@@ -346,6 +364,8 @@ impl<P: Page> Group<P> {
             return Err("it is as of another entry than was said".into());
         }
         self.log.settled.adopt(&decoded.partitions);
+        // The rest of the snapshot may need the space of the files that are needless now.
+        self.log.settled.plan_now();
         let filling = self.filling_mut();
         filling.decoded = Some(decoded);
         match filling.has_journal() {
@@ -411,10 +431,45 @@ impl<P: Page> Group<P> {
             Stage::Resting => self.rest(now, &mut work),
             Stage::Taking => self.take(now, &mut work),
         }
+        self.watch_room(now, &mut work);
         let standing = self.standing();
         let answers = std::mem::take(&mut self.filling_mut().answers);
         work.extend(answers.into_iter().map(|to| FillWork::Answer { to, standing }));
         work
+    }
+
+    /// Whether parts of a snapshot wait for a segment for which the disk has no space.
+    pub fn snapshot_lacks_segment(&self) -> bool {
+        let waits = self.filling.as_ref().is_some_and(|filling| !filling.waiting.is_empty());
+        waits && self.space_deadline().is_some()
+    }
+
+    /// Whether the log says that the disk has no space for the snapshot.
+    pub fn has_told_of_room(&self) -> bool {
+        self.filling.as_ref().is_some_and(|filling| filling.is_told)
+    }
+
+    /// Notices that the snapshot is stuck on a full disk.
+    fn watch_room(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+        let lacks_room = self.snapshot_lacks_segment() || self.space.refused.is_some();
+        let filling = self.filling_mut();
+        filling.full_since = lacks_room.then_some(filling.full_since.unwrap_or(now));
+        if filling.full_since.is_none_or(|since| now.since(since) < STUCK_AFTER) {
+            return;
+        }
+        if !std::mem::replace(&mut filling.is_told, true) {
+            let line = "the disk is too small for the group's records, so this node takes no part \
+                        in the group until you delete topics or records, keep less of them, or \
+                        give the disk more space";
+            work.push(FillWork::Note(LogLevel::Error, line.into()));
+        }
+        if let Some(Checkpoint { applied, catalog: Some(catalog), .. }) = &filling.decoded
+            && applied.index > filling.published
+        {
+            filling.published = applied.index;
+            filling.given_up = filling.given_up.max(Some(applied.index));
+            work.push(FillWork::Catalog(Box::new(catalog.clone())));
+        }
     }
 
     /// Waits until nothing is under way, then writes the marker.
@@ -530,6 +585,9 @@ impl<P: Page> Group<P> {
         let mut work = Vec::new();
         let position = self.log.checkpoint.position;
         self.log.checkpoint.done(position, result.is_ok());
+        if result == Err(IoFailure::NoSpace) {
+            self.log.space.refused = Some(now);
+        }
         let filling = self.filling_mut();
         match (filling.stage, result) {
             (Stage::Finishing, Ok(())) => work.push(FillWork::Filled),

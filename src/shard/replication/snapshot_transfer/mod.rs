@@ -19,10 +19,12 @@
 //! The vote file and the dense files stay as they are. The member fetches the settled records that
 //! it lacks (`settle/pull`) before it writes the checkpoint.
 //!
-//! `turn/snapshots` is what a shard does for both.
+//! `turn/snapshots` is what a shard does for both. `relief` begins a transfer to a member that is
+//! stuck on a full disk.
 
 pub mod fill;
 pub mod member_reads;
+mod relief;
 pub mod send;
 pub mod transfers;
 

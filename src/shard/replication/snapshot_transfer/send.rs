@@ -114,6 +114,9 @@ impl<P: Page> Group<P> {
         if !self.log.replica.is_leader() {
             return Vec::new();
         }
+        if let Some(note) = self.relieve(from, standing, now) {
+            return [note].into_iter().chain(self.catch_up(now)).collect();
+        }
         match standing {
             Standing::Absent => Vec::new(),
             Standing::Reaches(reach) => {
@@ -145,6 +148,10 @@ impl<P: Page> Group<P> {
                 }
                 self.catch_up(now)
             }
+            Standing::Filling(_) if self.snapshots.relieves(from) => {
+                self.snapshots.heard(from, now);
+                self.catch_up(now)
+            }
             Standing::Filling(filled) => {
                 self.on_filled(from, &filled, unasked, now);
                 self.catch_up(now)
@@ -155,7 +162,7 @@ impl<P: Page> Group<P> {
     /// Prepares a new snapshot for a member that has nothing. It must cover every entry that the
     /// member had acknowledged and that still counts. Those end at `given_up` or, if that isn't
     /// known, no later than the last entry here.
-    fn want_anew(&mut self, from: NodeId, given_up: Option<LogIndex>, now: Time) {
+    pub(super) fn want_anew(&mut self, from: NodeId, given_up: Option<LogIndex>, now: Time) {
         let own = self.reach().last;
         let last = Chain { index: given_up.unwrap_or(own.index), ..own };
         let reach = Reach { last, applied: Chain::default() };
@@ -246,7 +253,10 @@ impl<P: Page> Group<P> {
         };
         sending.in_flight.retain(|part| !taken(part));
         match sending.stage {
-            Stage::Offered(_) => sending.go_on(filled, at),
+            Stage::Offered(_) => {
+                sending.go_on(filled, at);
+                self.snapshots.on_taken(from);
+            }
             Stage::Fed(feed) if feed.reading().is_some() => {}
             // The member has heard nothing for a while and has nothing to do, so the parts on their
             // way are lost.

@@ -17,6 +17,7 @@ use crate::shard::peers::wire::Reach;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::feed::Feed;
 use crate::shard::replication::snapshot_transfer::helps;
+use crate::shard::replication::snapshot_transfer::relief::FullMember;
 
 /// A member that is silent for this long is given up. The journal kept for it may then be trimmed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -35,6 +36,7 @@ const DAMAGE_PAUSE: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct Snapshots {
     pub(super) members: BTreeMap<NodeId, Sending>,
+    pub(super) full: BTreeMap<NodeId, FullMember>,
     /// The last checkpoint that was taken for a snapshot.
     pub(super) kept: Option<Kept>,
     /// No other checkpoint is taken for a snapshot before this time.
@@ -157,6 +159,7 @@ impl Snapshots {
     /// This node no longer leads. Another leader continues the transfers.
     pub fn clear(&mut self) {
         self.members.clear();
+        self.full.clear();
         self.kept = None;
     }
 
@@ -205,11 +208,11 @@ impl Snapshots {
         true
     }
 
-    /// A checkpoint was taken while the journal began at `start`. It is kept if a member waits for
-    /// one.
-    pub fn keep(&mut self, start: Position, until: Chain, checkpoint: &Bytes) {
+    /// A checkpoint was taken, which needs the journal from `start` on. It is kept if a member
+    /// waits for one.
+    pub fn keep(&mut self, start: impl FnOnce() -> Position, until: Chain, checkpoint: &Bytes) {
         if self.members.values().any(|it| matches!(it.stage, Stage::Wanting(_))) {
-            let (checkpoint_bytes, term) = (checkpoint.len() as u64, self.term);
+            let (start, checkpoint_bytes, term) = (start(), checkpoint.len() as u64, self.term);
             let offer = Offer { start, until, checkpoint_bytes, term };
             self.kept = Some(Kept { offer, checkpoint: checkpoint.clone() });
         }
@@ -273,6 +276,11 @@ impl Snapshots {
         if let Some(sending) = self.members.get_mut(&node) {
             sending.settled_bytes += bytes as u64;
         }
+    }
+
+    /// Whether this member waits for a checkpoint.
+    pub(super) fn is_wanted_by(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|it| matches!(it.stage, Stage::Wanting(_)))
     }
 
     /// Whether this member is receiving a snapshot from here.
