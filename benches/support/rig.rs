@@ -19,7 +19,7 @@ use super::page::BenchPage;
 use super::{acls, frames};
 
 /// A request is answered one turn later, so no deadline ever comes near.
-const TURN_NANOS: u64 = 100_000;
+pub const TURN_NANOS: u64 = 100_000;
 
 /// The clients of a shard and what they send: single records of 100 bytes with acks=all.
 #[derive(Clone, Copy)]
@@ -71,11 +71,8 @@ pub struct Rig {
 impl Rig {
     /// A shard that has a topic with the load's partitions, and its clients connected.
     pub fn new(load: Load, journal_cache_bytes: usize) -> Rig {
-        let files = GroupFiles::new(GroupId(0));
-        let shard =
-            Shard::open(config(journal_cache_bytes), vec![files], &mut NoFiles, at(TURN_NANOS));
         let mut rig = Rig {
-            shard: shard.expect("a new shard"),
+            shard: open(0, 1, journal_cache_bytes),
             time: TURN_NANOS,
             done: VecDeque::new(),
             load,
@@ -179,52 +176,64 @@ impl Rig {
     }
 
     fn carry_out(&mut self, output: Output<BenchPage>) {
-        let result = Ok(());
-        self.done.push_back(match output {
-            Output::WriteJournal { group, write, .. } => {
-                Input::JournalWritten { group, write, result }
-            }
-            Output::WriteVote { group, .. } => Input::VoteWritten { group, result },
-            Output::CreateSegment { group, segment, .. }
-            | Output::GrowSegment { group, segment, .. } => {
-                Input::SegmentCreated { group, segment, result }
-            }
-            Output::WriteCheckpoint { group, position, .. } => {
-                Input::CheckpointWritten { group, position, result }
-            }
-            Output::Respond { connection, parts } => {
-                let bytes = parts.iter().map(|part| part.len()).sum();
-                self.response_bytes += bytes as u64;
-                Input::Sent { connection, bytes }
-            }
-            Output::CloseConnection { .. } => panic!("no client sends anything wrong"),
-            Output::Fatal { reason } => panic!("{reason}"),
-            _ => return,
-        });
+        if let Output::Respond { connection, parts } = output {
+            let bytes = parts.iter().map(|part| part.len()).sum();
+            self.response_bytes += bytes as u64;
+            self.done.push_back(Input::Sent { connection, bytes });
+        } else if let Some(done) = done_by_disk(output) {
+            self.done.push_back(done);
+        }
     }
 }
 
-fn at(time: u64) -> Now {
+/// The completion of an output, if it is one for the disk.
+///
+/// # Panics
+/// If the output tells of a mistake.
+#[inline(always)]
+pub fn done_by_disk(output: Output<BenchPage>) -> Option<Input<BenchPage>> {
+    let result = Ok(());
+    Some(match output {
+        Output::WriteJournal { group, write, .. } => Input::JournalWritten { group, write, result },
+        Output::WriteVote { group, .. } => Input::VoteWritten { group, result },
+        Output::CreateSegment { group, segment, .. }
+        | Output::GrowSegment { group, segment, .. } => {
+            Input::SegmentCreated { group, segment, result }
+        }
+        Output::WriteCheckpoint { group, position, .. } => {
+            Input::CheckpointWritten { group, position, result }
+        }
+        Output::CloseConnection { .. } => panic!("no client sends anything wrong"),
+        Output::Fatal { reason } => panic!("{reason}"),
+        _ => return None,
+    })
+}
+
+/// The clocks after so many nanoseconds.
+pub fn at(time: u64) -> Now {
     Now { time: Time(time), wallclock: Wallclock(1_700_000_000_000) }
 }
 
-fn config(journal_cache_bytes: usize) -> ShardConfig {
+/// The shard of one of so many new nodes. A node's host is its number.
+pub fn open(node: u32, nodes: u32, journal_cache_bytes: usize) -> Shard<BenchPage> {
+    let (config, files) = (config(node, nodes, journal_cache_bytes), GroupFiles::new(GroupId(0)));
+    Shard::open(config, vec![files], &mut NoFiles, at(TURN_NANOS)).expect("a new shard")
+}
+
+fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
+    let address =
+        |node| NodeAddress { node: NodeId(node), host: node.to_string(), port: 9092, directory: 0 };
     ShardConfig {
-        node: NodeId(0),
+        node: NodeId(node),
         shard: ShardId(0),
         shards: 1,
         groups: 1,
         cluster_id: "bench".into(),
-        formed: vec![NodeId(0)],
-        directory: 1,
-        nodes: vec![NodeAddress {
-            node: NodeId(0),
-            host: "localhost".into(),
-            port: 9092,
-            directory: 0,
-        }],
+        formed: (0..nodes).map(NodeId).collect(),
+        directory: 1 + u128::from(node),
+        nodes: (0..nodes).map(address).collect(),
         elsewhere: Vec::new(),
-        endpoints: Endpoints::unnamed("localhost", 9092),
+        endpoints: Endpoints::unnamed(node.to_string(), 9092),
         data_directory: "/data".into(),
         segment_bytes: 128 << 20,
         journal_cache_bytes,
@@ -238,7 +247,7 @@ fn config(journal_cache_bytes: usize) -> ShardConfig {
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,
         connections_max_idle: None,
-        seed: 1,
+        seed: 1 + 1000 * u64::from(node),
         release: Release::this(),
         formed_level: Level::NEWEST,
         marked_level: Level::NEWEST,

@@ -9,7 +9,7 @@
 //! - `--profile TEXT` counts only cases with TEXT in their names, and keeps their profiles, which
 //!   tell what the instructions are spent on.
 //!
-//! What is counted is one function that does nothing but rounds of a warm shard: its caches are
+//! What is counted is one function that does nothing but turns of a warm shard: its caches are
 //! full, each partition has been written to. The work is the same each time; two runs of one
 //! binary differ by less than 0.1 %. Another compiler or C library moves the counts a little.
 //!
@@ -25,12 +25,21 @@ use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use hutong::kafka::record_batch::CODEC_ZSTD;
 use serde::Deserialize;
 
+use clients::{Clients, FULL, PILED, SMALL, With};
+use producer::{Batches, CODEC_LZ4};
 use support::rig::{Load, Rig};
 use transactions::Transactions;
 
 mod callgrind;
+mod clients;
+mod cluster;
+mod consumer;
+mod producer;
+#[path = "../../../tests/common/request_frame.rs"]
+mod request_frame;
 mod transactions;
 #[path = "../../support"]
 mod support {
@@ -50,43 +59,59 @@ const FILE: &str = "benches/instructions.toml";
 
 /// One line of the table.
 struct Case {
-    load: Load,
+    shape: Shape,
     /// Rounds that are counted; as many go before. They come to each partition several times.
     rounds: usize,
-    /// Whether a whole transaction over all partitions takes the place of a request.
-    transactional: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Shape {
+    Records(Load),
+    /// A whole transaction over all partitions takes the place of a request.
+    Transactions(Load),
+    Clients(Clients),
 }
 
 impl Case {
     const fn new(connections: u64, partitions: i32, per_read: usize, rounds: usize) -> Case {
-        Case {
-            load: Load { connections, partitions, per_read, acls: 0 },
-            rounds,
-            transactional: false,
-        }
+        Case { shape: Shape::Records(Load { connections, partitions, per_read, acls: 0 }), rounds }
+    }
+
+    const fn with_acls(connections: u64, per_read: usize, rounds: usize) -> Case {
+        let load = Load { connections, partitions: 1, per_read, acls: 100_000 };
+        Case { shape: Shape::Records(load), rounds }
     }
 
     const fn transactions(partitions: i32, producers: usize, rounds: usize) -> Case {
-        Case { transactional: true, ..Case::new(1, partitions, producers, rounds) }
+        let load = Load { connections: 1, partitions, per_read: producers, acls: 0 };
+        Case { shape: Shape::Transactions(load), rounds }
     }
 
-    const fn with_acls(self, acls: usize) -> Case {
-        Case { load: Load { acls, ..self.load }, ..self }
+    const fn clients(batches: Batches, with: With, rounds: usize) -> Case {
+        Case { shape: Shape::Clients(Clients(batches, with)), rounds }
     }
 
     fn name(&self) -> String {
-        let Load { connections, partitions, per_read, acls } = self.load;
-        if self.transactional {
-            return format!("a transaction of {partitions} partitions, {per_read} producers");
+        match self.shape {
+            Shape::Records(Load { connections, partitions, per_read, acls }) => {
+                let acls = if acls > 0 { format!(", {acls} ACLs") } else { String::new() };
+                let reads = format!("{per_read} requests a read{acls}");
+                format!("{connections} connections, {partitions} partitions, {reads}")
+            }
+            Shape::Transactions(Load { partitions, per_read, .. }) => {
+                format!("a transaction of {partitions} partitions, {per_read} producers")
+            }
+            Shape::Clients(clients) => clients.name(),
         }
-        let acls = if acls > 0 { format!(", {acls} ACLs") } else { String::new() };
-        format!(
-            "{connections} connections, {partitions} partitions, {per_read} requests a read{acls}"
-        )
     }
 
     fn requests(&self) -> u64 {
-        (self.rounds * self.load.per_round()) as u64
+        match self.shape {
+            Shape::Records(load) | Shape::Transactions(load) => {
+                (self.rounds * load.per_round()) as u64
+            }
+            Shape::Clients(_) => self.rounds as u64,
+        }
     }
 }
 
@@ -101,12 +126,24 @@ const CASES: &[Case] = &[
     Case::new(1000, 10, 4, 20),
     Case::new(1000, 1000, 4, 20),
     Case::new(1000, 10_000, 4, 20),
-    Case::new(1, 1, 1, 4000).with_acls(100_000),
-    Case::new(1, 1, 512, 120).with_acls(100_000),
-    Case::new(1000, 1, 4, 20).with_acls(100_000),
+    Case::with_acls(1, 1, 4000),
+    Case::with_acls(1, 512, 120),
+    Case::with_acls(1000, 4, 20),
     Case::transactions(1, 1, 1000),
     Case::transactions(100, 1, 200),
     Case::transactions(1, 256, 40),
+    Case::clients(FULL, With::Nothing, 500),
+    Case::clients(PILED, With::Nothing, 50),
+    Case::clients(SMALL, With::Nothing, 80),
+    Case::clients(FULL, With::Codec(CODEC_LZ4), 300),
+    Case::clients(SMALL, With::Codec(CODEC_LZ4), 20),
+    Case::clients(FULL, With::Codec(CODEC_ZSTD), 300),
+    Case::clients(SMALL, With::Codec(CODEC_ZSTD), 20),
+    Case::clients(FULL, With::Consumer(500), 500),
+    Case::clients(SMALL, With::Consumer(1), 60),
+    Case::clients(FULL, With::Followers, 500),
+    Case::clients(FULL, With::Leader, 500),
+    Case::clients(SMALL, With::Leader, 80),
 ];
 
 /// The function that callgrind counts. Not inlined, so that it can be told by its name.
@@ -116,16 +153,22 @@ fn measured_rounds(rounds: &mut dyn FnMut()) {
 }
 
 fn run(case: &Case, rounds: usize) {
-    let mut rig = Rig::new(case.load, JOURNAL_CACHE_BYTES);
-    if case.transactional {
-        let mut transactions = Transactions::new(rig, case.load, 2 * rounds);
-        transactions.rounds(rounds);
-        measured_rounds(&mut || transactions.rounds(rounds));
-        return transactions.finish();
+    match case.shape {
+        Shape::Records(load) => {
+            let mut rig = Rig::new(load, JOURNAL_CACHE_BYTES);
+            rig.rounds(rounds);
+            measured_rounds(&mut || rig.rounds(rounds));
+            rig.finish();
+        }
+        Shape::Transactions(load) => {
+            let rig = Rig::new(load, JOURNAL_CACHE_BYTES);
+            let mut transactions = Transactions::new(rig, load, 2 * rounds);
+            transactions.rounds(rounds);
+            measured_rounds(&mut || transactions.rounds(rounds));
+            transactions.finish();
+        }
+        Shape::Clients(clients) => clients.run(rounds),
     }
-    rig.rounds(rounds);
-    measured_rounds(&mut || rig.rounds(rounds));
-    rig.finish();
 }
 
 /// What is kept in the file.
@@ -193,7 +236,7 @@ fn compare() -> Result<(), String> {
     let kept = Kept::load()?;
     let all: Vec<_> = CASES.iter().enumerate().collect();
     let counts = count(&all, |_| PathBuf::from("/dev/null"))?;
-    println!("{:<64} {:>10} {:>10} {:>7}", "instructions a request", "kept", "now", "ratio");
+    println!("{:<68} {:>10} {:>10} {:>7}", "instructions a request", "kept", "now", "ratio");
     let mut off = 0;
     for (case, now) in counts {
         let before = kept.instructions[&case.name()];
@@ -204,7 +247,7 @@ fn compare() -> Result<(), String> {
             _ => "",
         };
         off += usize::from(!verdict.is_empty());
-        println!("{:<64} {before:>10.1} {now:>10.1} {ratio:>7.3}{verdict}", case.name());
+        println!("{:<68} {before:>10.1} {now:>10.1} {ratio:>7.3}{verdict}", case.name());
     }
     if off == 0 {
         return Ok(());
@@ -309,7 +352,7 @@ mod tests {
 
     #[test]
     fn each_case_runs() {
-        // Small, and without valgrind: it panics if a request has no answer.
+        // Small, and without valgrind: it panics if a request is refused, or has no answer.
         CASES.iter().for_each(|case| run(case, 2));
     }
 

@@ -6,6 +6,7 @@ use hutong::kafka::crc::crc32c;
 use hutong::kafka::record_batch::{Producer, build_batch};
 use hutong::shard::output::Part;
 
+use crate::cluster;
 use crate::support::frames::{TOPIC, frame, header, put_string};
 use crate::support::page::BenchPage;
 use crate::support::rig::{Load, Rig};
@@ -56,11 +57,7 @@ impl Transactions {
 }
 
 fn bytes_of(parts: &[Part<BenchPage>]) -> Vec<u8> {
-    let bytes = |part: &Part<BenchPage>| match part {
-        Part::Bytes(bytes) => bytes.to_vec(),
-        Part::Page { .. } => panic!("nobody fetches"),
-    };
-    parts.iter().flat_map(bytes).collect()
+    parts.iter().flat_map(cluster::bytes_of).copied().collect()
 }
 
 /// Asks InitProducerId in version 0.
