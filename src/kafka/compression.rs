@@ -5,9 +5,11 @@
 //! block sizes and a limited window, no decoder here allocates memory by a number in the data. The
 //! output counts against the caller's budget.
 
+use std::cell::Cell;
 use std::io::{self, Error, ErrorKind, Read, Write};
 
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
 use super::record_batch::{CODEC_NONE, CODEC_ZSTD};
 
@@ -30,6 +32,15 @@ const SNAPPY_RATIO_MAX: usize = 22;
 /// output fills it. So it is limited by how much output the caller accepts.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
+/// A context of zstd up to this size is kept. That holds the window of the default level, 2 MiB.
+const ZSTD_KEPT_BYTES_MAX: usize = 3 << 20;
+
+thread_local! {
+    /// The context of the last batch. A new one asks the CPU for its features, which a virtual
+    /// machine answers slowly, and allocates its tables and its window.
+    static ZSTD_CONTEXT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
+}
+
 /// How much is decompressed at a time.
 pub(super) const DECOMPRESSED_PIECE_BYTES: usize = 16 << 10;
 
@@ -45,11 +56,7 @@ pub fn reader<'a>(
         CODEC_GZIP => Box::new(flate2::read::GzDecoder::new(bytes)),
         CODEC_SNAPPY => Box::new(Snappy::new(bytes, *bytes_left)),
         CODEC_LZ4 => Box::new(lz4_flex::frame::FrameDecoder::new(bytes)),
-        CODEC_ZSTD => {
-            let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes).ok()?;
-            decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).ok()?;
-            Box::new(decoder)
-        }
+        CODEC_ZSTD => Box::new(Zstd::new(bytes)?),
         _ => return None,
     };
     Some(Bounded { input, bytes_left })
@@ -109,6 +116,48 @@ impl Read for Bounded<'_> {
         let read = self.input.read(&mut into[..room])?;
         *self.bytes_left -= read as u64;
         Ok(read)
+    }
+}
+
+/// One frame of zstd, or several in a row.
+struct Zstd<'a> {
+    /// It is only taken away when this is dropped.
+    context: Option<DCtx<'static>>,
+    input: InBuffer<'a>,
+    is_in_frame: bool,
+}
+
+impl<'a> Zstd<'a> {
+    fn new(bytes: &'a [u8]) -> Option<Zstd<'a>> {
+        let mut context = ZSTD_CONTEXT.take().or_else(DCtx::try_create)?;
+        context.reset(ResetDirective::SessionOnly).ok()?;
+        context.set_parameter(DParameter::WindowLogMax(ZSTD_WINDOW_LOG_MAX)).ok()?;
+        Some(Zstd { context: Some(context), input: InBuffer::around(bytes), is_in_frame: true })
+    }
+
+    fn is_used_up(&self) -> bool {
+        self.input.pos() == self.input.src.len()
+    }
+}
+
+impl Read for Zstd<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let mut out = OutBuffer::around(into);
+        while out.pos() == 0 && out.capacity() > 0 && (self.is_in_frame || !self.is_used_up()) {
+            let context = self.context.as_mut().expect("it isn't dropped");
+            let wanted = context.decompress_stream(&mut out, &mut self.input);
+            self.is_in_frame = wanted.map_err(|code| broken(get_error_name(code)))? > 0;
+            if self.is_in_frame && out.pos() == 0 && self.is_used_up() {
+                return Err(broken("a cut off frame"));
+            }
+        }
+        Ok(out.pos())
+    }
+}
+
+impl Drop for Zstd<'_> {
+    fn drop(&mut self) {
+        ZSTD_CONTEXT.set(self.context.take().filter(|it| it.sizeof() <= ZSTD_KEPT_BYTES_MAX));
     }
 }
 

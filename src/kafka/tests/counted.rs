@@ -177,6 +177,18 @@ fn zstd_may_come_in_several_frames() {
     assert!(checked(&batch).is_ok());
 }
 
+#[test]
+fn a_batch_of_zstd_that_was_refused_leaves_nothing_for_the_next() {
+    let whole = compressed(&seven(), 4, |records| zstd::encode_all(records, 3).unwrap());
+    let stream = &whole[BATCH_HEADER_BYTES..];
+    let (front, back) = stream.split_at(stream.len() / 2);
+    // The last one is refused while the decoder still has output.
+    for bad in [with_records(&whole, front), with_records(&whole, back), claiming(&whole, 1)] {
+        assert!(checked(&bad).is_err());
+        assert_eq!(checked(&whole), Ok((seven().len() - BATCH_HEADER_BYTES) as u64));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
