@@ -148,7 +148,9 @@ fn check_compressed(
     let bytes_max = *bytes_left;
     let records = compression::reader(header.codec(), bytes, bytes_left)
         .ok_or(BatchError::BadRecord { claimed, found: 0 })?;
-    walk(&header, BufReader::with_capacity(DECOMPRESSED_PIECE_BYTES, records), bytes_max, keyless)
+    // The buffer is filled with zeros first, so a small batch gets a small one.
+    let piece_bytes = (bytes.len() * 8).clamp(1, DECOMPRESSED_PIECE_BYTES);
+    walk(&header, BufReader::with_capacity(piece_bytes, records), bytes_max, keyless)
 }
 
 /// Reads all records. `bytes_max` is only for the error.
