@@ -177,7 +177,6 @@ impl<'a, P: Page> Produce<'a, P> {
         let first = partitions.next();
         let second = if partitions.is_over() { None } else { partitions.next() };
         let (Some(Ok(only)), None) = (first, second) else {
-            request.check()?;
             return self.multi::<TRANSACTIONAL, BY_ID>(
                 now,
                 ticket,
@@ -255,7 +254,7 @@ impl<'a, P: Page> Produce<'a, P> {
         request: &ProduceRequest<'_>,
         frame: &Bytes,
     ) -> Result<(), DecodeError> {
-        let count = request.partitions().count();
+        let count = request.check()?;
         let pending = ProduceOutcome::TimedOut;
         let silent = request.acks == 0;
         let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
@@ -271,7 +270,9 @@ impl<'a, P: Page> Produce<'a, P> {
         });
         let mut failed = false;
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
-        for (part, partition) in request.partitions().flatten().enumerate() {
+        let mut partitions = request.partitions();
+        for part in 0..count {
+            let Some(Ok(partition)) = partitions.next() else { unreachable!("it was checked") };
             let clock = now.wallclock;
             match self.check::<TRANSACTIONAL, BY_ID>(
                 clock,
