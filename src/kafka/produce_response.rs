@@ -124,7 +124,7 @@ impl<'a> ProduceResponseEncoder<'a> {
     ///
     /// # Panics
     /// If the topic already has all its partitions.
-    #[inline]
+    #[inline(always)]
     pub fn partition(&mut self, partition: i32, outcome: &PartitionOutcome<'_>) {
         self.partition_blaming(partition, outcome, BadRecords::NONE);
     }
@@ -133,7 +133,7 @@ impl<'a> ProduceResponseEncoder<'a> {
     ///
     /// # Panics
     /// If the topic already has all its partitions.
-    #[inline]
+    #[inline(always)]
     pub fn partition_blaming(
         &mut self,
         partition: i32,

@@ -110,7 +110,10 @@ pub fn encode_multi(
     listener: ListenerId,
 ) {
     let request = ProduceRequest::decode(&multi.header, &multi.frame).expect("decoded before");
-    let parts: Vec<ProducePartition<'_>> = request.partitions().flatten().collect();
+    let mut parts = Vec::with_capacity(multi.outcomes.len());
+    for partition in request.partitions() {
+        parts.push(partition.expect("checked before"));
+    }
     // Partitions of the same topic follow each other in the frame, and have the same slice as
     // their topic.
     let topics: Vec<&[ProducePartition<'_>]> =
@@ -124,6 +127,10 @@ pub fn encode_multi(
         encoder.topic(topic[0].topic, topic.len());
         for partition in topic {
             let outcome = outcomes.next().expect("one for each partition");
+            if let ProduceOutcome::Appended(appended) = outcome {
+                encoder.partition(partition.partition, &success(*appended));
+                continue;
+            }
             let message = message(outcome);
             let wire = wire_outcome(cluster, *outcome, message.as_deref());
             hints.extend(cluster.hint(wire.current_leader, listener));
