@@ -51,16 +51,13 @@ impl Replica {
         if self.is_alone() {
             return Some(self.raw.store().end_of(LogIndex(own)));
         }
-        let tracker = self.raw.raft.prs();
-        let mut indexes: Vec<u64> = self.received.values().copied().chain([own]).collect();
-        indexes.sort_unstable_by(|a, b| b.cmp(a));
-        for index in indexes {
-            let others = self.received.iter().filter(|(_, received)| **received >= index);
-            let holders = others.map(|(id, _)| *id).chain([raft_id(self.node)]).collect();
-            if tracker.has_quorum(&holders) {
-                return Some(self.raw.store().end_of(LogIndex(index)));
-            }
-        }
-        None
+        let voters = &self.members.voters;
+        let indexes = voters.iter().filter_map(|voter| match *voter == self.node {
+            true => Some(own),
+            false => self.received.get(&raft_id(*voter)).copied(),
+        });
+        let holders = |index: u64| indexes.clone().filter(|other| *other >= index).count();
+        let index = indexes.clone().filter(|index| 2 * holders(*index) > voters.len()).max()?;
+        Some(self.raw.store().end_of(LogIndex(index)))
     }
 }
