@@ -12,6 +12,9 @@ use crate::model::time::Time;
 use crate::shard::boundary::output::Part;
 use crate::shard::peers::trust::Trust;
 
+/// Most frames fit into this. They are written field by field, and would grow several times.
+const SMALL_FRAME_BYTES: usize = 256;
+
 /// A connection is closed if the other side owes an answer and has sent nothing for this long. It
 /// is also closed if no further request has fitted for this long because an answer is missing.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -199,6 +202,7 @@ impl<P> Link<P> {
         pages: Vec<Part<P>>,
     ) {
         let at = self.tail.len();
+        self.tail.reserve(SMALL_FRAME_BYTES);
         self.tail.extend([0; HEAD_BYTES]);
         payload(&mut self.tail);
         let page_bytes: usize = pages.iter().map(Part::len).sum();
