@@ -7,6 +7,10 @@ use std::collections::VecDeque;
 use crate::journal::page::Page;
 use crate::model::position::{LogIndex, Position};
 
+/// Writes, commits and consumers at the tail want one of the last few entries. So many are looked
+/// at before all are searched.
+const NEWEST: usize = 4;
+
 /// An entry with its page.
 #[derive(Clone, Debug)]
 pub struct CachedEntry<P> {
@@ -75,19 +79,20 @@ impl<P: Page> Cache<P> {
 
     /// The entry that begins exactly at this position.
     pub fn get(&self, position: Position) -> Option<&CachedEntry<P>> {
-        let at = self.entries.partition_point(|entry| entry.position < position);
-        self.entries.get(at).filter(|entry| entry.position == position)
+        self.entries.get(self.count_before(position)).filter(|entry| entry.position == position)
     }
 
     /// The entries that begin at `position` or behind it.
     pub fn from(&self, position: Position) -> impl Iterator<Item = &CachedEntry<P>> {
+        self.entries.range(self.count_before(position)..)
+    }
+
+    fn count_before(&self, position: Position) -> usize {
         let is_before = |entry: &CachedEntry<P>| entry.position < position;
-        // Usually it is only the newest entry, which needs no search.
-        let newest = self.entries.len().saturating_sub(1);
-        let is_newest =
-            newest > 0 && is_before(&self.entries[newest - 1]) && !is_before(&self.entries[newest]);
-        let at = if is_newest { newest } else { self.entries.partition_point(is_before) };
-        self.entries.range(at..)
+        match self.entries.iter().rev().take(NEWEST).position(is_before) {
+            Some(later) => self.entries.len() - later,
+            None => self.entries.partition_point(is_before),
+        }
     }
 
     /// Where the oldest entry begins.
