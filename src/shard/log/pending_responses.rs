@@ -43,7 +43,8 @@ impl Progress {
 /// The waiting requests of all levels. `T` is the data that the response needs.
 #[derive(Debug)]
 pub struct PendingResponses<T> {
-    rings: [Ring<T>; 4],
+    /// A ring is made when it is first needed. So each turn can take this out of its log cheaply.
+    rings: Vec<Ring<T>>,
 }
 
 #[derive(Debug)]
@@ -67,7 +68,7 @@ struct Waiting<T> {
 
 impl<T> Default for PendingResponses<T> {
     fn default() -> Self {
-        PendingResponses { rings: std::array::from_fn(|_| Ring::new()) }
+        PendingResponses { rings: Vec::new() }
     }
 }
 
@@ -77,7 +78,11 @@ impl<T> PendingResponses<T> {
     /// # Panics
     /// If the level has no response, or `end` is less than that of an earlier request.
     pub fn push(&mut self, qos: Qos, end: Position, deadline: Time, response: T) {
-        self.rings[ring_of(qos)].push(end, deadline, response);
+        let ring = ring_of(qos);
+        if ring >= self.rings.len() {
+            self.rings.resize_with(ring + 1, Ring::new);
+        }
+        self.rings[ring].push(end, deadline, response);
     }
 
     /// Returns all responses that `progress` allows, level by level and in the order of their
@@ -109,7 +114,7 @@ impl<T> PendingResponses<T> {
 
     /// How many requests wait for a level.
     pub fn waiting(&self, qos: Qos) -> usize {
-        self.rings[ring_of(qos)].live
+        self.rings.get(ring_of(qos)).map_or(0, |ring| ring.live)
     }
 
     /// How many requests wait.
