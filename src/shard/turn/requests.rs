@@ -43,7 +43,8 @@ impl<P: Page> Shard<P> {
         }
         self.decompressed_bytes = 0;
         let mut spent = None;
-        for connection in self.connections.take_runnable() {
+        let runnable = self.connections.take_runnable();
+        for &connection in &runnable {
             if spent.is_some() {
                 self.connections.run(connection);
             } else {
@@ -51,6 +52,7 @@ impl<P: Page> Shard<P> {
                 spent = (self.decompressed_bytes >= TURN_DECOMPRESSED_BYTES).then_some(connection);
             }
         }
+        self.connections.reuse(runnable);
         // This connection's requests take long to check, so it continues only after the others had
         // their turn.
         if let Some(connection) = spent {

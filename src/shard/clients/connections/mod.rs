@@ -490,6 +490,14 @@ impl<P> Connections<P> {
         std::mem::take(&mut self.runnable)
     }
 
+    /// Takes back the list of `take_runnable`, so that the next turn needn't allocate one.
+    pub fn reuse(&mut self, mut list: Vec<ConnectionId>) {
+        if self.runnable.is_empty() {
+            list.clear();
+            self.runnable = list;
+        }
+    }
+
     /// Sends all responses that are next in order.
     pub fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
         let mut closed = Vec::new();
