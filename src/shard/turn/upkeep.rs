@@ -24,7 +24,7 @@ impl<P: Page> Shard<P> {
         let is_led = self.groups.is_empty() || self.groups.iter().any(is_led);
         self.unled_since = if is_led { None } else { self.unled_since.or(Some(now.time)) };
         self.coordination(now).expire();
-        if self.state == State::Serving {
+        if self.state == State::Serving && self.consumer_groups.is_retention_due(now.time) {
             let is_astray = self.upkeep.clocks.astray(now).is_some();
             self.coordination(now).retire_offsets(is_astray);
         }

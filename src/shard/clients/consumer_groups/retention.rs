@@ -11,23 +11,28 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::offsets::Subscribed;
-use super::{Coordination, group_of};
+use super::{ConsumerGroups, Coordination, group_of};
 use crate::coordinator::classic::State;
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
 use crate::journal::page::Page;
 use crate::model::ids::{GroupId, PartitionKey};
+use crate::model::time::Time;
 
 /// The same as the default of Kafka's `offsets.retention.check.interval.ms`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
+impl ConsumerGroups {
+    /// Whether it is time for `retire_offsets`.
+    pub fn is_retention_due(&self, now: Time) -> bool {
+        now >= self.next_retention
+    }
+}
+
 impl<P: Page> Coordination<'_, P> {
-    /// Records that old offsets have expired, if it is time for a check. Nothing expires while this
-    /// node's clock is far from the others' (`is_astray`).
+    /// Records that old offsets have expired. Nothing expires while this node's clock is far from
+    /// the others' (`is_astray`).
     pub fn retire_offsets(&mut self, is_astray: bool) {
-        if self.now.time < self.state.next_retention {
-            return;
-        }
         self.state.next_retention = self.now.time + CHECK_INTERVAL;
         if is_astray {
             return;
