@@ -1,45 +1,59 @@
 #!/usr/bin/env bash
-# Shard threads take no locks: under steady load they make no futex call. Counts those that one makes while a
-# client produces and another reads what it wrote, and fails if there was any.
-# Usage: benches/futex.sh [SECONDS]     (default 5; needs strace, and the right to trace)
+# A shard on io_uring makes no futex call under steady load. Counts those that one makes while a client produces, another reads,
+# and segments are made, kept and deleted. Fails if there was any, or if the load didn't do all that.
+# Usage: benches/futex.sh [SECONDS]     (default 20; needs strace, and the right to trace)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-seconds=${1:-5}
+seconds=${1:-20}
 command -v strace >/dev/null || { echo "strace isn't installed: apt-get install strace" >&2; exit 2; }
-cargo build --profile dist --quiet -p hutong -p hutong-load
-bin=${CARGO_TARGET_DIR:-target}/dist
+# shellcheck source=benches/built.sh
+source benches/built.sh
 data=$(mktemp -d)
-broker='' load=''
+load=''
 stop() {
-    for process in $load $broker; do
-        { kill "$process" && wait "$process"; } 2>/dev/null || true
-    done
+    [[ -z $load ]] || { kill "$load" && wait "$load"; } 2>/dev/null || true
+    stop_broker || true
     rm -rf "$data"
 }
 trap stop EXIT
 trap 'exit 130' INT TERM
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+# A kept segment is a dense file that begins like a segment.
+kept_segments() {
+    local file
+    for file in "$data"/broker/group-*/dense-*.records; do
+        if cmp -s -n 4 "$file" <(echo HTJS); then echo "$file"; fi
+    done
+}
 
-"$bin/hutong" serve --data-dir "$data/broker" --listen 127.0.0.1:0 --shards 1 --cpus 0 2>"$data/log" &
-broker=$!
+broker_shards=1
+port=$(free_ports)
+export HUTONG_BOOTSTRAP=127.0.0.1:$port
+# On epoll, a shard wakes a thread for each disk operation.
+start_broker "$data/broker" "$port" "$data/log" --io io-uring --segment-bytes 32MiB --journal-bytes 32MiB
+"$hutong" topic create load --partitions 4 --config retention.bytes=$((64 << 20)) >/dev/null
+"$bin/hutong-load" e2e --connections 4 --consumers 2 --partitions 4 --rate 800 --record-bytes 1024 --batch-records 64 \
+    --warmup 0s --duration $((seconds + 30))s >"$data/load" 2>&1 &
+load=$!
+# The load is steady once the first segment was kept.
 for _ in $(seq 200); do
-    at=$(sed -n 's/.*ready: .*\(127\.0\.0\.1:[0-9]*\).*/\1/p' "$data/log")
-    [ -n "$at" ] && break
+    [[ -z $(kept_segments) ]] || break
     sleep 0.1
 done
-[ -n "$at" ] || { cat "$data/log" >&2; exit 1; }
-"$bin/hutong-load" e2e --brokers "$at" --cpus 1 --connections 4 --consumers 2 --partitions 4 --in-flight 64 \
-    --warmup 0s --duration $((seconds + 20))s >"$data/load" 2>&1 &
-load=$!
-# Steady: connections are there, and the first journal segments.
-sleep 3
+kept=$(kept_segments)
 # The thread that was started first is the shard; what it starts, for calls that block, is named like it.
-shard=$(grep -l '^shard-0' /proc/"$broker"/task/*/comm | cut -d / -f 5 | sort -n | head -1 || true)
-[ -n "$shard" ] || { echo "the broker has no thread named shard-0" >&2; exit 1; }
+shard=$(grep -l '^shard-0' /proc/"$broker_pid"/task/*/comm | cut -d / -f 5 | sort -n | head -1 || true)
+[[ -n $shard ]] || fail "the broker has no thread named shard-0"
 status=0
 timeout -s INT "$seconds" strace -qq -c -o "$data/calls" -p "$shard" || status=$?
-[ "$status" = 124 ] || { echo "strace ended with $status; may we trace?" >&2; exit 1; }
-kill -0 "$load" || { cat "$data/load" >&2; exit 1; }
+((status == 124)) || fail "strace ended with $status; may we trace?"
+kill -0 "$load" || fail "the load has ended: $(<"$data/load")"
+new=$(comm -13 <(echo "$kept") <(kept_segments) | wc -w) gone=$(comm -23 <(echo "$kept") <(kept_segments) | wc -w)
 futex=$(awk '$NF == "futex" { print $4 }' "$data/calls")
 echo "${futex:-0} futex calls by shard-0 in $seconds s of steady load; system calls that it made:"
 cat "$data/calls"
-[ "${futex:-0}" = 0 ]
+((new > 0 && gone > 0)) || fail "$new segments were kept and $gone deleted, which proves nothing: give it more seconds"
+[[ -z $futex ]]

@@ -11,17 +11,17 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
-
-use flume::RecvTimeoutError;
 
 use crate::dense::jobs::Task;
 use crate::dense::{Job, Lane};
 use crate::model::ids::{DenseId, GroupId};
+use crate::runtime::channel;
 use crate::runtime::clock::Clock;
 use crate::runtime::dense_files::DenseFiles;
 use crate::runtime::host;
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::{Mailbox, ShardMail};
 use crate::runtime::spare_time::{Pace, SpareTime};
 
 /// A thread that has settled nothing for this long frees its memory.
@@ -31,10 +31,10 @@ const IDLE_AFTER: Duration = Duration::from_secs(2);
 const SETTLE_WEIGHT: u64 = 4;
 
 /// A job, and the mailbox for its report.
-type Waiting = (Box<Job>, flume::Sender<ShardMail>);
+type Waiting = (Box<Job>, Mailbox);
 
 enum Order {
-    Run(Box<Job>, flume::Sender<ShardMail>),
+    Run(Box<Job>, Mailbox),
     Remove(GroupId, DenseId),
     SpareRemoved,
     Hurry(GroupId, Lane),
@@ -43,7 +43,7 @@ enum Order {
 /// Gives work to the thread. When the last copy of this is dropped, unfinished jobs are given up.
 #[derive(Clone)]
 pub struct DenseWorker {
-    orders: flume::Sender<Order>,
+    orders: channel::Sender<Order>,
     /// Whether an urgent job waits for the thread.
     is_awaited: Arc<AtomicBool>,
 }
@@ -54,44 +54,44 @@ impl DenseWorker {
     /// # Errors
     /// If the system refuses a thread.
     pub fn start(files: DenseFiles, spare: Arc<SpareTime>) -> io::Result<DenseWorker> {
-        let (orders, received) = flume::unbounded();
+        let (orders, received) = channel::blocking()?;
         let is_awaited = Arc::new(AtomicBool::new(false));
         let awaited = is_awaited.clone();
         std::thread::Builder::new().name("dense-files".to_string()).spawn(move || {
             host::lower_thread_priority();
-            work(files, &received, &spare, &awaited);
+            work(files, received, &spare, &awaited);
         })?;
         Ok(DenseWorker { orders, is_awaited })
     }
 
     /// Runs a job after the earlier ones of its lane.
-    pub fn run(&self, job: Box<Job>, report_to: flume::Sender<ShardMail>) {
+    pub fn run(&self, job: Box<Job>, report_to: Mailbox) {
         let is_urgent = job.is_urgent;
         // This can't fail, since the thread only ends when all senders are gone.
-        let _ = self.orders.send(Order::Run(job, report_to));
+        let _ = self.orders.unbounded_send(Order::Run(job, report_to));
         self.is_awaited.fetch_or(is_urgent, Ordering::Relaxed);
     }
 
     /// Removes a file. That happens before any later job begins, which may use its number again.
     pub fn remove(&self, group: GroupId, file: DenseId) {
-        let _ = self.orders.send(Order::Remove(group, file));
+        let _ = self.orders.unbounded_send(Order::Remove(group, file));
     }
 
     /// Notes that a spare may have been removed, whose space is to be freed.
     pub fn note_removed_spare(&self) {
-        let _ = self.orders.send(Order::SpareRemoved);
+        let _ = self.orders.unbounded_send(Order::SpareRemoved);
     }
 
     /// Makes a job urgent, unless it is over.
     pub fn hurry(&self, group: GroupId, lane: Lane) {
-        let _ = self.orders.send(Order::Hurry(group, lane));
+        let _ = self.orders.unbounded_send(Order::Hurry(group, lane));
         self.is_awaited.store(true, Ordering::Relaxed);
     }
 }
 
 fn work(
     mut files: DenseFiles,
-    orders: &flume::Receiver<Order>,
+    mut orders: channel::Blocking<Order>,
     spare: &Arc<SpareTime>,
     is_awaited: &Arc<AtomicBool>,
 ) {
@@ -105,14 +105,14 @@ fn work(
         }
         let is_urgent = lanes.0.iter().any(Queue::is_urgent);
         is_awaited.store(is_urgent, Ordering::Relaxed);
-        let order = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
-            orders.recv_timeout(IDLE_AFTER)
+        let until = if lanes.0.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
+            Instant::now() + IDLE_AFTER
         } else if is_urgent {
-            orders.recv_timeout(Duration::ZERO)
+            Instant::now()
         } else {
-            orders.recv_deadline(rest_until)
+            rest_until
         };
-        match order {
+        match orders.wait(Some(until)) {
             Ok(Order::Run(job, to)) => lanes.add((job, to)),
             Ok(Order::Remove(group, file)) => files.remove(group, file),
             Ok(Order::SpareRemoved) => files.note_removed(),
@@ -151,7 +151,7 @@ impl Queue {
         let Some(report) = job.step(files, clock.now().wallclock) else { return };
         let is_last = report.is_last();
         // A shard that has stopped needs no report.
-        let _ = report_to.send(ShardMail::JobDone(Box::new(report)));
+        let _ = report_to.unbounded_send(ShardMail::JobDone(Box::new(report)));
         if is_last {
             files.end_job();
             self.jobs.pop_front();
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn only_the_job_of_that_group_and_lane_is_hurried() {
         let mut lanes = Lanes::default();
-        lanes.add((job(GroupId(1), false), flume::unbounded().0));
+        lanes.add((job(GroupId(1), false), channel::unbounded().0));
         for (group, lane, is_urgent) in
             [(1, Lane::Rewrite, false), (2, Lane::Settle, false), (1, Lane::Settle, true)]
         {
@@ -222,7 +222,7 @@ mod tests {
         let mut lanes = Lanes::default();
         for ((lane, queue), jobs) in (0..).zip(&mut lanes.0).zip(jobs) {
             for is_urgent in jobs {
-                queue.jobs.push_back((job(GroupId(lane), *is_urgent), flume::unbounded().0));
+                queue.jobs.push_back((job(GroupId(lane), *is_urgent), channel::unbounded().0));
             }
         }
         let mut turns = [0; 3];

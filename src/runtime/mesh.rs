@@ -16,6 +16,7 @@ use crate::limits::{SHARD_MAIL_BYTES_FULL, SHARD_MAIL_BYTES_MAX, SHARD_MAIL_BYTE
 use crate::model::ids::{ConnectionId, GroupId, SegmentId, ShardId};
 use crate::model::position::Position;
 use crate::model::release::Level;
+use crate::runtime::channel;
 use crate::runtime::executor::spawn_local;
 use crate::runtime::journal_files::FileKey;
 use crate::runtime::metrics::Question;
@@ -23,6 +24,9 @@ use crate::runtime::shard_io::ShardIo;
 use crate::security::check::Verdict;
 use crate::shard::input::{DiskSpace, Input, IoFailure};
 use crate::shard::message::ShardMessage;
+
+/// The way to a shard from another thread.
+pub type Mailbox = channel::Sender<ShardMail>;
 
 /// A message to a shard from another thread.
 #[derive(Debug)]
@@ -90,17 +94,17 @@ pub enum Unsent {
 pub struct Post {
     from: ShardId,
     /// Each mailbox, with the bytes from this shard that wait in it.
-    mailboxes: Vec<(flume::Sender<ShardMail>, Arc<AtomicUsize>)>,
+    mailboxes: Vec<(Mailbox, Arc<AtomicUsize>)>,
 }
 
 impl Post {
     /// Nothing is sent yet.
-    pub fn new(from: ShardId, mailboxes: Vec<flume::Sender<ShardMail>>) -> Post {
+    pub fn new(from: ShardId, mailboxes: Vec<Mailbox>) -> Post {
         Post { from, mailboxes: mailboxes.into_iter().map(|it| (it, Arc::default())).collect() }
     }
 
     /// The mailbox of this shard.
-    pub fn own(&self) -> flume::Sender<ShardMail> {
+    pub fn own(&self) -> Mailbox {
         self.mailboxes[usize::from(self.from.0)].0.clone()
     }
 
@@ -119,7 +123,7 @@ impl Post {
         unread.fetch_add(bytes, Ordering::Relaxed);
         let postage = Postage { bytes, unread: unread.clone() };
         // A shard that no longer receives messages has stopped, or the process is about to end.
-        let _ = mailbox.send(ShardMail::FromShard { from: self.from, message, postage });
+        let _ = mailbox.unbounded_send(ShardMail::FromShard { from: self.from, message, postage });
         Ok(())
     }
 }
@@ -150,9 +154,9 @@ pub fn send_mail(io: &ShardIo, to: ShardId, message: ShardMessage) -> Result<(),
 }
 
 /// Moves all messages for this shard to its inbox, for ever.
-pub async fn receive_mail(io: Rc<ShardIo>, mail: flume::Receiver<ShardMail>) {
+pub async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<ShardMail>) {
     let mut taken = 0;
-    while let Ok(mail) = mail.recv_async().await {
+    while let Ok(mail) = mail.recv().await {
         // Otherwise messages could pile up in the inbox, where nobody counts them.
         if taken >= SHARD_MAIL_BYTES_PER_TURN {
             taken = 0;
@@ -225,19 +229,20 @@ mod tests {
 
     #[test]
     fn two_full_shards_drop_only_what_is_repeated_and_go_on_when_they_read() {
-        let (mailboxes, mails): (Vec<_>, Vec<_>) = (0..2).map(|_| flume::unbounded()).unzip();
+        let (mailboxes, mut mails): (Vec<_>, Vec<_>) = (0..2).map(|_| channel::unbounded()).unzip();
         let posts = [0, 1].map(|shard| Post::new(ShardId(shard), mailboxes.clone()));
-        let ways = [(&posts[0], ShardId(1), &mails[1]), (&posts[1], ShardId(0), &mails[0])];
+        let ways = [(&posts[0], ShardId(1)), (&posts[1], ShardId(0))];
         let fitting = SHARD_MAIL_BYTES_FULL / MEBIBYTE;
-        for (post, to, _) in ways {
+        for (post, to) in ways {
             (0..fitting).for_each(|_| assert_eq!(post.send(to, transactions()), Ok(())));
             for version in 0..100 {
                 assert_eq!(post.send(to, transactions()), Err(Unsent::Dropped));
                 assert_eq!(post.send(to, ShardMessage::Acknowledged { version }), Ok(()));
             }
         }
-        for (post, to, mail) in ways {
-            let versions = mail.drain().skip(fitting).map(|mail| match mail {
+        for (post, to) in ways {
+            let mail = std::iter::from_fn(|| mails[usize::from(to.0)].try_recv().ok());
+            let versions = mail.skip(fitting).map(|mail| match mail {
                 ShardMail::FromShard {
                     message: ShardMessage::Acknowledged { version }, ..
                 } => version,
@@ -250,7 +255,7 @@ mod tests {
 
     #[test]
     fn messages_that_must_not_be_lost_have_a_bound_too() {
-        let (mailbox, _mail) = flume::unbounded();
+        let (mailbox, _mail) = channel::unbounded();
         let post = Post::new(ShardId(0), vec![mailbox]);
         // Zeros that nobody touches take no memory.
         let catalog = || ShardMessage::Catalog { snapshot: vec![0; SHARD_MAIL_BYTES_MAX / 4] };

@@ -15,6 +15,7 @@ pub mod aligned;
 pub mod answer_at_start;
 pub mod backup;
 pub mod buffers;
+pub mod channel;
 pub mod clock;
 pub mod connection;
 pub mod counters;

@@ -22,6 +22,7 @@ use crate::model::ids::{ListenerId, ShardId, shard_of_group};
 use crate::model::release::{self, Release};
 use crate::runtime::access::{self, NodeSecurity, exposure};
 use crate::runtime::backup::first_start::check_first_start;
+use crate::runtime::channel;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::{DataDir, random, read_facts};
 use crate::runtime::driver::{Milestone, drive};
@@ -33,7 +34,7 @@ use crate::runtime::journal_page::JournalPage;
 use crate::runtime::known_nodes;
 use crate::runtime::listener::{Doors, accept_clients, bind_all};
 use crate::runtime::mend_at_start::{AtStart, mend_at_start};
-use crate::runtime::mesh::{ShardMail, receive_mail};
+use crate::runtime::mesh::{Mailbox, ShardMail, receive_mail};
 use crate::runtime::metrics::{self, NodeFacts};
 use crate::runtime::segment_files::FileHelper;
 use crate::runtime::segment_source::DirSource;
@@ -66,8 +67,8 @@ struct ShardStart {
     clock: Clock,
     /// The sockets of each listener.
     sockets: Vec<Vec<OwnedFd>>,
-    mail: flume::Receiver<ShardMail>,
-    mailboxes: Vec<flume::Sender<ShardMail>>,
+    mail: channel::Receiver<ShardMail>,
+    mailboxes: Vec<Mailbox>,
     helper: FileHelper,
     security: NodeSecurity,
     news: flume::Sender<News>,
@@ -222,13 +223,13 @@ fn start_shards(
     security: &NodeSecurity,
     news: &flume::Sender<News>,
     running: &flume::Receiver<Infallible>,
-) -> Result<Vec<flume::Sender<ShardMail>>> {
+) -> Result<Vec<Mailbox>> {
     let journal_bytes = config.settling.journal_bytes;
     let helper = FileHelper::start(dir.path(), dir.facts().segment_bytes, journal_bytes)
         .context("can't start the file threads")?;
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
-        (0..config.shards).map(|_| flume::unbounded()).unzip();
+        (0..config.shards).map(|_| channel::unbounded()).unzip();
     let endpoints = endpoints(config, &doors);
     let mut sockets: Vec<_> = doors.into_iter().map(|doors| doors.sockets.into_iter()).collect();
     for (shard, (mail, access)) in mails.into_iter().zip(access::of_shards(config)?).enumerate() {
@@ -373,7 +374,7 @@ fn groups_of(config: &Config, dir: &DataDir, shard: ShardId) -> Result<Vec<Group
 fn wait(
     config: &Config,
     inbox: &flume::Receiver<News>,
-    mailboxes: &[flume::Sender<ShardMail>],
+    mailboxes: &[Mailbox],
     first: SocketAddr,
     until_stop: flume::Sender<Infallible>,
 ) -> Result<()> {
@@ -413,7 +414,7 @@ fn wait(
                 stop_by = Some(Instant::now() + STOP_TIMEOUT);
                 drop(until_stop.take());
                 for mailbox in mailboxes {
-                    let _ = mailbox.send(ShardMail::Shutdown);
+                    let _ = mailbox.unbounded_send(ShardMail::Shutdown);
                 }
             }
         }

@@ -9,7 +9,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,10 +22,11 @@ use crate::model::position::Position;
 use crate::model::release::Level;
 use crate::replica::vote::VoteFile;
 use crate::runtime::aligned::{AlignedMemory, open_direct, sync_dir};
+use crate::runtime::channel;
 use crate::runtime::data_dir::{group_dir, replace_file, segment_path, vote_copies};
 use crate::runtime::dense_files::DenseFiles;
 use crate::runtime::dense_worker::DenseWorker;
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::{Mailbox, ShardMail};
 use crate::runtime::metrics::process::disk;
 use crate::runtime::spare_time::SpareTime;
 use crate::runtime::spares::{Erasing, Ring, remove_segment, take_spare};
@@ -66,13 +67,13 @@ pub enum FileJob {
 /// Sends jobs to the helper threads of a node. They end when the last copy of this is dropped.
 #[derive(Clone)]
 pub struct FileHelper {
-    segments: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
+    segments: channel::Sender<(FileJob, Mailbox)>,
     // This has its own thread, so that a checkpoint needn't wait until a segment is filled with
     // zeros.
-    checkpoints: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
+    checkpoints: channel::Sender<(FileJob, Mailbox)>,
     // So has the growth of young journals, which have little space ahead.
-    parts: flume::Sender<(FileJob, flume::Sender<ShardMail>)>,
-    filling: flume::Sender<Filling>,
+    parts: channel::Sender<(FileJob, Mailbox)>,
+    filling: mpsc::Sender<Filling>,
     segment_bytes: u64,
     spare: Arc<SpareTime>,
     pub dense: DenseWorker,
@@ -89,7 +90,7 @@ impl FileHelper {
         segment_bytes: u64,
         journal_bytes: u64,
     ) -> io::Result<FileHelper> {
-        let ((filling, heard), spare) = (flume::unbounded(), SpareTime::new());
+        let ((filling, heard), spare) = (mpsc::channel(), SpareTime::new());
         let ring = Ring { segment_bytes, journal_bytes };
         let files = DenseFiles::new(data_dir, ring);
         let erasing = files.erasing.clone();
@@ -100,8 +101,8 @@ impl FileHelper {
         };
         Ok(FileHelper {
             segments: start("segment-files", heard)?,
-            checkpoints: start("checkpoints", flume::unbounded().1)?,
-            parts: start("segment-parts", flume::unbounded().1)?,
+            checkpoints: start("checkpoints", mpsc::channel().1)?,
+            parts: start("segment-parts", mpsc::channel().1)?,
             filling,
             segment_bytes,
             spare,
@@ -125,7 +126,7 @@ impl FileHelper {
     }
 
     /// Sends a job to its thread.
-    pub fn send(&self, job: FileJob, answer_to: flume::Sender<ShardMail>) {
+    pub fn send(&self, job: FileJob, answer_to: Mailbox) {
         let thread = match &job {
             FileJob::Checkpoint { .. }
             | FileJob::CopyVote { .. }
@@ -143,7 +144,7 @@ impl FileHelper {
             | FileJob::RememberNodes { .. } => &self.segments,
         };
         // This can't fail, since the thread only ends when all senders are gone.
-        let _ = thread.send((job, answer_to));
+        let _ = thread.unbounded_send((job, answer_to));
     }
 }
 
@@ -154,15 +155,15 @@ fn start_thread(
     mut zeros: Zeros,
     erasing: Erasing,
     dense: DenseWorker,
-) -> io::Result<flume::Sender<(FileJob, flume::Sender<ShardMail>)>> {
-    let (sender, jobs) = flume::unbounded::<(FileJob, flume::Sender<ShardMail>)>();
+) -> io::Result<channel::Sender<(FileJob, Mailbox)>> {
+    let (sender, mut jobs) = channel::blocking::<(FileJob, Mailbox)>()?;
     let data_dir = data_dir.to_path_buf();
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
-        while let Ok((job, answer_to)) = jobs.recv() {
+        while let Ok((job, answer_to)) = jobs.wait(None) {
             let may_remove_spare = matches!(job, FileJob::Remove { .. });
             if let Some(answer) = run(&data_dir, ring, &mut zeros, &erasing, job) {
                 // A shard that has stopped needs no answers.
-                let _ = answer_to.send(answer);
+                let _ = answer_to.unbounded_send(answer);
             }
             if may_remove_spare {
                 dense.note_removed_spare();
@@ -424,7 +425,7 @@ mod tests {
     }
 
     fn calm() -> Zeros {
-        Zeros::new(Path::new(""), SpareTime::new(), flume::unbounded().1)
+        Zeros::new(Path::new(""), SpareTime::new(), mpsc::channel().1)
     }
 
     #[test]
@@ -512,7 +513,7 @@ mod tests {
     #[test]
     fn a_segment_that_is_needed_is_handed_over_as_it_is() {
         let dir = new_dir("needed");
-        let (writer, heard) = flume::unbounded();
+        let (writer, heard) = mpsc::channel();
         let mut zeros = Zeros::new(&dir, SpareTime::new(), heard);
         create(&dir, 4, b"header", &mut zeros);
         assert!(passes_mark(SegmentId(4), BYTES, 0..BYTES / 2));

@@ -27,7 +27,7 @@ use crate::runtime::inbox::Inbox;
 use crate::runtime::journal_files::JournalFiles;
 use crate::runtime::journal_page::JournalPage;
 use crate::runtime::logging::Complaints;
-use crate::runtime::mesh::{Post, ShardMail};
+use crate::runtime::mesh::{Mailbox, Post};
 use crate::runtime::metrics::{Question, ShardReport};
 use crate::runtime::read_task::ReadGate;
 use crate::runtime::segment_files::FileHelper;
@@ -101,7 +101,7 @@ impl ShardIo {
         memory: &MemorySizes,
         files: JournalFiles,
         helper: FileHelper,
-        mailboxes: Vec<flume::Sender<ShardMail>>,
+        mailboxes: Vec<Mailbox>,
     ) -> Rc<ShardIo> {
         buffers::keep_at_most(memory.spare_buffers);
         Rc::new(ShardIo {
@@ -188,7 +188,7 @@ impl ShardIo {
     }
 
     /// The mailbox of this shard, for answers from other threads.
-    pub fn mailbox(&self) -> flume::Sender<ShardMail> {
+    pub fn mailbox(&self) -> Mailbox {
         self.post.own()
     }
 

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use crate::config::Io;
 use crate::limits::MemorySizes;
 use crate::model::ids::{ListenerId, ShardId};
+use crate::runtime::channel;
 use crate::runtime::clock::Clock;
 use crate::runtime::driver::{Core, Milestone, drive};
 use crate::runtime::executor::{Refusal, chosen_io, spawn_local, start_executor, try_io_uring};
@@ -43,7 +44,7 @@ pub fn serve_alone<C: Core>(
     // This core asks for no files, and the helpers find none below this path.
     let no_files = Path::new("/dev/null");
     let helper = FileHelper::start(no_files, 0, 0).context("can't start the file threads")?;
-    let (mailbox, mail) = flume::unbounded();
+    let (mailbox, mail) = channel::unbounded();
     let executor = start_executor("sink", cpu, move || async move {
         let files = JournalFiles::new(no_files, Durability::Dsync);
         let mailboxes = vec![mailbox];

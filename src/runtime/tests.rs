@@ -12,13 +12,14 @@ use crate::config::{Config, ConfigError, ContainerLimits, JournalSync, RawConfig
 use crate::limits::{FRAME_BYTES_MAX, MemorySizes};
 use crate::model::ids::{GroupId, ListenerId, NodeId, ShardId};
 use crate::model::release::Level;
+use crate::runtime::channel;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::DataDir;
 use crate::runtime::driver::{Milestone, drive};
 use crate::runtime::executor::{spawn_local, start_executor};
 use crate::runtime::journal_files::{Durability, JournalFiles};
 use crate::runtime::listener::{accept_clients, bind_all};
-use crate::runtime::mesh::{ShardMail, receive_mail};
+use crate::runtime::mesh::{Mailbox, ShardMail, receive_mail};
 use crate::runtime::segment_files::FileHelper;
 use crate::runtime::shard_io::ShardIo;
 use crate::runtime::sync_probe;
@@ -33,7 +34,7 @@ const SEGMENT_BYTES: u64 = 32 << 20;
 pub struct EchoShard {
     pub address: SocketAddr,
     dir: PathBuf,
-    mail: flume::Sender<ShardMail>,
+    mail: Mailbox,
     milestones: flume::Receiver<Milestone>,
 }
 
@@ -57,7 +58,7 @@ fn temp_dir(name: &str) -> PathBuf {
 impl EchoShard {
     pub fn start(name: &str, durability: Durability, connections_max: usize) -> EchoShard {
         let dir = temp_dir(name);
-        let (mail, receiver) = flume::unbounded();
+        let (mail, receiver) = channel::unbounded();
         let (news, milestones) = flume::unbounded();
         let (told_address, address) = flume::bounded(1);
         let (mailbox, at) = (mail.clone(), dir.clone());
@@ -112,7 +113,7 @@ impl EchoShard {
     }
 
     pub fn stop(self) {
-        self.mail.send(ShardMail::Shutdown).unwrap();
+        self.mail.unbounded_send(ShardMail::Shutdown).unwrap();
         let stopped = self.milestones.recv_timeout(Duration::from_secs(10)).unwrap();
         assert!(matches!(stopped, Milestone::Stopped), "{stopped:?}");
         std::fs::remove_dir_all(&self.dir).unwrap();

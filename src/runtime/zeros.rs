@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, mpsc};
 use std::time::{Duration, Instant};
 
 use rustc_hash::FxHashMap;
@@ -53,7 +53,7 @@ pub fn passes_mark(segment: SegmentId, segment_bytes: u64, written: Range<u64>) 
 pub struct Zeros {
     data_dir: PathBuf,
     spare: Arc<SpareTime>,
-    heard: flume::Receiver<Filling>,
+    heard: mpsc::Receiver<Filling>,
     filling: FxHashMap<GroupId, SegmentId>,
     /// The last look at the journals' writes, and whether they were busy before it.
     watched: (Instant, Traffic),
@@ -62,7 +62,7 @@ pub struct Zeros {
 
 impl Zeros {
     /// The journals' writers send to `heard`.
-    pub fn new(data_dir: &Path, spare: Arc<SpareTime>, heard: flume::Receiver<Filling>) -> Zeros {
+    pub fn new(data_dir: &Path, spare: Arc<SpareTime>, heard: mpsc::Receiver<Filling>) -> Zeros {
         let (data_dir, filling) = (data_dir.to_path_buf(), FxHashMap::default());
         let watched = (Instant::now(), spare.traffic());
         Zeros { data_dir, spare, heard, filling, watched, is_busy: false }
@@ -128,7 +128,7 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("hutong-zeros-{}", std::process::id()));
         fs::create_dir_all(group_dir(&dir, GROUP)).unwrap();
         let path = |number| segment_path(&dir, GROUP, SegmentId(number));
-        let (writers, heard) = flume::unbounded();
+        let (writers, heard) = mpsc::channel();
         let mut zeros = Zeros::new(&dir, SpareTime::new(), heard);
         let file = File::create(path(6)).unwrap();
         let mut written = |waits| zeros.write(&file, 0..8192, waits).unwrap();
@@ -147,7 +147,7 @@ mod tests {
     fn only_many_large_writes_go_without_zeros() {
         for (kib, writes, is_busy) in [(4, 10_000, false), (64, 100, false), (64, 1000, true)] {
             let spare = SpareTime::new();
-            let mut zeros = Zeros::new(Path::new(""), spare.clone(), flume::unbounded().1);
+            let mut zeros = Zeros::new(Path::new(""), spare.clone(), mpsc::channel().1);
             for _ in 0..writes {
                 spare.note_write(kib << 10);
                 spare.note_written(Duration::ZERO);

@@ -6,19 +6,20 @@ use anyhow::{Context, Result};
 use crate::model::ids::ConnectionId;
 use crate::runtime::access::keys::Keys;
 use crate::runtime::host;
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::{Mailbox, ShardMail};
 use crate::security::check::{LoginCheck, Verdict, check_password};
 
 /// The connection that waits for a verdict, and the mailbox of its shard.
 pub(super) struct Asker {
     pub connection: ConnectionId,
-    pub mailbox: flume::Sender<ShardMail>,
+    pub mailbox: Mailbox,
 }
 
 impl Asker {
     pub fn answer(self, verdict: Verdict) {
         // A shard that no longer receives messages has stopped.
-        let _ = self.mailbox.send(ShardMail::LoginChecked { connection: self.connection, verdict });
+        let checked = ShardMail::LoginChecked { connection: self.connection, verdict };
+        let _ = self.mailbox.unbounded_send(checked);
     }
 }
 

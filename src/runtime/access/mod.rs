@@ -11,7 +11,7 @@ use crate::config::security::{BootstrapUser, Security};
 use crate::model::ids::{ConnectionId, ListenerId};
 use crate::runtime::data_dir::random;
 use crate::runtime::journal_page::JournalPage;
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::Mailbox;
 use crate::runtime::tls::NodeTls;
 use crate::security::audit::AuditEvent;
 use crate::security::check::{LoginCheck, Verdict};
@@ -98,12 +98,7 @@ impl AccessHelpers {
     }
 
     /// Begins a check. The mailbox gets exactly one verdict for it.
-    pub fn check_login(
-        &self,
-        connection: ConnectionId,
-        check: Box<LoginCheck>,
-        mailbox: flume::Sender<ShardMail>,
-    ) {
+    pub fn check_login(&self, connection: ConnectionId, check: Box<LoginCheck>, mailbox: Mailbox) {
         let asker = Asker { connection, mailbox };
         match &self.logins {
             Some(logins) => logins.check(asker, check),

@@ -21,7 +21,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::task::{Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ struct Executor {
     operations: Operations,
     timers: Timers,
     remote: Arc<Remote>,
-    arrivals: flume::Receiver<Runnable>,
+    arrivals: mpsc::Receiver<Runnable>,
 }
 
 fn with_executor<T>(act: impl FnOnce(&Executor) -> T) -> T {

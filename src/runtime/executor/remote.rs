@@ -2,6 +2,7 @@
 
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::mpsc;
 
 use async_task::Runnable;
 use nix::errno::Errno;
@@ -9,7 +10,8 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 
 /// The part of an executor that other threads use.
 pub struct Remote {
-    woken: flume::Sender<Runnable>,
+    /// Nobody sleeps on this queue, so it takes no lock.
+    woken: mpsc::Sender<Runnable>,
     /// Whether the executor's thread sleeps, or is about to.
     asleep: AtomicBool,
     bell: EventFd,
@@ -20,8 +22,8 @@ impl Remote {
     ///
     /// # Errors
     /// If the system has no free file descriptor.
-    pub fn new() -> nix::Result<(Remote, flume::Receiver<Runnable>)> {
-        let (woken, arrivals) = flume::unbounded();
+    pub fn new() -> nix::Result<(Remote, mpsc::Receiver<Runnable>)> {
+        let (woken, arrivals) = mpsc::channel();
         let bell =
             EventFd::from_value_and_flags(0, EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
         Ok((Remote { woken, asleep: AtomicBool::new(false), bell }, arrivals))

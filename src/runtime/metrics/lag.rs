@@ -9,7 +9,7 @@ use anyhow::{Error, Result};
 
 use crate::limits::METRICS_OFFSETS_MAX;
 use crate::model::ids::{GroupId, PartitionKey, shard_of_group};
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::Mailbox;
 use crate::runtime::metrics::{Question, ask};
 use crate::runtime::node_connection::{Dialer, NodeConnection};
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
@@ -47,7 +47,7 @@ pub struct ConsumerGroupLag {
 }
 
 /// The mailbox of a shard, if the shard answers.
-pub(super) type Shard<'a> = Option<&'a flume::Sender<ShardMail>>;
+pub(super) type Shard<'a> = Option<&'a Mailbox>;
 
 /// The beginnings and ends of partitions, as far as they are known.
 type Ends = HashMap<PartitionKey, PartitionEnds>;

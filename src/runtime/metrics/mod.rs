@@ -17,7 +17,7 @@ use anyhow::{Context, Result, anyhow};
 use crate::model::ids::GroupId;
 use crate::runtime::access::NodeSecurity;
 use crate::runtime::counters::Counters;
-use crate::runtime::mesh::ShardMail;
+use crate::runtime::mesh::{Mailbox, ShardMail};
 use crate::runtime::metrics::collect::Page;
 use crate::runtime::metrics::http::{Answer, Request, Response, Site};
 use crate::runtime::metrics::lag::LastSeen;
@@ -91,7 +91,7 @@ type EndsAnswer = std::result::Result<EndsPart, Option<(String, u16)>>;
 pub struct NodeFacts {
     pub node: u32,
     pub data_dir: PathBuf,
-    pub shards: Vec<flume::Sender<ShardMail>>,
+    pub shards: Vec<Mailbox>,
     pub security: NodeSecurity,
 }
 
@@ -186,14 +186,14 @@ impl Site for Arc<Asked> {
 
 /// Asks a shard, unless it is stuck.
 fn ask<T>(
-    shard: &flume::Sender<ShardMail>,
+    shard: &Mailbox,
     question: impl FnOnce(flume::Sender<T>) -> Question,
 ) -> Option<flume::Receiver<T>> {
     if shard.len() >= SHARD_MAIL_MAX {
         return None;
     }
     let (reply, answer) = flume::bounded(1);
-    shard.send(ShardMail::Ask(question(reply))).ok().map(|()| answer)
+    shard.unbounded_send(ShardMail::Ask(question(reply))).ok().map(|()| answer)
 }
 
 #[cfg(test)]

@@ -5,9 +5,10 @@ use std::net::TcpStream;
 
 use super::*;
 use crate::limits::HTTP_JOBS_MAX;
+use crate::runtime::channel;
 use crate::shard::report::readiness::Uncounted;
 
-fn asked(shards: Vec<flume::Sender<ShardMail>>) -> Arc<Asked> {
+fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
     let (data_dir, security) = (std::env::temp_dir(), NodeSecurity::default());
     let facts = NodeFacts { node: 7, data_dir, shards, security };
     let scraped = Scraped { consumers: LastSeen::default(), topics: Topics::default() };
@@ -29,22 +30,26 @@ fn response(mut stream: TcpStream) -> String {
 
 #[test]
 fn a_shard_that_does_not_answer_is_told_of_and_not_buried() {
-    let (stuck, inbox) = flume::unbounded();
-    let asked = asked(vec![stuck, flume::unbounded().0]);
+    let (stuck, _inbox) = channel::unbounded();
+    let asked = asked(vec![stuck, channel::unbounded().0]);
     let text = text::render(&asked.page());
     assert!(text.contains("\nhutong_shard_up{shard=\"0\"} 0\n"), "{text}");
     assert!(text.contains("\nhutong_shard_up{shard=\"1\"} 0\n"), "{text}");
-    for _ in inbox.len()..SHARD_MAIL_MAX {
-        asked.facts.shards[0].send(ShardMail::Shutdown).unwrap();
+    for _ in asked.facts.shards[0].len()..SHARD_MAIL_MAX {
+        asked.facts.shards[0].unbounded_send(ShardMail::Shutdown).unwrap();
     }
     let told = asked.ask_shards(Question::Readiness);
-    assert_eq!(inbox.len(), SHARD_MAIL_MAX, "no more is asked of one who doesn't listen");
+    assert_eq!(
+        asked.facts.shards[0].len(),
+        SHARD_MAIL_MAX,
+        "no more is asked of one who doesn't listen"
+    );
     assert_eq!(ready::answer(&told).status, 503);
 }
 
 #[test]
 fn probes_are_answered_while_scrapes_wait() {
-    let (shard, mail) = flume::unbounded();
+    let (shard, mut mail) = channel::blocking().unwrap();
     let asked = asked(vec![shard]);
     let (listener, address) = bind("127.0.0.1:0".parse().unwrap()).unwrap();
     http::start("metrics", listener, asked.clone()).unwrap();
@@ -52,7 +57,7 @@ fn probes_are_answered_while_scrapes_wait() {
     let _scrapes: Vec<_> = (0..=HTTP_JOBS_MAX).map(|_| send(address, "/metrics")).collect();
     assert!(response(send(address, "/healthz")).ends_with("\r\n\r\nok\n"));
     let probe = send(address, "/ready");
-    let question = mail.recv_timeout(Duration::from_secs(60));
+    let question = mail.wait(Some(Instant::now() + Duration::from_secs(60)));
     assert!(matches!(question, Ok(ShardMail::Ask(Question::Readiness(_)))), "{question:?}");
     assert!(response(probe).ends_with("0 of 1 shards serve\n"));
     drop(held);

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::limits::SECURITY_FILE_BYTES_MAX;
 use crate::model::ids::ConnectionId;
+use crate::runtime::channel;
 use crate::runtime::mesh::ShardMail;
 use crate::security::token::tests::{NOW, Signer, alice, rules};
 
@@ -17,8 +18,9 @@ fn one_login_waits_for_new_keys_and_old_keys_outlive_a_failure() {
     let (keys, wishes) = Keys::new(rules(), KeySet::default());
     let source = KeySource::File(path.clone());
     let mut reader = Reader { source, shared: keys.shared.clone(), last: None };
-    let (mailbox, mail) = flume::unbounded();
-    let verdict = || match mail.try_recv() {
+    let (mailbox, mail) = channel::unbounded();
+    let mail = std::cell::RefCell::new(mail);
+    let verdict = || match mail.borrow_mut().try_recv() {
         Ok(ShardMail::LoginChecked { verdict, .. }) => Some(verdict),
         _ => None,
     };
