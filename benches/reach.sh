@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What one shard reaches on CPU 0, driven from CPU 1: most figures of docs/performance.md, one after the other.
+# What one shard reaches on CPU 0, driven from CPU 1, with one load after the other.
 # Usage: benches/reach.sh [SECONDS]     (default 5 for each; the whole takes about three minutes)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

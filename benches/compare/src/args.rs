@@ -1,45 +1,44 @@
-//! What a person types.
+//! The command line.
 
 use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Parser;
-use clap::builder::PossibleValuesParser;
-use serde::{Deserialize, Serialize};
+use clap::builder::{PossibleValue, PossibleValuesParser};
 
+use crate::load::{self, Load, Table};
 use crate::system::System;
-use crate::workload::{self, Workload};
 
-#[derive(Clone, Debug, Parser, Serialize, Deserialize)]
+#[derive(Clone, Debug, Parser)]
 #[command(
     name = "hutong-compare",
-    about = "Hutong, Kafka and NATS under the same load, on the same cores and the same disk",
-    after_long_help = "Needs mvn (to get Kafka), java 17 or later, go (to get NATS), taskset, and \
-                       about 20 GiB on the disk of --work-dir. A full run takes about 30 minutes.\n\
-                       If HUTONG_BIN names a broker with the tools beside it, nothing is built.\n\
-                       Exit codes: 0 done (a workload that failed for a system is a result), 1 \
-                       failed, 2 asked wrongly, 130 interrupted."
+    about = "Hutong, Kafka and NATS under the same load, on the same CPUs and the same disk",
+    after_long_help = "Needs mvn and a JDK 17 or later (for Kafka), go (for NATS), cc and \
+                       librdkafka-dev, taskset, and 14 GB on the disk of --work-dir. Limited disks \
+                       need root and xfsprogs. A full run takes about 28 minutes.\n\
+                       Each row is saved when it is done, and replaces the same row of an earlier \
+                       run.\n\
+                       If HUTONG_BIN names a broker with hutong-load beside it, nothing is built.\n\
+                       Exit codes: 0 done (a load that failed for a system is a result), 1 failed, \
+                       2 asked wrongly, 130 interrupted."
 )]
 pub struct Args {
-    /// Seconds that each workload is measured
-    #[arg(long, value_name = "S", default_value = "6", value_parser = seconds)]
-    #[arg(default_value_if("transactions", "true", "1.5"))]
-    pub seconds: f64,
+    /// Seconds of a round. With fewer than a load's own, it may not reach its steady state
+    /// [default: 1.5 to 8, by load]
+    #[arg(long, value_name = "S", value_parser = seconds)]
+    pub seconds: Option<f64>,
 
-    /// How often everything is done; systems take turns in each round
+    /// Rounds of each load; they follow each other without a pause
     #[arg(long, value_name = "N", default_value = "3")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     pub rounds: u32,
 
-    /// Seconds of load that each system gets when it is started, so that a JVM has compiled what it
-    /// runs; a second more goes before each measurement
-    #[arg(long, value_name = "S", default_value = "12", value_parser = seconds)]
-    #[arg(default_value_if("transactions", "true", "35"))]
+    /// Seconds of load that Kafka gets when it is started, so that its JVM compiles what it runs
+    #[arg(long, value_name = "S", default_value = "60", value_parser = seconds)]
     pub warmup: f64,
 
-    /// Only these workloads; may be given again
-    #[arg(long, value_name = "WORKLOAD")]
-    #[arg(value_parser = PossibleValuesParser::new(workload::names()))]
+    /// Only these loads; may be given again
+    #[arg(long, value_name = "LOAD", value_delimiter = ',', value_parser = names())]
     pub only: Vec<String>,
 
     /// Which systems
@@ -49,69 +48,73 @@ pub struct Args {
     #[arg(default_value_if("transactions", "true", "hutong,hutong-two-shards,kafka,kafka-flush"))]
     pub systems: Vec<System>,
 
-    /// Short for --systems hutong,kafka,hutong-tls,kafka-tls. With a system that has TLS, the page
-    /// is benchmarks-tls.md
+    /// Short for --systems hutong,kafka,hutong-tls,kafka-tls. Beside a system with TLS, only the
+    /// loads of hutong-load run
     #[arg(long, conflicts_with = "systems")]
-    #[serde(skip)]
     pub tls: bool,
 
-    /// Compare transactions instead, in under five minutes (--seconds 1.5 --warmup 35). The page is
-    /// benchmarks-transactions.md
+    /// Run the loads with transactions instead
     #[arg(long, conflicts_with_all = ["tls", "only"])]
-    #[serde(default)]
     pub transactions: bool,
 
-    /// Where benchmarks.md goes, and a folder benchmarks beside it
-    #[arg(long, value_name = "DIR", default_value = "docs")]
-    #[serde(skip)]
-    pub out: PathBuf,
+    /// Where performance.md goes, and a folder benchmarks with the results [default: docs, with the
+    /// results in benches/results and four figures in README.md]
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
 
     /// Where brokers keep their data while it runs, all on this disk [default: compare, beside this
     /// program]
     #[arg(long, value_name = "DIR")]
-    #[serde(skip)]
     pub work_dir: Option<PathBuf>,
 
     /// Where Kafka and NATS are kept between runs [default: ~/.cache/hutong-compare]
     #[arg(long, value_name = "DIR")]
-    #[serde(skip)]
     pub kafka_dir: Option<PathBuf>,
 
     /// The CPU of the broker
     #[arg(long, value_name = "CPU", default_value = "0")]
     pub broker_cpu: usize,
 
-    /// The CPU of the load generator
+    /// The CPU of the clients
     #[arg(long, value_name = "CPU", default_value = "1")]
     pub load_cpu: usize,
 
     /// Measure nothing: write the page anew from the results that are there
     #[arg(long)]
-    #[serde(skip)]
     pub render: bool,
 }
 
 impl Args {
-    /// The workloads that are asked for, in their order.
-    pub fn workloads(&self) -> Vec<&'static Workload> {
-        match self.transactions {
-            true => workload::transactions::ALL.iter().collect(),
-            false => workload::chosen(&self.only),
-        }
+    /// The loads that are asked for, in their order.
+    pub fn loads(&self) -> impl Iterator<Item = &'static Load> {
+        let has_tls = self.systems.iter().any(|system| system.has_tls());
+        load::ALL.iter().filter(move |load| match &self.only[..] {
+            [] if self.transactions => load.table == Table::Transactions,
+            [] => load.by_default && (!has_tls || load.is_for(System::HutongTls)),
+            only => only.iter().any(|name| named(load).matches(name, false)),
+        })
     }
 
-    /// The suffix in the names of the page and of the raw results.
-    pub fn suffix(&self) -> &'static str {
-        match self.transactions {
-            true => "-transactions",
-            false if self.has_tls() => "-tls",
-            false => "",
+    /// The command that measures the same again, without the folders of this machine.
+    pub fn shown(&self) -> String {
+        let plain = if self.transactions { &["", "--transactions"][..] } else { &[""] };
+        let usual = Args::parse_from(plain);
+        let mut text = format!("hutong-compare{}", plain.join(" "));
+        let systems: Vec<String> = self.systems.iter().map(|system| system.key()).collect();
+        for (differs, option, value) in [
+            (self.seconds.is_some(), "seconds", self.seconds.unwrap_or_default().to_string()),
+            (self.rounds != usual.rounds, "rounds", self.rounds.to_string()),
+            (self.warmup != usual.warmup, "warmup", self.warmup.to_string()),
+            (!self.only.is_empty(), "only", self.only.join(",")),
+            (self.systems != usual.systems, "systems", systems.join(",")),
+            (self.broker_cpu != usual.broker_cpu, "broker-cpu", self.broker_cpu.to_string()),
+            (self.load_cpu != usual.load_cpu, "load-cpu", self.load_cpu.to_string()),
+        ] {
+            if differs {
+                text += &format!(" --{option} {value}");
+            }
         }
-    }
-
-    /// Whether a system with TLS is compared.
-    pub fn has_tls(&self) -> bool {
-        self.systems.iter().any(|system| system.has_tls())
+        text
     }
 
     /// The folder in which the other systems are kept between runs.
@@ -127,6 +130,15 @@ impl Args {
     }
 }
 
+fn names() -> PossibleValuesParser {
+    PossibleValuesParser::new(load::ALL.iter().map(named))
+}
+
+/// Scripts may ask for `half`. They get single records at the same rate for all systems.
+fn named(load: &Load) -> PossibleValue {
+    PossibleValue::new(load.name).aliases((load.name == "sparse").then_some("half"))
+}
+
 fn seconds(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(seconds) if (0.1..=3600.0).contains(&seconds) => Ok(seconds),
@@ -139,18 +151,28 @@ fn seconds(text: &str) -> Result<f64, String> {
 mod tests {
     use super::*;
 
+    fn parse(words: &str) -> Result<Args, clap::Error> {
+        Args::try_parse_from(["compare"].into_iter().chain(words.split_whitespace()))
+    }
+
     #[test]
-    fn arguments_are_sound_and_wrong_ones_are_refused() {
-        use clap::CommandFactory;
-        Args::command().debug_assert();
-        let parse = |args: &[&str]| Args::try_parse_from([&["compare"], args].concat());
-        let args = parse(&["--only", "single", "--only", "half", "--systems", "kafka"]).unwrap();
-        assert_eq!((args.only.len(), args.systems.as_slice()), (2, &[System::Kafka][..]));
-        assert_eq!(parse(&[]).unwrap().systems, System::DEFAULT);
-        assert_eq!(parse(&["--tls"]).unwrap().systems, System::OF_TLS_PAGE);
-        assert_eq!(parse(&["--transactions"]).unwrap().systems, System::OF_TRANSACTIONS_PAGE);
-        for wrong in [["--only", "nothing"], ["--seconds", "0"], ["--systems", "pulsar"]] {
-            assert!(parse(&wrong).is_err(), "{wrong:?}");
+    fn options_choose_the_loads_and_wrong_ones_are_refused() {
+        <Args as clap::CommandFactory>::command().debug_assert();
+        let loads = |words| parse(words).unwrap().loads().map(|it| it.name).collect::<Vec<_>>();
+        assert_eq!(loads("--only half --only tail,single"), ["single", "sparse", "tail"]);
+        assert_eq!(loads("--tls"), ["single", "one", "sparse", "batches"]);
+        assert!(loads("--transactions").iter().all(|name| name.starts_with("txn-")));
+        assert_eq!(parse("").unwrap().systems, System::DEFAULT);
+        for wrong in ["--only nothing", "--seconds 0", "--systems pulsar"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn the_command_is_shown_without_this_machine() {
+        let shown = |words| parse(words).unwrap().shown();
+        assert_eq!(shown("--work-dir /here --rounds 3"), "hutong-compare");
+        assert_eq!(shown("--transactions --warmup 9"), "hutong-compare --transactions --warmup 9");
+        assert_eq!(shown("--systems nats --only one"), "hutong-compare --only one --systems nats");
     }
 }

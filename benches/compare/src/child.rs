@@ -13,9 +13,9 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 
 /// Between two looks at a process.
-const LOOK: Duration = Duration::from_millis(10);
+const LOOK: Duration = Duration::from_millis(50);
 /// Lines of a log that are worth showing.
-const LAST_WORDS: usize = 12;
+const LAST_WORDS: usize = 4;
 
 static STOP: AtomicBool = AtomicBool::new(false);
 
@@ -25,7 +25,7 @@ pub struct Interrupted;
 
 impl std::fmt::Display for Interrupted {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("interrupted; nothing is written")
+        f.write_str("interrupted; the rows that were done are saved")
     }
 }
 
@@ -71,12 +71,13 @@ impl Process {
     ///
     /// # Errors
     /// A sentence: it isn't there, or can't be run.
-    pub fn start(command: &mut Command, log: &Path) -> anyhow::Result<Process> {
-        let name = command.get_program().to_string_lossy().into_owned();
+    pub fn start(name: &str, command: &mut Command, log: &Path) -> anyhow::Result<Process> {
+        let name = name.to_owned();
         let file = File::create(log).with_context(|| format!("can't write {}", log.display()))?;
         let also = file.try_clone().context("can't share a file")?;
         let child = command.stdin(Stdio::null()).stdout(file).stderr(also).spawn();
-        let child = child.with_context(|| format!("can't run {name}"))?;
+        let child =
+            child.with_context(|| format!("can't run {}", command.get_program().display()))?;
         Ok(Process { name, child, log: log.to_owned() })
     }
 
@@ -98,13 +99,18 @@ impl Process {
         lines[lines.len().saturating_sub(LAST_WORDS)..].join(" | ")
     }
 
-    /// Waits until it ends.
+    /// Waits until it ends, and calls `meanwhile` at each look.
     ///
     /// # Errors
-    /// [`Interrupted`], or a sentence: it took longer than `at_most` and was killed.
-    pub fn wait(&mut self, at_most: Duration) -> anyhow::Result<ExitStatus> {
+    /// [`Interrupted`], or a sentence: it took longer than `at_most`.
+    pub fn wait(
+        &mut self,
+        at_most: Duration,
+        mut meanwhile: impl FnMut(&Process),
+    ) -> anyhow::Result<ExitStatus> {
         let deadline = Instant::now() + at_most;
         loop {
+            meanwhile(self);
             if let Some(status) = self.child.try_wait().context("can't wait for a process")? {
                 return Ok(status);
             }
@@ -150,6 +156,16 @@ pub fn output_of(command: &mut Command) -> anyhow::Result<String> {
     Ok(text(&output.stdout))
 }
 
+/// The same command on these CPUs. taskset becomes the program that it starts.
+pub fn pinned(cpus: &str, command: &Command) -> Command {
+    let mut pinned = Command::new("taskset");
+    pinned.args(["-c", cpus]).arg(command.get_program()).args(command.get_args());
+    for (name, _) in command.get_envs().filter(|(_, value)| value.is_none()) {
+        pinned.env_remove(name);
+    }
+    pinned
+}
+
 /// A directory that is removed with all that is in it.
 pub struct Scratch(PathBuf);
 
@@ -185,10 +201,11 @@ mod tests {
         let path = std::env::temp_dir().join(format!("hutong-compare-{}", std::process::id()));
         let scratch = Scratch::new(path.clone()).unwrap();
         let mut sleeper =
-            Process::start(Command::new("sleep").arg("600"), &scratch.path().join("log")).unwrap();
+            Process::start("sleep", Command::new("sleep").arg("600"), &scratch.path().join("log"))
+                .unwrap();
         let pid = sleeper.child.id();
         assert!(sleeper.ended().is_none());
-        assert!(sleeper.wait(Duration::from_millis(1)).is_err());
+        assert!(sleeper.wait(Duration::from_millis(1), |_| {}).is_err());
         drop(sleeper);
         assert!(!Path::new(&format!("/proc/{pid}")).exists());
         drop(scratch);

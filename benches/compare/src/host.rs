@@ -1,4 +1,4 @@
-//! The machine it ran on.
+//! The machine: its description, and its counters.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,83 +7,45 @@ use std::process::Command;
 
 use anyhow::Context;
 use nix::unistd::{SysconfVar, sysconf};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::child::output_of;
-use crate::results::Probe;
 use crate::tools::Tools;
 
-/// What the doctor measures and we show: names begin so.
+/// The beginnings of the names of the doctor's measurements.
 const MEASURED: [&str; 3] = ["disk.write", "disk.read", "network.loopback"];
-/// What it says about the machine and we show.
-const DESCRIBED: [(&str, &str); 4] = [
-    ("cpu.layout", "CPU"),
-    ("disk.device", "Disk"),
-    ("disk.filesystem", "File system"),
-    ("cpu.clock_source", "Clock"),
-];
 
-/// See the module.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Host {
-    /// When it began, UTC.
-    pub date: String,
-    /// Lines of a table: what, and what is there.
-    pub lines: Vec<(String, String)>,
+/// Asks `hutong doctor` about the machine and the disk of `work`. Returns a description in one
+/// line, and the speeds of the disk and the loopback.
+///
+/// # Errors
+/// A sentence: the doctor can't be run, or prints no JSON.
+pub fn examine(tools: &Tools, work: &Path) -> anyhow::Result<(String, BTreeMap<String, String>)> {
+    // The doctor's exit code only says whether it likes the machine.
+    let output = tools.command("hutong").args(["doctor", "--json"]).arg(work).output();
+    let output = output.context("can't run hutong doctor")?;
+    let found: Value =
+        serde_json::from_slice(&output.stdout).context("hutong doctor printed no JSON")?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let checks = found["checks"].as_array().into_iter().flatten();
+    let mut all: BTreeMap<_, _> =
+        checks.map(|it| (text(&it["name"]), text(&it["value"]))).collect();
+    let [cpu, disk, file_system] = ["cpu.layout", "disk.device", "disk.filesystem"]
+        .map(|name| all.remove(name).unwrap_or_else(|| "unknown".into()));
+    let file_system = file_system.split(' ').next().unwrap_or_default();
+    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let kib = memory.split_whitespace().nth(1).and_then(|kib| kib.parse::<f64>().ok());
+    let gib = kib.unwrap_or_default() / f64::from(1 << 20);
+    let kernel = output_of(Command::new("uname").arg("-srm"))?;
+    all.retain(|name, _| MEASURED.iter().any(|begin| name.starts_with(begin)));
+    Ok((format!("{cpu}; {gib:.0} GiB; {file_system} on {disk}; {kernel}"), all))
 }
 
-impl Host {
-    /// Asks the system, and the doctor's findings.
-    pub fn look(probe: &Findings) -> Host {
-        let ask = |program: &str, args: &[&str]| {
-            output_of(Command::new(program).args(args)).unwrap_or_else(|_| "unknown".into())
-        };
-        let mut lines = vec![("Kernel".to_owned(), ask("uname", &["-srm"]))];
-        for (name, title) in DESCRIBED {
-            if let Some(found) = probe.all.get(name) {
-                lines.push((title.to_owned(), found.clone()));
-            }
-        }
-        let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        if let Some(kib) = memory.split_whitespace().nth(1).and_then(|kib| kib.parse::<f64>().ok())
-        {
-            lines.push(("Memory".to_owned(), format!("{:.1} GiB", kib / (1 << 20) as f64)));
-        }
-        Host { date: ask("date", &["-u", "+%Y-%m-%d %H:%M UTC"]), lines }
-    }
-}
-
-/// All that the doctor found, by name.
-pub struct Findings {
-    pub all: BTreeMap<String, String>,
-}
-
-impl Findings {
-    /// Has the doctor look at the disk of `work`.
-    ///
-    /// # Errors
-    /// A sentence: it can't be run, or prints something else.
-    pub fn ask(tools: &Tools, work: &Path) -> anyhow::Result<Findings> {
-        let output = tools.command("hutong").args(["doctor", "--json"]).arg(work).output();
-        // It fails when something is bad; that is told as well.
-        let output = output.context("can't run hutong doctor")?;
-        let found: Value =
-            serde_json::from_slice(&output.stdout).context("hutong doctor printed no JSON")?;
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let checks = found["checks"].as_array().into_iter().flatten();
-        Ok(Findings { all: checks.map(|c| (text(&c["name"]), text(&c["value"]))).collect() })
-    }
-
-    /// What it measured.
-    pub fn probe(&self, when: &str) -> Probe {
-        let measured = |name: &str| MEASURED.iter().any(|begin| name.starts_with(begin));
-        let found = self.all.iter().filter(|(name, _)| measured(name));
-        Probe {
-            when: when.to_owned(),
-            found: found.map(|(name, value)| (name.clone(), value.clone())).collect(),
-        }
-    }
+/// Bytes that went over the loopback, with the headers of their packets.
+pub fn loopback_bytes() -> f64 {
+    let devices = fs::read_to_string("/proc/net/dev").unwrap_or_default();
+    let line = devices.lines().find_map(|line| line.trim_start().strip_prefix("lo:"));
+    line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or_default()
 }
 
 /// CPU seconds that this machine has spent on anything, since it was started.

@@ -1,7 +1,6 @@
-//! Apache Kafka: got with Maven, and started as one process that is broker and controller.
+//! Apache Kafka: got with Maven, and started as nodes that are broker and controller at once.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,6 +23,8 @@ const JVM_OPTIONS: [&str; 9] = [
     "-Djava.awt.headless=true",
     "-Dlog4j2.level=WARN",
 ];
+/// Any 16 bytes in base64.
+const CLUSTER_ID: &str = "aHV0b25nLWNvbXBhcmUtMQ";
 /// The oldest that Kafka 4's broker runs on.
 const JAVA_MIN: u32 = 17;
 
@@ -64,40 +65,26 @@ impl Kafka {
         Ok(Kafka { libs, java })
     }
 
-    /// Lays out a data directory below `folder`, and says how to start a broker on it and where it
-    /// will listen.
+    /// Formats a data directory in `folder`, and says how to start the node on it.
     ///
     /// # Errors
-    /// A sentence: Kafka refuses, or no port is free.
-    pub fn prepare(
-        &self,
-        folder: &Path,
-        each_flushed: bool,
-        tls: Option<&Certificate>,
-    ) -> anyhow::Result<(Command, u16)> {
-        let [port, controller] = free_ports()?;
-        let properties = folder.join("server.properties");
-        let text = properties_of(port, controller, &folder.join("kafka"), each_flushed, tls);
-        fs::write(&properties, text)
+    /// A sentence: Kafka refuses.
+    pub fn prepare(&self, folder: &Path, node: &Node) -> anyhow::Result<Command> {
+        let properties = folder.join(format!("kafka-{}.properties", node.index));
+        let data = folder.join(format!("kafka-{}", node.index));
+        fs::write(&properties, node.properties(&data))
             .with_context(|| format!("can't write {}", properties.display()))?;
-        let id = output_of(self.java(&[]).args(["kafka.tools.StorageTool", "random-uuid"]))?;
-        // The last line: others may come from the JVM.
-        let id = id.lines().last().unwrap_or_default();
-        output_of(
-            self.java(&[])
-                .args(["kafka.tools.StorageTool", "format", "--standalone", "-t", id, "-c"])
-                .arg(&properties),
-        )
-        .context("can't format Kafka's directory")?;
-        let mut command = self.java(&JVM_OPTIONS);
-        command.arg("kafka.Kafka").arg(&properties);
-        Ok((command, port))
+        let format = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"];
+        output_of(Command::new("java").arg("-cp").arg(self.jars()).args(format).arg(&properties))
+            .context("can't format Kafka's directory")?;
+        let mut command = Command::new("java");
+        command.args(JVM_OPTIONS).arg("-cp").arg(self.jars()).arg("kafka.Kafka").arg(&properties);
+        Ok(command)
     }
 
-    fn java(&self, options: &[&str]) -> Command {
-        let mut command = Command::new("java");
-        command.args(options).arg("-cp").arg(self.libs.join("*"));
-        command
+    /// The class path of the broker and its clients.
+    pub fn jars(&self) -> PathBuf {
+        self.libs.join("*")
     }
 }
 
@@ -108,58 +95,60 @@ pub fn version() -> &'static str {
     rest.split('<').next().unwrap_or_default()
 }
 
-/// The options of the JVM, for the page.
-pub fn jvm_options() -> String {
-    JVM_OPTIONS.join(" ")
+/// One node of a cluster.
+pub struct Node<'a> {
+    pub index: usize,
+    /// The port of each node for clients. Its controller has the next one.
+    pub ports: &'a [u16],
+    /// Whether all logs are flushed, Kafka's own as well. Else a topic can ask for it.
+    pub flushes_all: bool,
+    pub tls: Option<&'a Certificate>,
 }
 
-/// What is set, and nothing else: the rest is as Kafka comes.
-pub fn properties_of(
-    port: u16,
-    controller: u16,
-    data: &Path,
-    each_flushed: bool,
-    tls: Option<&Certificate>,
-) -> String {
-    let protocol = if tls.is_some() { "SSL" } else { "PLAINTEXT" };
-    let mut text = format!(
-        "process.roles=broker,controller\n\
-         node.id=1\n\
-         controller.quorum.bootstrap.servers=127.0.0.1:{controller}\n\
-         listeners={protocol}://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners={protocol}://127.0.0.1:{port}\n\
-         controller.listener.names=CONTROLLER\n\
-         log.dirs={}\n\
-         offsets.topic.replication.factor=1\n\
-         transaction.state.log.replication.factor=1\n\
-         transaction.state.log.min.isr=1\n",
-        data.display()
-    );
-    if each_flushed {
-        text.push_str("log.flush.interval.messages=1\n");
+impl Node<'_> {
+    /// All other settings are Kafka's defaults.
+    fn properties(&self, data: &Path) -> String {
+        let Node { index, ports, flushes_all, tls } = *self;
+        let protocol = if tls.is_some() { "SSL" } else { "PLAINTEXT" };
+        let voter = |(id, port): (usize, &u16)| format!("{id}@127.0.0.1:{}", port + 1);
+        let voters = ports.iter().enumerate().map(voter).collect::<Vec<_>>().join(",");
+        let (port, controller) = (ports[index], ports[index] + 1);
+        let (nodes, majority) = (ports.len(), ports.len() / 2 + 1);
+        // The short delay lets a deleted topic leave the disk before the next load begins.
+        let mut text = format!(
+            "process.roles=broker,controller\n\
+             node.id={index}\n\
+             controller.quorum.voters={voters}\n\
+             listeners={protocol}://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
+             advertised.listeners={protocol}://127.0.0.1:{port}\n\
+             controller.listener.names=CONTROLLER\n\
+             log.dirs={}\n\
+             log.segment.delete.delay.ms=500\n\
+             min.insync.replicas={majority}\n\
+             offsets.topic.replication.factor={nodes}\n\
+             transaction.state.log.replication.factor={nodes}\n\
+             transaction.state.log.min.isr={majority}\n",
+            data.display()
+        );
+        if flushes_all {
+            text.push_str("log.flush.interval.messages=1\n");
+        }
+        if let Some(certificate) = tls {
+            // The cipher is the one that Hutong prefers, so that both have the same work.
+            text.push_str(&format!(
+                "listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT\n\
+                 inter.broker.listener.name=SSL\n\
+                 ssl.cipher.suites=TLS_AES_128_GCM_SHA256\n\
+                 ssl.keystore.type=PEM\n\
+                 ssl.keystore.location={}\n\
+                 ssl.truststore.type=PEM\n\
+                 ssl.truststore.location={}\n",
+                certificate.key_and_chain(),
+                certificate.ca()
+            ));
+        }
+        text
     }
-    if let Some(certificate) = tls {
-        // The cipher is the one that Hutong prefers, so that both have the same work.
-        text.push_str(&format!(
-            "listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT\n\
-             inter.broker.listener.name=SSL\n\
-             ssl.cipher.suites=TLS_AES_128_GCM_SHA256\n\
-             ssl.keystore.type=PEM\n\
-             ssl.keystore.location={}\n\
-             ssl.truststore.type=PEM\n\
-             ssl.truststore.location={}\n",
-            certificate.key_and_chain(),
-            certificate.ca()
-        ));
-    }
-    text
-}
-
-/// Ports that nobody listens on, held until all are found.
-fn free_ports() -> anyhow::Result<[u16; 2]> {
-    let listen = || TcpListener::bind(("127.0.0.1", 0)).context("no port is free");
-    let (one, other) = (listen()?, listen()?);
-    Ok([one.local_addr()?.port(), other.local_addr()?.port()])
 }
 
 /// Java's version as it says it.
@@ -186,8 +175,8 @@ mod tests {
 
     #[test]
     fn only_one_of_the_two_flushes_each_record() {
-        let as_it_comes = properties_of(1, 2, Path::new("/data"), false, None);
-        let flushed = properties_of(1, 2, Path::new("/data"), true, None);
+        let node = |flushes_all| Node { index: 0, ports: &[1], flushes_all, tls: None };
+        let [as_it_comes, flushed] = [false, true].map(|it| node(it).properties(Path::new("/d")));
         assert!(!as_it_comes.contains("flush"));
         assert_eq!(flushed, format!("{as_it_comes}log.flush.interval.messages=1\n"));
     }

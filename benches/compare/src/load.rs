@@ -1,324 +1,396 @@
-//! Runs `hutong-load` against a broker, and reads what it found.
+//! The loads. Each is the same for all systems that can take it.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
 
-use anyhow::{Context, ensure};
-use hutong_hist::summary::Summary as Percentiles;
-use serde::Deserialize;
+use crate::disk::Kind;
+use crate::system::System;
 
-use crate::args::Args;
-use crate::child::{Interrupted, Process};
-use crate::host::busy_cpu_seconds;
-use crate::results::{Figures, Run};
-use crate::system::{Broker, System};
-use crate::tools::Tools;
-use crate::workload::transactions::{EAGER, MANY, ONE, WIDE};
-use crate::workload::{HIGHEST, Workload};
-
-/// What a run may take beyond its time: to make a topic, to build a backlog, to wait for answers.
-const GRACE: Duration = Duration::from_secs(90);
-
-/// What `hutong-load --json` prints, as far as we want it.
-#[derive(Debug, Deserialize)]
-struct Printed {
-    produced: Option<Throughput>,
-    consumed: Option<Throughput>,
-    transactions: Option<Transactions>,
-    backlog: Option<Backlog>,
-    latency: BTreeMap<String, Percentiles>,
-    errors: BTreeMap<String, u64>,
-    warnings: Vec<String>,
-    failures: Vec<String>,
+/// The table of the page that shows a load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Table {
+    Sustained,
+    Latency,
+    Requests,
+    Transactions,
 }
 
-#[derive(Debug, Deserialize)]
-struct Throughput {
-    requests_per_second: f64,
-    megabytes_per_second: f64,
+/// The program that makes a load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Client {
+    Java,
+    Librdkafka,
+    /// `hutong-load`, with this command.
+    Own(&'static str),
 }
 
-#[derive(Debug, Deserialize)]
-struct Transactions {
-    per_second: f64,
+/// The consumer beside a producer of Java or librdkafka.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reader {
+    None,
+    /// Reads the records as they come.
+    Tail,
+    /// Reads records that were written before, and are in no page cache.
+    Backlog,
 }
 
-#[derive(Debug, Deserialize)]
-struct Backlog {
-    drained_seconds: Option<f64>,
+/// One load.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    pub name: &'static str,
+    pub title: &'static str,
+    pub table: Table,
+    pub client: Client,
+    /// Options of `hutong-load`, or settings of the producer.
+    pub options: &'static str,
+    pub reader: Reader,
+    pub disk: Kind,
+    pub nodes: usize,
+    pub partitions: u32,
+    pub record_bytes: u32,
+    /// Records in a request of `hutong-load`, or in a transaction.
+    pub records: u32,
+    /// Records or requests a second. 0 is as fast as it goes.
+    pub rate: u32,
+    /// Seconds before the first round.
+    pub lead: f64,
+    /// Seconds of a round.
+    pub round: f64,
+    /// Whether the load itself fills Hutong's journal before the first round.
+    pub begins_empty: bool,
+    /// The systems that run it. [`Load::is_for`] adds their variants.
+    pub systems: &'static [System],
+    /// Whether it runs without being named.
+    pub by_default: bool,
 }
 
-/// Where a run finds what it needs.
-pub struct Place<'a> {
-    pub args: &'a Args,
-    pub tools: &'a Tools,
-    pub work: &'a Path,
+const TWO: &[System] = &[System::Hutong, System::Kafka];
+const THREE: &[System] = &[System::Hutong, System::Kafka, System::KafkaFlush];
+
+const JAVA: Load = Load {
+    name: "",
+    title: "",
+    table: Table::Sustained,
+    client: Client::Java,
+    options: "",
+    reader: Reader::None,
+    disk: Kind::Own,
+    nodes: 1,
+    partitions: 24,
+    record_bytes: 1024,
+    records: 1,
+    rate: 0,
+    lead: 2.0,
+    round: 2.0,
+    begins_empty: false,
+    systems: THREE,
+    by_default: true,
+};
+
+const FULL: Load = Load {
+    name: "full",
+    title: "as fast as it goes, limited ext4",
+    options: "batch.size=131072 linger.ms=5",
+    disk: Kind::LimitedExt4,
+    lead: 16.0,
+    round: 8.0,
+    begins_empty: true,
+    ..JAVA
+};
+
+const STEADY: Load = Load {
+    name: "steady",
+    title: "70,000 records/s, limited ext4",
+    rate: 70_000,
+    lead: 24.0,
+    round: 6.0,
+    ..FULL
+};
+
+const DEFAULTS: Load = Load {
+    name: "defaults",
+    title: "50,000 records/s, default batches, 100 partitions",
+    reader: Reader::Tail,
+    partitions: 100,
+    rate: 50_000,
+    lead: 30.0,
+    round: 5.0,
+    begins_empty: true,
+    ..JAVA
+};
+
+const THREE_NODES: Load = Load {
+    name: "three",
+    title: "10,000 records/s, three nodes",
+    reader: Reader::Tail,
+    nodes: 3,
+    rate: 10_000,
+    lead: 12.0,
+    round: 4.0,
+    ..JAVA
+};
+
+const LIBRDKAFKA: Load = Load {
+    table: Table::Latency,
+    client: Client::Librdkafka,
+    options: "enable.idempotence=true linger.ms=0",
+    reader: Reader::Tail,
+    lead: 2.5,
+    round: 2.5,
+    ..JAVA
+};
+
+const REQUESTS: Load = Load {
+    table: Table::Requests,
+    client: Client::Own("produce"),
+    partitions: 1,
+    record_bytes: 100,
+    round: 1.5,
+    lead: 1.5,
+    ..JAVA
+};
+
+const SINGLE: Load = Load {
+    name: "single",
+    title: "8 connections with 512 in flight each",
+    options: "--connections 8 --in-flight 512",
+    systems: &System::DEFAULT,
+    ..REQUESTS
+};
+
+const TAIL: Load = Load {
+    name: "tail",
+    title: "2,000 requests/s, 4 consumers",
+    client: Client::Own("e2e"),
+    options: "--connections 4 --consumers 4",
+    partitions: 4,
+    rate: 2000,
+    ..REQUESTS
+};
+
+const BATCHES: Load = Load {
+    name: "batches",
+    title: "batches of 64 KiB",
+    options: "--connections 4 --in-flight 16",
+    record_bytes: 1024,
+    records: 64,
+    ..SINGLE
+};
+
+const MORE: Load = Load { systems: THREE, by_default: false, lead: 4.5, ..SINGLE };
+
+/// Each topic has twice the partitions that a transaction needs, or more, so that a producer can
+/// avoid the shard of its coordinator.
+const TXN_ONE: Load = Load {
+    name: "txn-one",
+    title: "one producer, one record",
+    table: Table::Transactions,
+    client: Client::Own("transactions"),
+    options: "--transaction-version 2",
+    partitions: 2,
+    by_default: false,
+    ..REQUESTS
+};
+
+const TXN_MANY: Load = Load {
+    name: "txn-many",
+    title: "128 producers",
+    options: "--producers 128",
+    partitions: 16,
+    ..TXN_ONE
+};
+
+/// In the order in which they run on a broker. The disks whose loads have aims come first.
+pub const ALL: &[Load] = &[
+    FULL,
+    STEADY,
+    Load {
+        name: "backlog",
+        title: "30,000 records/s while a backlog is read, limited ext4",
+        table: Table::Sustained,
+        options: "enable.idempotence=true",
+        reader: Reader::Backlog,
+        disk: Kind::LimitedExt4,
+        rate: 30_000,
+        lead: 3.0,
+        round: 3.0,
+        ..LIBRDKAFKA
+    },
+    DEFAULTS,
+    Load {
+        name: "lasting",
+        title: "as `single`, seconds 41 to 48",
+        lead: 40.0,
+        round: 8.0 / 3.0,
+        begins_empty: true,
+        systems: &[System::Hutong],
+        ..SINGLE
+    },
+    Load { name: "rate-1000", title: "1,000 records/s", rate: 1000, ..LIBRDKAFKA },
+    Load { name: "rate-10000", title: "10,000 records/s", rate: 10_000, ..LIBRDKAFKA },
+    Load { name: "rate-30000", title: "30,000 records/s", rate: 30_000, ..LIBRDKAFKA },
+    Load { name: "rate-100000", title: "100,000 records/s", rate: 100_000, ..LIBRDKAFKA },
+    SINGLE,
+    Load { name: "one", title: "one request at a time", options: "--in-flight 1", ..SINGLE },
+    Load {
+        name: "sparse",
+        title: "2,000 requests/s on 64 connections",
+        options: "--connections 64",
+        rate: 2000,
+        ..SINGLE
+    },
+    BATCHES,
+    Load {
+        name: "idle",
+        title: "180 records/s of 100 bytes, 2,000 partitions",
+        reader: Reader::Tail,
+        partitions: 2000,
+        record_bytes: 100,
+        rate: 180,
+        lead: 10.0,
+        round: 5.0,
+        systems: TWO,
+        ..JAVA
+    },
+    Load { by_default: false, ..TAIL },
+    Load {
+        name: "keyed",
+        title: "100 producers, 10 keyed records a request, 100 partitions",
+        options: "--connections 100 --in-flight 16 --keys 10000",
+        partitions: 100,
+        records: 10,
+        ..MORE
+    },
+    Load { name: "partitions-100", title: "as `single`, 100 partitions", partitions: 100, ..MORE },
+    Load {
+        name: "partitions-1000",
+        title: "as `single`, 1,000 partitions",
+        partitions: 1000,
+        ..MORE
+    },
+    Load {
+        name: "tail-batches",
+        title: "batches of 64 KiB, 2 consumers",
+        client: Client::Own("e2e"),
+        options: "--connections 2 --consumers 2 --in-flight 16",
+        partitions: 2,
+        systems: THREE,
+        by_default: false,
+        ..BATCHES
+    },
+    Load {
+        name: "full-xfs",
+        title: "as fast as it goes, limited XFS",
+        disk: Kind::LimitedXfs,
+        systems: TWO,
+        lead: 15.0,
+        round: 5.0,
+        ..FULL
+    },
+    Load {
+        name: "steady-xfs",
+        title: "70,000 records/s, limited XFS",
+        disk: Kind::LimitedXfs,
+        systems: TWO,
+        lead: 25.0,
+        round: 5.0,
+        ..STEADY
+    },
+    THREE_NODES,
+    TXN_ONE,
+    Load {
+        name: "txn-eager",
+        title: "the same in version 1, with retries after 1 ms",
+        options: "--transaction-version 1 --retry-backoff 1ms",
+        ..TXN_ONE
+    },
+    Load {
+        name: "txn-wide",
+        title: "one producer, 100 partitions",
+        options: "",
+        partitions: 200,
+        records: 100,
+        ..TXN_ONE
+    },
+    TXN_MANY,
+    Load {
+        name: "txn-shared",
+        title: "512 producers on 16 connections",
+        options: "--producers 512 --connections 16",
+        ..TXN_MANY
+    },
+];
+
+/// The seconds of a load.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Times {
+    /// The length of an interval in milliseconds. Each round is one interval.
+    pub interval_ms: u64,
+    /// Intervals before the first round.
+    pub lead: usize,
+    pub rounds: usize,
+    /// Below 1 if the rounds are shorter than the load's own. All preparations shrink with it.
+    pub scale: f64,
 }
 
-impl Place<'_> {
-    /// Warms a broker up with single records and consumers that wait for them, then with batches.
-    ///
-    /// # Errors
-    /// [`Interrupted`], or a sentence: nothing was acknowledged.
-    pub fn warm_up(&self, system: System, broker: &Broker) -> anyhow::Result<()> {
-        if self.args.transactions {
-            return self.warm_up_transactions(system, broker);
-        }
-        let e2e = ["e2e", "--connections", "4", "--consumers", "2", "--partitions", "4"];
-        let batches = ["--batch-records", "16", "--record-bytes", "1024"];
-        let single = ["--connections", "8", "--in-flight", "512"];
-        let steps: Vec<(f64, Vec<&str>)> = match system.is_nats() {
-            true => vec![(1.0, [&["jetstream"], &single[..]].concat())],
-            false => vec![
-                (0.5, [&["produce"], &single[..]].concat()),
-                (0.25, [&e2e[..], &["--in-flight", "4"]].concat()),
-                (0.25, [&e2e[..], &["--in-flight", "4"], &batches].concat()),
-            ],
-        };
-        for (step, (part, load)) in steps.into_iter().enumerate() {
-            let mut words = self.words(&load, broker, &format!("warm-up-{step}"));
-            let seconds = self.args.warmup * part;
-            words.extend(["--warmup".into(), "0s".into()]);
-            words.extend(["--duration".into(), format!("{seconds}s")]);
-            let mut load = self.start(&words)?;
-            load.wait(Duration::from_secs_f64(seconds) + GRACE)?;
-            if !system.is_nats() {
-                self.delete_topic(broker, &format!("warm-up-{step}"));
+impl Times {
+    pub fn interval(&self) -> f64 {
+        self.interval_ms as f64 / 1000.0
+    }
+
+    pub fn intervals(&self) -> usize {
+        self.lead + self.rounds
+    }
+}
+
+impl Load {
+    /// Whether this system can take the load.
+    pub fn is_for(&self, system: System) -> bool {
+        match system {
+            System::HutongTwoShards => self.nodes == 1,
+            System::HutongTls | System::KafkaTls => {
+                self.table == Table::Requests && self.systems.contains(&System::Kafka)
             }
+            _ => self.systems.contains(&system),
         }
-        Ok(())
     }
 
-    /// Many producers make a JVM's code hot soonest. The topics stay for the measurements.
-    fn warm_up_transactions(&self, system: System, broker: &Broker) -> anyhow::Result<()> {
-        let all = if system.is_hutong() { 2.0 } else { self.args.warmup };
-        for (part, workload) in [(0.1, WIDE), (0.6, MANY), (0.2, EAGER), (0.1, ONE)] {
-            let mut words = self.words(workload.load, broker, workload.name);
-            words.extend(["--warmup=0s".into(), format!("--duration={:.3}s", all * part)]);
-            let mut load = self.start(&words)?;
-            let status = load.wait(Duration::from_secs_f64(all * part) + GRACE)?;
-            ensure!(status.success(), "the warm-up failed: {}", load.last_words());
-        }
-        Ok(())
+    /// Its times, with rounds of `seconds` if these are given.
+    pub fn times(&self, seconds: Option<f64>, rounds: usize) -> Times {
+        let round = seconds.unwrap_or(self.round);
+        let scale = (round / self.round).min(1.0);
+        let lead = (self.lead * scale / round - 1e-6).ceil() as usize;
+        Times { interval_ms: (round * 1000.0).round() as u64, lead, rounds, scale }
     }
 
-    /// Runs a workload. What goes wrong with it is part of the result.
-    ///
-    /// # Errors
-    /// [`Interrupted`], or a sentence: this machine can't run the generator.
-    pub fn run(
-        &self,
-        workload: &Workload,
-        system: System,
-        broker: &mut Broker,
-        rate: Option<f64>,
-        hlog: &Path,
-    ) -> anyhow::Result<Run> {
-        let words = self.command(workload, system, broker, rate, hlog)?;
-        let command = shown(&words);
-        let before = (Instant::now(), broker.process.cpu_seconds(), busy_cpu_seconds());
-        let mut load = self.start(&words)?;
-        let seconds = workload.warmup_seconds + self.seconds(workload, system);
-        let at_most = Duration::from_secs_f64(seconds) + GRACE;
-        // While it runs, for its own CPU time is gone with it.
-        let mut used = 0.0;
-        let ended = loop {
-            used = load.cpu_seconds().max(used);
-            match load.wait(Duration::from_millis(50)) {
-                Ok(status) => break Ok(status),
-                Err(error) if error.is::<Interrupted>() => return Err(error),
-                Err(error) if before.0.elapsed() > at_most => break Err(error),
-                Err(_) => {}
+    /// The loads that warm up a Kafka for this one, each with its share of the time. librdkafka
+    /// speaks other versions of the protocol, so it gets time of its own if it is used.
+    pub fn warm_up(&self, system: System, with_librdkafka: bool) -> Vec<(f64, Load)> {
+        match self.table {
+            Table::Transactions => vec![(0.7, TXN_MANY), (0.3, TXN_ONE)],
+            _ if self.nodes > 1 => vec![(1.0, THREE_NODES)],
+            _ if system.has_tls() => vec![(0.6, SINGLE), (0.2, TAIL), (0.2, BATCHES)],
+            _ if with_librdkafka => {
+                let small = Load { name: "librdkafka", rate: 5000, ..LIBRDKAFKA };
+                vec![(0.4, SINGLE), (0.3, small), (0.4, DEFAULTS)]
             }
-        };
-        let seconds = before.0.elapsed().as_secs_f64();
-        let broker_used = broker.process.cpu_seconds() - before.1;
-        let others = busy_cpu_seconds() - before.2 - broker_used - used;
-        let mut run = match ended {
-            Ok(_) => read(&load.said()),
-            Err(_) => Run {
-                failures: vec![format!("it was not over after {} s", at_most.as_secs())],
-                ..Run::default()
-            },
-        };
-        run.command = command;
-        run.broker_cpus = broker_used / seconds;
-        run.other_cpus = (others / seconds).max(0.0);
-        if let Some(ended) = broker.process.ended() {
-            run.failures.push(format!("the broker died: {ended}"));
+            _ => vec![(0.4, SINGLE), (0.1, TAIL), (0.5, DEFAULTS)],
         }
-        Ok(run)
-    }
-
-    /// What belongs to a topic of the run is of no use any more.
-    pub fn delete_topic(&self, broker: &Broker, topic: &str) {
-        for name in [topic.to_owned(), format!("{topic}-0")] {
-            let mut delete = self.tools.command("hutong");
-            delete.args(["topic", "delete", &name, "--bootstrap", &broker.at]).args(&broker.login);
-            // It isn't there when the run failed early; what is left goes with the directory.
-            let _ = delete.output();
-        }
-    }
-
-    /// The words that all commands begin with.
-    fn words(&self, load: &[&str], broker: &Broker, topic: &str) -> Vec<String> {
-        let mut words: Vec<String> = load.iter().map(|word| (*word).to_owned()).collect();
-        for (option, value) in [("--topic", topic), ("--brokers", &broker.at)] {
-            words.extend([option.to_owned(), value.to_owned()]);
-        }
-        words.extend_from_slice(&broker.login);
-        words.extend(["--cpus".into(), self.args.load_cpu.to_string()]);
-        words
-    }
-
-    /// How long to measure. NATS takes all messages that wait at once, syncs each of them, and
-    /// acknowledges them together. With thousands in flight, that is a burst every few seconds.
-    fn seconds(&self, workload: &Workload, system: System) -> f64 {
-        let comes_in_bursts = system == System::NatsAlways && workload.name == HIGHEST;
-        self.args.seconds * if comes_in_bursts { 5.0 } else { 1.0 }
-    }
-
-    fn command(
-        &self,
-        workload: &Workload,
-        system: System,
-        broker: &Broker,
-        rate: Option<f64>,
-        hlog: &Path,
-    ) -> anyhow::Result<Vec<String>> {
-        let load = workload.load_for(system).unwrap_or(workload.load);
-        let mut words = self.words(load, broker, workload.name);
-        let seconds = self.seconds(workload, system);
-        if let Some(text) = workload.file {
-            let file = self.work.join(format!("{}.toml", workload.name));
-            let minutes = seconds / 60.0;
-            fs::write(&file, format!("{text}test_duration_minutes = {minutes:.4}\n"))
-                .with_context(|| format!("can't write {}", file.display()))?;
-            for word in words.iter_mut().filter(|word| *word == "FILE") {
-                *word = file.display().to_string();
-            }
-        } else {
-            words.extend(["--warmup".into(), format!("{}s", workload.warmup_seconds)]);
-            words.extend(["--duration".into(), format!("{seconds}s")]);
-        }
-        if self.args.transactions && system == System::HutongTwoShards {
-            words.push("--avoid-coordinator".into());
-        }
-        if let Some(rate) = rate {
-            words.extend(["--rate".into(), format!("{rate:.0}")]);
-        }
-        words.extend(["--json".into(), "--hlog".into(), hlog.display().to_string()]);
-        Ok(words)
-    }
-
-    fn start(&self, words: &[String]) -> anyhow::Result<Process> {
-        let mut command = self.tools.command("hutong-load");
-        Process::start(command.args(words), &self.work.join("load.log"))
     }
 }
 
-/// The command as a person would type it.
-fn shown(words: &[String]) -> String {
-    let name = |word: &String| match word.rsplit_once('/') {
-        Some((_, name)) => name.to_owned(),
-        None => word.clone(),
-    };
-    let words: Vec<String> = words.iter().map(name).collect();
-    format!("hutong-load {}", words.join(" "))
-}
-
-/// Reads what it said: JSON, and lines about what went wrong before or behind it.
-fn read(said: &str) -> Run {
-    let complaints = |text: &str| -> Vec<String> {
-        let lines = text.lines().filter_map(|line| line.strip_prefix("hutong-load: "));
-        lines.map(str::to_owned).collect()
-    };
-    let json = said.find("{\n").and_then(|from| Some((from, said.rfind("\n}")? + 2)));
-    let printed = json
-        .filter(|(from, to)| from < to)
-        .map(|(from, to)| serde_json::from_str::<Printed>(&said[from..to]));
-    let printed = match printed {
-        Some(Ok(printed)) => printed,
-        Some(Err(error)) => {
-            let failures = vec![format!("what hutong-load printed can't be read: {error}")];
-            return Run { failures, ..Run::default() };
-        }
-        None => {
-            let mut failures = complaints(said);
-            if failures.is_empty() {
-                failures.push("hutong-load printed nothing".into());
-            }
-            return Run { failures, ..Run::default() };
-        }
-    };
-    let Printed {
-        produced,
-        consumed,
-        transactions,
-        backlog,
-        latency,
-        errors,
-        warnings,
-        mut failures,
-    } = printed;
-    if produced.is_none() && failures.is_empty() {
-        failures.push("nothing was acknowledged".into());
-    }
-    let figures = produced.map(|produced| Figures {
-        requests_per_second: transactions.map_or(produced.requests_per_second, |it| it.per_second),
-        produced_mb_per_second: produced.megabytes_per_second,
-        consumed_mb_per_second: consumed.map(|consumed| consumed.megabytes_per_second),
-        drained_seconds: backlog.and_then(|backlog| backlog.drained_seconds),
-        latency,
-    });
-    Run { figures, failures, warnings, errors, ..Run::default() }
-}
+/// Batches as fast as they go, which fill a journal or make a backlog.
+pub const FILL: Load = Load { records: 128, partitions: JAVA.partitions, ..BATCHES };
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn figures_come_with_what_went_wrong() {
-        let said = r#"hutong-load: 2 connections
-{
-  "workload": "produce", "seconds": 2.0,
-  "produced": {"requests": 10, "requests_per_second": 5.0, "megabytes_per_second": 0.5},
-  "consumed": null, "backlog": null,
-  "latency": {"produce": {"count": 10, "min_ns": 1, "mean_ns": 2, "p50_ns": 2, "p75_ns": 3,
-    "p90_ns": 4, "p99_ns": 5, "p99.9_ns": 6, "p99.99_ns": 7, "p99.999_ns": 8,
-    "p99.9999_ns": 9, "max_ns": 9}},
-  "errors": {"NOT_LEADER_OR_FOLLOWER": 3}, "warnings": ["late"],
-  "failures": ["the rate was not held"]
-}
-hutong-load: the rate was not held
-"#;
-        let run = read(said);
-        let figures = run.figures.unwrap();
-        assert_eq!(figures.requests_per_second, 5.0);
-        assert_eq!(figures.percentile("produce", "p99.99"), Some(7.0));
-        assert_eq!(figures.percentile("e2e", "p99.99"), None);
-        assert_eq!(run.errors["NOT_LEADER_OR_FOLLOWER"], 3);
-        assert_eq!(
-            (run.failures, run.warnings),
-            (vec!["the rate was not held".into()], vec!["late".into()])
-        );
-    }
-
-    #[test]
-    fn a_run_without_figures_tells_why() {
-        let run = read("hutong-load: can't reach 127.0.0.1:9: refused\n");
-        assert!(run.figures.is_none());
-        assert_eq!(run.failures, ["can't reach 127.0.0.1:9: refused"]);
-        assert_eq!(read("").failures, ["hutong-load printed nothing"]);
-        assert!(read("{\n}").failures[0].contains("can't be read"));
-    }
-
-    #[test]
-    fn commands_are_shown_without_this_machine() {
-        let words = ["produce", "--hlog", "/some/where/a.hlog"].map(str::to_owned);
-        assert_eq!(shown(&words), "hutong-load produce --hlog a.hlog");
+    fn the_lead_is_whole_rounds_and_shrinks_with_them_but_never_grows() {
+        let lead = |seconds| FULL.times(seconds, 3).lead;
+        assert_eq!([None, Some(1.0), Some(10.0), Some(60.0)].map(lead), [2, 2, 2, 1]);
+        let lasting = ALL.iter().find(|load| load.name == "lasting").unwrap().times(None, 3);
+        assert_eq!((lasting.lead, lasting.intervals(), lasting.interval_ms), (15, 18, 2667));
     }
 }

@@ -1,47 +1,48 @@
-//! Hutong, Apache Kafka and NATS JetStream under the same load, on the same cores and disk.
+//! Hutong, Apache Kafka and NATS JetStream under the same load, on the same CPUs and disk.
 //!
-//! `cargo run --release -p hutong-compare` gets Kafka with Maven and NATS with Go, starts them and
-//! Hutong in turn, drives each with the same load from `hutong-load`, and writes
-//! `docs/benchmarks.md`, its plots and its raw results. `-- --help` tells what can be changed.
-//! With `--tls` it writes `docs/benchmarks-tls.md` instead, and with `--transactions`
-//! `docs/benchmarks-transactions.md`.
+//! `cargo run --release -p hutong-compare` gets Kafka with Maven and NATS with Go, and starts them
+//! and Hutong in turn. It saves its results in `benches/results/`, and writes from them the tables
+//! and the plot of `docs/performance.md`, and the figures of the README. That page has the method.
 //!
-//! Nothing is left out because it is bad: a workload that fails for a system is written down as
-//! failed, with its reason. Processes and data end with the run, however it ends.
+//! Read `load` first, then `run` and `measure`. `claims` says what the results allow, and `page`
+//! and `plot` show them. A load that fails for a system is written down with its reason. Processes,
+//! disks and data end with the run, also after an error or Ctrl-C.
 
 mod args;
+mod broker;
 mod certificate;
 mod child;
+mod claims;
+mod client;
+mod disk;
 mod host;
 mod kafka;
 mod load;
-mod markdown;
+mod measure;
 mod nats;
-mod plots;
+mod page;
+mod plot;
 mod results;
-mod rounds;
+mod run;
 mod system;
 mod tools;
-mod workload;
 
 use std::fs;
-use std::path::Path;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::Context;
-use clap::error::ErrorKind;
-use clap::{CommandFactory, Parser};
+use anyhow::{Context, ensure};
+use clap::Parser;
 
 use args::Args;
 use results::Results;
-use system::System;
 
 /// As a shell has it for a run that Ctrl-C ended.
 const EXIT_INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
-    let args = Args::parse();
-    match run(&args) {
+    match compare(&Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("hutong-compare: {error:#}");
@@ -51,51 +52,38 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(args: &Args) -> anyhow::Result<()> {
-    let suffix = args.suffix();
-    let raw = args.out.join(format!("benchmarks/results{suffix}.json"));
-    let page = args.out.join(format!("benchmarks{suffix}.md"));
+fn compare(args: &Args) -> anyhow::Result<()> {
+    let (docs, saved, readme) = match &args.out {
+        Some(out) if out != Path::new("docs") => (out.clone(), out.join("benchmarks"), None),
+        _ => ("docs".into(), "benches/results".into(), Some(PathBuf::from("README.md"))),
+    };
+    let mut results = Results::read(&saved)?;
     if args.render {
-        let text = fs::read(&raw).with_context(|| format!("can't read {}", raw.display()))?;
-        let results = serde_json::from_slice(&text)
-            .with_context(|| format!("{} doesn't hold results", raw.display()))?;
-        return write(&page, &markdown::page(&results));
+        ensure!(!results.rows.is_empty(), "there are no results in {}", saved.display());
+    } else {
+        run::run(args, &mut results, |it| write(&saved.join(results::FILE), &it.to_json()))?;
     }
-    if args.has_tls() && !args.systems.iter().all(|system| System::OF_TLS_PAGE.contains(system)) {
-        let why = "beside a system with TLS, --systems takes only hutong and kafka";
-        Args::command().error(ErrorKind::ArgumentConflict, why).exit();
+    let page = docs.join("performance.md");
+    for file in readme.iter().filter(|file| file.exists()).chain([&page]) {
+        let text = match fs::read_to_string(file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => page::bare(),
+            text => text.with_context(|| format!("can't read {}", file.display()))?,
+        };
+        write(file, &page::fill(&text, &results).context(file.display().to_string())?)?;
     }
-    if args.transactions && !args.systems.iter().all(|it| System::OF_TRANSACTIONS_PAGE.contains(it))
-    {
-        let why = "with --transactions, --systems takes neither NATS nor a system with TLS";
-        Args::command().error(ErrorKind::ArgumentConflict, why).exit();
+    if let Some(svg) = plot::draw(&results) {
+        write(&docs.join("images/latency.svg"), &svg)?;
     }
-    let results = rounds::run(args)?;
-    if args.transactions {
-        print!("{}", markdown::transactions::figures(&results));
-    }
-    write(&raw, &to_json(&results))?;
-    write(&page, &markdown::page(&results))?;
     eprintln!("{} is written", page.display());
     Ok(())
 }
 
-/// One line for each run, so that a change of the file can be read.
-fn to_json(results: &Results) -> String {
-    let line = |value: &serde_json::Value| value.to_string();
-    let mut head = serde_json::to_value(results).expect("strings, numbers and maps");
-    let runs = head["runs"].take();
-    let runs: Vec<String> = runs.as_array().into_iter().flatten().map(line).collect();
-    let mut text = String::from("{\n");
-    for (name, value) in head.as_object().into_iter().flatten().filter(|(_, v)| !v.is_null()) {
-        text.push_str(&format!("\"{name}\": {value},\n"));
-    }
-    text + &format!("\"runs\": [\n{}\n]\n}}\n", runs.join(",\n"))
-}
-
+/// Replaces the file at once, so that a full disk or a kill leaves the old one.
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).with_context(|| format!("can't make {}", folder.display()))?;
     }
-    fs::write(path, text).with_context(|| format!("can't write {}", path.display()))
+    let new = path.with_extension("tmp");
+    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
+    written.with_context(|| format!("can't write {}", path.display()))
 }

@@ -1,7 +1,6 @@
 //! NATS JetStream: got as a Go module, and started as one server.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -40,20 +39,17 @@ impl Nats {
         Ok(Nats { program })
     }
 
-    /// Writes a configuration below `folder`, and says how to start a server with it and where it
-    /// will listen.
+    /// Writes a configuration into `folder`, and says how to start a server with it.
     ///
     /// # Errors
-    /// A sentence: no port is free, or the disk refuses.
-    pub fn prepare(&self, folder: &Path, syncs_always: bool) -> anyhow::Result<(Command, u16)> {
-        let port = TcpListener::bind(("127.0.0.1", 0)).context("no port is free")?;
-        let port = port.local_addr()?.port();
+    /// A sentence: the disk refuses.
+    pub fn prepare(&self, folder: &Path, port: u16, syncs_always: bool) -> anyhow::Result<Command> {
         let file = folder.join("nats.conf");
         fs::write(&file, settings_of(port, &folder.join("nats"), syncs_always))
             .with_context(|| format!("can't write {}", file.display()))?;
         let mut command = Command::new(&self.program);
         command.arg("--config").arg(&file);
-        Ok((command, port))
+        Ok(command)
     }
 }
 
@@ -63,7 +59,7 @@ pub fn version() -> &'static str {
 }
 
 /// The configuration file. All other settings are as NATS comes.
-pub fn settings_of(port: u16, data: &Path, syncs_always: bool) -> String {
+fn settings_of(port: u16, data: &Path, syncs_always: bool) -> String {
     let sync = if syncs_always { "  sync_interval: always\n" } else { "" };
     format!(
         "listen: \"127.0.0.1:{port}\"\njetstream {{\n  store_dir: \"{}\"\n{sync}}}\n",

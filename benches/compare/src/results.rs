@@ -1,141 +1,191 @@
-//! What came out: the raw results as they are kept, and what the rounds say together.
+//! The results as they are saved: one line of JSON for each run and for each row.
+
+mod older;
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 
-use clap::ValueEnum;
-use hutong_hist::summary::Summary as Percentiles;
+use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
-use crate::args::Args;
-use crate::host::Host;
+use crate::load::{self, Load, Table};
 use crate::system::System;
 
-/// The latencies that are shown.
-pub const SHOWN: [&str; 5] = ["p50", "p90", "p99", "p99.9", "p99.99"];
+/// The name of the file.
+pub const FILE: &str = "compare.json";
 
-/// All of a comparison.
-#[derive(Debug, Serialize, Deserialize)]
+/// The newest row of each load and system, and the runs that they come from.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Results {
-    pub host: Host,
-    pub args: Args,
-    pub systems: Vec<Described>,
-    /// What `hutong doctor` measured before the first round and after the last.
-    pub probes: Vec<Probe>,
     pub runs: Vec<Run>,
+    pub rows: Vec<Row>,
 }
 
-/// A system as it was run.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Described {
-    pub system: System,
-    pub version: String,
-    pub command: String,
-    pub settings: String,
-}
-
-/// Lines of the doctor: what was measured, and what was found.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Probe {
-    pub when: String,
-    pub found: BTreeMap<String, String>,
-}
-
-/// One workload on one system in one round.
+/// One call of the program.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Run {
-    pub workload: String,
-    pub system: Option<System>,
-    pub round: u32,
+    /// When it began. Rows name their run by this.
+    pub date: String,
     pub command: String,
-    /// None if nothing came of it.
-    pub figures: Option<Figures>,
-    /// Why it isn't what was asked for.
-    pub failures: Vec<String>,
-    /// What the generator says about its own part.
-    pub warnings: Vec<String>,
-    /// Errors that clients got, by name.
-    pub errors: BTreeMap<String, u64>,
-    /// CPUs that the broker kept busy.
-    pub broker_cpus: f64,
-    /// CPUs that neither broker nor generator kept busy: other work, and the kernel's own.
-    pub other_cpus: f64,
+    pub machine: String,
+    /// Hutong's comes first.
+    pub versions: Vec<String>,
+    /// The speeds of the disk and the loopback before the first row.
+    pub doctor: BTreeMap<String, String>,
 }
 
-/// What was measured.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Figures {
-    /// Produce requests that were acknowledged, or transactions that have ended.
-    pub requests_per_second: f64,
-    /// Bytes of record batches, in units of a million.
-    pub produced_mb_per_second: f64,
-    pub consumed_mb_per_second: Option<f64>,
-    pub drained_seconds: Option<f64>,
-    /// By tag.
-    pub latency: BTreeMap<String, Percentiles>,
+/// One load on one system.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Row {
+    pub load: String,
+    pub system: System,
+    pub run: String,
+    pub title: String,
+    pub table: Table,
+    /// Whether the load has a rate. Otherwise it goes as fast as the system does.
+    pub is_paced: bool,
+    pub missed_rate: bool,
+    /// The client's command, and the version of its library.
+    pub command: String,
+    pub library: Option<String>,
+    /// Empty if the row failed.
+    pub figures: BTreeMap<Figure, Measured>,
+    /// Sentences that the page shows with the row.
+    pub remarks: Vec<String>,
+    /// The errors and warnings of `hutong-load`.
+    pub client_said: Vec<String>,
 }
 
-impl Figures {
-    /// One of [`SHOWN`], in nanoseconds.
-    pub fn percentile(&self, tag: &str, name: &str) -> Option<f64> {
-        let latency = self.latency.get(tag)?;
-        latency.percentiles().into_iter().find(|(found, _)| *found == name).map(|(_, ns)| ns)
+/// The figures of a row. Latencies are in nanoseconds, and bytes of records are those of values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Figure {
+    /// Records of Java and librdkafka, or requests or transactions of `hutong-load`, in a second.
+    Rate,
+    /// MB of records that were acknowledged in a second.
+    Megabytes,
+    /// MB of a backlog that were read in a second.
+    Backlog,
+    /// From due to acknowledged.
+    P50,
+    P99,
+    P999,
+    /// From due to received by a consumer.
+    ConsumerP50,
+    ConsumerP99,
+    /// The rate and the p99 at the load's very start, in as many rounds.
+    FirstRate,
+    FirstP99,
+    /// Bytes of one node's disk for a byte of records.
+    Written,
+    Read,
+    /// CPU seconds of all nodes for a GB of records.
+    Cpu,
+    /// MB on the loopback in a second.
+    Network,
+    /// CPUs that the client kept busy.
+    ClientCpus,
+    /// CPUs that neither broker nor client kept busy: the kernel's threads, and other work.
+    OtherCpus,
+}
+
+/// A figure over all rounds together, and in each. Counts of a disk's bytes have no rounds.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Measured {
+    pub all: f64,
+    pub rounds: Vec<f64>,
+}
+
+impl Measured {
+    /// Keeps four digits of each value.
+    pub fn new(all: f64, rounds: Vec<f64>) -> Measured {
+        let short = |value: f64| format!("{value:.3e}").parse().expect("it is a number");
+        Measured { all: short(all), rounds: rounds.into_iter().map(short).collect() }
+    }
+
+    /// The lowest and the highest round.
+    pub fn range(&self) -> (f64, f64) {
+        let widen = |(low, high): (f64, f64), round: &f64| (low.min(*round), high.max(*round));
+        self.rounds.iter().fold((self.all, self.all), widen)
     }
 }
 
-/// What the rounds say together.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Spread {
-    pub median: f64,
-    pub min: f64,
-    pub max: f64,
-}
-
-impl Spread {
-    /// None of nothing.
-    pub fn of(values: impl IntoIterator<Item = f64>) -> Option<Spread> {
-        let mut values: Vec<f64> = values.into_iter().collect();
-        values.sort_by(f64::total_cmp);
-        let (min, max) = (*values.first()?, *values.last()?);
-        let half = values.len() / 2;
-        let median = match values.len() % 2 {
-            1 => values[half],
-            _ => (values[half - 1] + values[half]) / 2.0,
-        };
-        Some(Spread { median, min, max })
-    }
-
-    /// How far the rounds lie apart, as a part of their median.
-    pub fn width(&self) -> f64 {
-        if self.median > 0.0 { (self.max - self.min) / self.median } else { 0.0 }
+impl Row {
+    /// A row without figures.
+    pub fn new(run: &str, load: &Load, system: System) -> Row {
+        Row {
+            load: load.name.into(),
+            system,
+            run: run.into(),
+            title: load.title.into(),
+            table: load.table,
+            is_paced: load.rate > 0,
+            missed_rate: false,
+            command: String::new(),
+            library: None,
+            figures: BTreeMap::new(),
+            remarks: Vec::new(),
+            client_said: Vec::new(),
+        }
     }
 }
 
 impl Results {
-    /// The runs of a workload on a system, by round.
-    pub fn of(&self, workload: &str, system: System) -> impl Iterator<Item = &Run> {
-        let wanted = move |run: &&Run| run.workload == workload && run.system == Some(system);
-        self.runs.iter().filter(wanted)
+    /// Reads the results in a folder. There may be none.
+    ///
+    /// # Errors
+    /// A sentence with the name of a file that holds something else.
+    pub fn read(folder: &Path) -> anyhow::Result<Results> {
+        match read_json(&folder.join(FILE))? {
+            Some(results) => Ok(results),
+            None => older::read(folder),
+        }
     }
 
-    /// One figure over the rounds. None if no round has it.
-    pub fn spread(
-        &self,
-        workload: &str,
-        system: System,
-        figure: impl Fn(&Figures) -> Option<f64>,
-    ) -> Option<Spread> {
-        let figures = self.of(workload, system).filter_map(|run| run.figures.as_ref());
-        Spread::of(figures.filter_map(figure))
+    /// The text of the file.
+    pub fn to_json(&self) -> String {
+        fn lines(all: &[impl Serialize]) -> String {
+            let line = |one| serde_json::to_string(one).expect("strings, numbers and maps");
+            all.iter().map(line).collect::<Vec<_>>().join(",\n")
+        }
+        format!(
+            "{{\"runs\": [\n{}\n], \"rows\": [\n{}\n]}}\n",
+            lines(&self.runs),
+            lines(&self.rows)
+        )
     }
 
-    /// Who was compared, in the order in which they are shown.
-    pub fn compared(&self) -> Vec<System> {
-        System::value_variants()
-            .iter()
-            .copied()
-            .filter(|system| self.args.systems.contains(system))
-            .collect()
+    /// Adds a run. The rows of other releases and machines go, as they can't be compared with it.
+    pub fn begin(&mut self, run: Run) {
+        let release = |run: &Run| Some(run.versions.first()?.split(' ').nth(1)?.to_owned());
+        self.runs.retain(|it| it.machine == run.machine && release(it) == release(&run));
+        self.rows.retain(|row| self.runs.iter().any(|run| run.date == row.run));
+        self.runs.push(run);
     }
+
+    /// Adds a row in the place of an earlier one. A run goes with its last row.
+    pub fn put(&mut self, row: Row) {
+        self.rows.retain(|it| (&it.load, it.system) != (&row.load, row.system));
+        self.rows.push(row);
+        let place = |row: &Row| load::ALL.iter().position(|load| load.name == row.load);
+        self.rows.sort_by_key(|row| (place(row), row.system));
+        self.runs.retain(|run| self.rows.iter().any(|row| row.run == run.date));
+    }
+
+    pub fn row(&self, load: &str, system: System) -> Option<&Row> {
+        self.rows.iter().find(|row| row.load == load && row.system == system)
+    }
+}
+
+/// `None` if there is no such file.
+fn read_json<T: serde::de::DeserializeOwned>(file: &Path) -> anyhow::Result<Option<T>> {
+    let text = match fs::read(file) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        text => text.with_context(|| format!("can't read {}", file.display()))?,
+    };
+    serde_json::from_slice(&text)
+        .with_context(|| format!("{} doesn't hold results", file.display()))
 }
 
 #[cfg(test)]
@@ -143,14 +193,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounds_are_told_by_their_median_and_their_extremes() {
-        let spread = Spread::of([30.0, 10.0, 20.0]).unwrap();
-        assert_eq!(spread, Spread { median: 20.0, min: 10.0, max: 30.0 });
-        assert_eq!(spread.width(), 1.0);
-        assert_eq!(Spread::of([1.0, 2.0]).unwrap().median, 1.5);
-        assert_eq!(Spread::of([4.0, 1.0, 2.0, 3.0]).unwrap().median, 2.5);
-        assert_eq!(Spread::of([7.0]).unwrap(), Spread { median: 7.0, min: 7.0, max: 7.0 });
-        assert_eq!(Spread::of([]), None);
-        assert_eq!(Spread::of([0.0, 0.0]).unwrap().width(), 0.0);
+    fn a_run_replaces_its_own_rows_and_all_of_another_release() {
+        let mut results = Results::default();
+        let mut run = |date: &str, version: &str, systems: &[System]| {
+            let versions = vec![format!("Hutong {version}")];
+            results.begin(Run { date: date.into(), versions, ..Run::default() });
+            systems.iter().for_each(|it| results.put(Row::new(date, &load::ALL[0], *it)));
+            let rows: String = results.rows.iter().map(|row| row.run.clone()).collect();
+            (rows, results.runs.len())
+        };
+        assert_eq!(run("a", "1.0 (x)", &[System::Kafka, System::Hutong]), ("aa".into(), 1));
+        assert_eq!(run("b", "1.0 (y)", &[System::Hutong]), ("ba".into(), 2));
+        assert_eq!(run("c", "1.0 (y)", &[System::Kafka]), ("bc".into(), 2));
+        assert_eq!(run("d", "2.0 (z)", &[System::Kafka]), ("d".into(), 1));
     }
 }

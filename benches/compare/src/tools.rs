@@ -9,8 +9,6 @@ use anyhow::{Context, bail};
 #[derive(Clone, Debug)]
 pub struct Tools {
     folder: PathBuf,
-    /// Whether they are known to be built from the sources as they are now.
-    pub are_of_tree: bool,
 }
 
 impl Tools {
@@ -23,30 +21,25 @@ impl Tools {
         if let Some(broker) = std::env::var_os("HUTONG_BIN").filter(|name| !name.is_empty()) {
             let broker = std::path::absolute(broker).context("HUTONG_BIN names no file")?;
             let folder = broker.parent().context("HUTONG_BIN names no file")?.to_owned();
-            return Ok(Tools { folder, are_of_tree: false });
+            return Ok(Tools { folder });
         }
         let me = std::env::current_exe().context("can't tell where this program is")?;
         let folder = me.parent().context("a program lies in a folder")?.with_file_name("dist");
         let status = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
             .args(["build", "--profile", "dist", "--quiet"])
-            .args(["-p", "hutong", "-p", "hutong-load", "-p", "hutong-hist"])
+            .args(["-p", "hutong", "-p", "hutong-load"])
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .status()
             .context("can't run cargo")?;
         if !status.success() {
-            bail!("hutong, hutong-load and hutong-hist can't be built");
+            bail!("hutong and hutong-load can't be built");
         }
-        Ok(Tools { folder, are_of_tree: true })
-    }
-
-    /// One of them, by name.
-    pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        Ok(Tools { folder })
     }
 
     /// One of them, to be run.
     pub fn command(&self, name: &str) -> Command {
-        let mut command = Command::new(self.path(name));
+        let mut command = Command::new(self.folder.join(name));
         // A login for another cluster must not count here.
         for variable in ["HUTONG_COMMAND_CONFIG", "HUTONG_USER", "HUTONG_SSL_CA"] {
             command.env_remove(variable);

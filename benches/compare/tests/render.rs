@@ -1,89 +1,122 @@
-//! `--render` writes each page from its own results, and leaves the other page alone.
+//! `--render` writes the figures of the manual from saved results, and nothing else.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
-/// The results behind `docs/benchmarks.md`.
-fn published() -> Value {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/benchmarks/results.json");
-    serde_json::from_slice(&fs::read(file).unwrap()).unwrap()
+const RESULTS: &str = "benches/results/compare.json";
+const PAGE: &str = "docs/performance.md";
+
+/// A folder with a project's files. It is removed when this is dropped.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new(name: &str) -> Folder {
+        let name = format!("{name}-{}", std::process::id());
+        Folder(Path::new(env!("CARGO_TARGET_TMPDIR")).join(name))
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        let path = self.0.join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.join(file)).unwrap()
+    }
+
+    fn render(&self, options: &[&str]) -> Output {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong-compare"));
+        command.arg("--render").args(options).current_dir(&self.0).output().unwrap()
+    }
 }
 
-/// Puts `results` into the file `raw`, and returns the one page that is written from it.
-fn render(results: &Value, raw: &str, flags: &[&str], page: &str) -> String {
-    let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{page}-{}", std::process::id()));
-    fs::create_dir_all(out.join("benchmarks")).unwrap();
-    fs::write(out.join("benchmarks").join(raw), results.to_string()).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong-compare"));
-    assert!(command.args(flags).args(["--render", "--out"]).arg(&out).status().unwrap().success());
-    assert_eq!(fs::read_dir(&out).unwrap().count(), 2, "the results and one page");
-    let text = fs::read_to_string(out.join(page)).unwrap();
-    fs::remove_dir_all(out).unwrap();
-    text
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn published(file: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)).unwrap()
+}
+
+fn row(system: &str, p99_ms: [f64; 2]) -> Value {
+    json!({
+        "load": "sparse", "system": system, "run": "today", "title": "few", "table": "requests",
+        "is_paced": true, "missed_rate": false, "command": "", "remarks": [], "client_said": [],
+        "figures": {
+            "rate": {"all": 2000.0, "rounds": []},
+            "p99": {"all": p99_ms[1] * 1e6, "rounds": p99_ms.map(|ms| ms * 1e6)},
+        },
+    })
 }
 
 #[test]
-fn the_published_results_can_be_read() {
-    let page = render(&published(), "results.json", &[], "benchmarks.md");
-    assert!(page.contains("| Hutong / Kafka |") && !page.contains("TLS"), "{page}");
-}
-
-#[test]
-fn the_page_about_tls_has_three_ratios_and_tells_what_failed() {
-    let mut results = published();
-    let rates = [("hutong", 1000), ("kafka", 400), ("hutong-tls", 800), ("kafka-tls", 200)];
-    let mut runs = rates.map(|(system, rate)| {
-        let mut run = results["runs"][0].clone();
-        run["workload"] = json!("batches");
-        run["system"] = json!(system);
-        run["figures"]["requests_per_second"] = json!(rate);
-        run
-    });
-    runs[3]["failures"] = json!(["the broker died"]);
-    results["runs"] = json!(runs);
-    results["args"]["systems"] = json!(rates.map(|(system, _)| system));
-    let page = render(&results, "results-tls.json", &["--tls"], "benchmarks-tls.md");
-    for wanted in [
-        " --tls\n",
-        "| Batches of 64 KiB | 800 | 200 | 4.00x | 0.800x | 0.500x |",
-        "| One request in flight | failed | failed | - | - | - |",
-        "- Kafka with TLS, round 1, **failed**: the broker died",
-    ] {
-        assert!(page.contains(wanted), "no {wanted} in {page}");
+fn the_manual_has_the_figures_of_the_saved_results() {
+    let folder = Folder::new("manual");
+    for file in [RESULTS, PAGE, "README.md"] {
+        folder.write(file, &published(file));
+    }
+    assert!(folder.render(&[]).status.success());
+    for file in [PAGE, "README.md", "docs/images/latency.svg"] {
+        assert!(folder.read(file) == published(file), "{file} needs hutong-compare --render");
     }
 }
 
 #[test]
-fn the_page_about_transactions_has_the_ratios_of_medians() {
-    let mut results = published();
-    let runs = [
-        ("txn-one", "hutong", 9000),
-        ("txn-one", "hutong", 3000),
-        ("txn-one", "hutong", 2900),
-        ("txn-wide", "hutong", 2000),
-        ("txn-one", "hutong-two-shards", 1500),
-        ("txn-one", "kafka-flush", 500),
+fn rows_claim_only_what_their_rounds_allow_and_tell_what_failed() {
+    let mut rows = [
+        row("hutong", [1.9, 2.0]),
+        row("kafka", [7.0, 8.0]),
+        row("kafka-flush", [1.0, 9.0]),
+        row("nats", [7.0, 8.0]),
+        row("nats-always", [0.0, 0.0]),
     ];
-    let runs = runs.map(|(workload, system, rate)| {
-        let mut run = results["runs"][0].clone();
-        (run["workload"], run["system"]) = (json!(workload), json!(system));
-        run["figures"]["requests_per_second"] = json!(rate);
-        run
-    });
-    results["runs"] = json!(runs);
-    results["args"]["systems"] = json!(["hutong", "hutong-two-shards", "kafka", "kafka-flush"]);
-    results["args"]["transactions"] = json!(true);
-    let (raw, page) = ("results-transactions.json", "benchmarks-transactions.md");
-    let page = render(&results, raw, &["--transactions"], page);
-    for wanted in [
-        " --transactions\n",
-        "Kafka, flushing | at least 5x | 6.00x | 3.00x |",
-        "| at most 2x | 1.50x | - |",
-        "| One producer, one record | 3,000 (2,900 to 9,000) | 1,500 | failed | 500 |",
-    ] {
-        assert!(page.contains(wanted), "no {wanted} in {page}");
-    }
+    rows[3]["missed_rate"] = json!(true);
+    (rows[4]["figures"], rows[4]["remarks"]) = (json!({}), json!(["failed: <b>\n`x`"]));
+    let folder = Folder::new("claims");
+    folder.write(RESULTS, &json!({"runs": [], "rows": rows}).to_string());
+    folder.write(PAGE, "above\n<!-- compare: requests -->\nstale\n<!-- end -->\nbelow\n");
+    assert!(folder.render(&[]).status.success());
+    let wanted = [
+        "above\n<!-- compare: requests -->\n",
+        "| load | system | requests/s | p99 | Hutong has |\n|---|---|---|---|---|",
+        "| `sparse` few | Hutong | 2,000 | 2.00 ms (1.90 ms to 2.00 ms) | |",
+        "| | Kafka | 2,000 | 8.00 ms (7.00 ms to 8.00 ms) | 0.25 times the p99 |",
+        "| | Kafka, flushing | 2,000 | 9.00 ms (1.00 ms to 9.00 ms) | no claim: the rounds differ \
+         by more |",
+        "| | NATS | 2,000 | 8.00 ms (7.00 ms to 8.00 ms) | no claim: the rate wasn't held |",
+        "| | NATS, syncing | failed | | |\n",
+        "- `sparse` of NATS, syncing: failed: (b) 'x'.\n",
+        "<!-- end -->\nbelow\n",
+    ];
+    assert_eq!(folder.read(PAGE), wanted.join("\n"));
+}
+
+#[test]
+fn the_results_of_the_last_release_can_be_rendered() {
+    let folder = Folder::new("older");
+    folder.write("out/benchmarks/results.json", include_str!("older/results.json"));
+    assert!(folder.render(&["--out", "out"]).status.success());
+    let page = folder.read("out/performance.md");
+    assert!(page.contains("| `one` | Hutong | 4,351 (") && !page.contains("`half`"), "{page}");
+}
+
+#[test]
+fn results_that_are_missing_or_damaged_leave_the_page_alone() {
+    let folder = Folder::new("damaged");
+    folder.write(PAGE, &published(PAGE));
+    let refusal = || {
+        let output = folder.render(&[]);
+        assert_eq!(output.status.code(), Some(1));
+        assert!(folder.read(PAGE) == published(PAGE));
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert_eq!(refusal(), "hutong-compare: there are no results in benches/results\n");
+    folder.write(RESULTS, "{\"runs\": [");
+    assert!(refusal().contains("compare.json doesn't hold results"));
 }

@@ -4,7 +4,6 @@
   <artifactId>kafka-tools</artifactId>
   <version>1</version>
   <properties>
-    <!-- As in benches/compare/pom.xml. -->
     <kafka.version>4.3.1</kafka.version>
   </properties>
   <dependencies>

@@ -1,0 +1,223 @@
+//! A system that runs, with one node or several, on a disk that is new.
+
+use std::net::TcpListener;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+
+use crate::certificate::Certificate;
+use crate::child::{Process, go_on, output_of, pinned};
+use crate::disk::{Disk, Kind};
+use crate::kafka::Node;
+use crate::load::{Load, Table};
+use crate::run::Place;
+use crate::system::System;
+
+/// JVMs and a KRaft quorum need a while to start, and to delete thousands of partitions.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Between two looks.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// All that is fixed when a broker starts. Rows with the same setup can share a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Setup {
+    pub system: System,
+    pub disk: Kind,
+    pub nodes: usize,
+}
+
+impl Setup {
+    /// A topic can ask Kafka to flush, so one warm Kafka serves with and without. But transactions
+    /// also write to Kafka's own log.
+    pub fn of(load: &Load, system: System) -> Setup {
+        let by_topic = system == System::KafkaFlush && load.table != Table::Transactions;
+        let system = if by_topic { System::Kafka } else { system };
+        Setup { system, disk: load.disk, nodes: load.nodes }
+    }
+}
+
+/// Its processes end, and its data goes, when this is dropped.
+pub struct Broker {
+    pub setup: Setup,
+    nodes: Vec<Process>,
+    /// The options that lead a tool to the broker.
+    pub login: Vec<String>,
+    /// Hosts and ports.
+    pub at: String,
+    // The disk is dropped after the processes that write to it.
+    pub disk: Disk,
+}
+
+impl Broker {
+    /// Returns when topics can be made. A limited disk has room for `bytes`.
+    ///
+    /// # Errors
+    /// A sentence with its last words.
+    pub fn start(place: &Place, setup: Setup, bytes: u64) -> anyhow::Result<Broker> {
+        let disk = Disk::new(setup.disk, place.work.path().join("broker"), bytes)?;
+        let ports = free_ports(setup.nodes)?;
+        let at: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        let tls = setup.system.has_tls().then(|| Certificate::below(place.work.path()));
+        let mut login = vec!["--bootstrap".to_owned(), at.join(",")];
+        login.extend(tls.iter().flat_map(|tls| ["--ssl-ca".to_owned(), tls.ca()]));
+        let mut broker = Broker { setup, nodes: Vec::new(), login, at: at.join(","), disk };
+        let cpus = match setup.nodes {
+            1 => place.args.broker_cpu.to_string(),
+            _ => format!("{},{}", place.args.broker_cpu, place.args.load_cpu),
+        };
+        for index in 0..setup.nodes {
+            let (folder, tls) = (broker.disk.path(), tls.as_ref());
+            let command = if setup.system.is_hutong() {
+                let mut command = hutong(place, setup.system, &at, index, tls);
+                command.arg("--data-dir").arg(folder.join(format!("hutong-{index}")));
+                command
+            } else if setup.system.is_nats() {
+                let nats = place.nats.as_ref().context("NATS wasn't installed")?;
+                nats.prepare(folder, ports[index], setup.system == System::NatsAlways)?
+            } else {
+                let kafka = place.kafka.as_ref().context("Kafka wasn't installed")?;
+                let flushes_all = setup.system == System::KafkaFlush;
+                kafka.prepare(folder, &Node { index, ports: &ports, flushes_all, tls })?
+            };
+            let mut command = broker.disk.hold(pinned(&cpus, &command));
+            let log = place.work.path().join(format!("node-{index}.log"));
+            broker.nodes.push(Process::start(setup.system.title(), &mut command, &log)?);
+        }
+        broker.wait_until("get ready", |broker| broker.is_ready(place))?;
+        Ok(broker)
+    }
+
+    fn is_ready(&self, place: &Place) -> bool {
+        let (tool, words) = match self.setup.system.is_nats() {
+            true => ("hutong-load", "jetstream --in-flight 1 --warmup 0s --duration 50ms".into()),
+            false => {
+                let create = "topic create ready --partitions 1 --if-not-exists --timeout 5";
+                ("hutong", format!("{create} --replication-factor {}", self.setup.nodes))
+            }
+        };
+        output_of(place.tools.command(tool).args(words.split(' ')).args(&self.login)).is_ok()
+    }
+
+    fn wait_until(&mut self, what: &str, is_so: impl Fn(&Broker) -> bool) -> anyhow::Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        while !is_so(self) {
+            go_on()?;
+            self.check()?;
+            if Instant::now() > deadline {
+                let (title, said) = (self.setup.system.title(), self.nodes[0].last_words());
+                bail!("{title} did not {what} within {} s: {said}", TIMEOUT.as_secs());
+            }
+            sleep(LOOK);
+        }
+        Ok(())
+    }
+
+    /// Checks that all nodes still run.
+    ///
+    /// # Errors
+    /// A sentence with the last words of one that doesn't.
+    pub fn check(&mut self) -> anyhow::Result<()> {
+        self.nodes.iter_mut().find_map(Process::ended).map_or(Ok(()), |why| bail!(why))
+    }
+
+    /// CPU seconds that all nodes have used.
+    pub fn cpu_seconds(&self) -> f64 {
+        self.nodes.iter().map(Process::cpu_seconds).sum()
+    }
+
+    /// Makes the topic of a load. The client makes a stream of NATS by itself.
+    ///
+    /// # Errors
+    /// The broker refuses.
+    pub fn create(
+        &mut self,
+        place: &Place,
+        topic: &str,
+        load: &Load,
+        system: System,
+    ) -> anyhow::Result<()> {
+        if system.is_nats() {
+            return Ok(());
+        }
+        let mut create = place.tools.command("hutong");
+        create.args(["topic", "create", topic, "--partitions", &load.partitions.to_string()]);
+        create.args(["--replication-factor", &self.setup.nodes.to_string(), "--timeout", "60"]);
+        if system == System::KafkaFlush {
+            create.args(["--config", "flush.messages=1"]);
+        }
+        output_of(create.args(&self.login))?;
+        // Kafka answers before its partitions have their leaders.
+        self.wait_until("lead a new topic", |broker| {
+            let mut read = place.tools.command("hutong");
+            output_of(read.args(["consume", topic, "--until-end"]).args(&broker.login)).is_ok()
+        })
+    }
+
+    /// Deletes a topic of Kafka, and waits until its files are gone.
+    ///
+    /// # Errors
+    /// The broker refuses, or keeps the files.
+    pub fn delete(&mut self, place: &Place, topic: &str) -> anyhow::Result<()> {
+        let mut delete = place.tools.command("hutong");
+        output_of(delete.args(["topic", "delete", topic, "--timeout", "60"]).args(&self.login))?;
+        self.wait_until("delete a topic", |broker| !broker.disk.has(&format!("{topic}-")))
+    }
+
+    /// Flushes the disk, and waits until the broker has left disk and CPU alone for `seconds`.
+    /// Returns whether that happened within twenty times as long.
+    ///
+    /// # Errors
+    /// The disk refuses.
+    pub fn rest(&self, seconds: f64) -> anyhow::Result<bool> {
+        let used = || (self.disk.bytes().unwrap_or_default()[1], self.cpu_seconds());
+        for _ in 0..20 {
+            self.disk.sync()?;
+            let before = used();
+            sleep(Duration::from_secs_f64(seconds));
+            go_on()?;
+            let (bytes, cpu) = used();
+            let cpus = 0.2 * self.setup.nodes as f64;
+            if bytes - before.0 < 2e6 * seconds && cpu - before.1 < cpus * seconds {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// The command of a node of Hutong, without its directory.
+fn hutong(
+    place: &Place,
+    system: System,
+    at: &[String],
+    index: usize,
+    tls: Option<&Certificate>,
+) -> Command {
+    let mut command = place.tools.command("hutong");
+    let shards = if system == System::HutongTwoShards { "2" } else { "1" };
+    command.args(["serve", "--no-page", "--shards", shards]);
+    if at.len() > 1 || system == System::HutongTwoShards {
+        command.arg("--no-pin");
+    }
+    if at.len() > 1 {
+        let peers: Vec<String> = (1..).zip(at).map(|(id, at)| format!("{id}@{at}")).collect();
+        command.args(["--cluster-id", "compare", "--peers", &peers.join(",")]);
+        command.args(["--node-id", &(index + 1).to_string()]);
+    } else if let Some(tls) = tls {
+        command.args(["--listeners", &format!("SSL://{}", at[index])]);
+        command.args(["--ssl-certificate", &tls.chain(), "--ssl-key", &tls.key()]);
+    } else {
+        command.args(["--listen", &at[index]]);
+    }
+    command
+}
+
+/// Ports that are free, each with the next one. They are below those that Linux gives to clients.
+fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
+    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let pairs = (24_000..25_000).step_by(2).filter(|&port| is_free(port) && is_free(port + 1));
+    let ports: Vec<u16> = pairs.take(count).collect();
+    if ports.len() < count { bail!("no ports from 24000 to 24999 are free") } else { Ok(ports) }
+}

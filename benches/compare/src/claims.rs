@@ -1,0 +1,193 @@
+//! The conclusions that rows allow. Rounds that differ by more than a claim allow none.
+
+use crate::results::{Figure, Measured, Results, Row};
+use crate::system::System;
+
+/// The ratio of two figures, unless their rounds overlap or differ by a larger factor than that.
+pub fn claim(ours: &Measured, theirs: &Measured) -> Option<f64> {
+    let ratio = ours.all / theirs.all;
+    let factor = ratio.max(1.0 / ratio);
+    let ((our_low, our_high), (their_low, their_high)) = (ours.range(), theirs.range());
+    let are_apart = our_high < their_low || their_high < our_low;
+    let are_steady = our_high / our_low < factor && their_high / their_low < factor;
+    let have_rounds = ours.rounds.len() > 1 && theirs.rounds.len() > 1;
+    (have_rounds && are_apart && are_steady).then_some(ratio)
+}
+
+/// The figure that a row is about: the p99 if all systems have the same rate, or else the rate.
+pub fn main_figure(row: &Row) -> Figure {
+    match row.is_paced {
+        true if row.figures.contains_key(&Figure::ConsumerP99) => Figure::ConsumerP99,
+        true => Figure::P99,
+        false => Figure::Rate,
+    }
+}
+
+/// Hutong's figure as a multiple of the one in another system's row, if that can be claimed.
+pub fn beside(results: &Results, theirs: &Row, figure: Figure) -> Option<f64> {
+    let ours = results.row(&theirs.load, theirs.system.rival()?)?;
+    let ratio = claim(ours.figures.get(&figure)?, theirs.figures.get(&figure)?);
+    ratio.filter(|_| !ours.missed_rate && !theirs.missed_rate)
+}
+
+/// The row, figure and ratio with which Hutong does worst beside the Kafka that doesn't flush.
+pub fn worst(results: &Results) -> Option<(&Row, Figure, f64)> {
+    let rows = results.rows.iter().filter(|row| row.system == System::Kafka);
+    let all = rows.flat_map(|row| {
+        let latencies = [Figure::P50, Figure::P99, Figure::ConsumerP99];
+        let figures = if row.is_paced { &latencies[..] } else { &[Figure::Rate] };
+        let figures = figures.iter().chain(&[Figure::Backlog, Figure::Cpu]);
+        figures.filter_map(|&it| Some((row, it, beside(results, row, it)?))).collect::<Vec<_>>()
+    });
+    let loss = |&(_, figure, ratio): &(&Row, Figure, f64)| match figure {
+        Figure::Rate | Figure::Backlog => 1.0 / ratio,
+        _ => ratio,
+    };
+    all.max_by(|a, b| loss(a).total_cmp(&loss(b)))
+}
+
+/// A bound for one of Hutong's figures.
+pub struct Aim {
+    pub what: &'static str,
+    pub load: &'static str,
+    figure: Figure,
+    /// The figure that it is divided by.
+    base: Option<(System, Figure)>,
+    pub bound: Bound,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Bound {
+    AtLeast(f64),
+    AtMost(f64),
+}
+
+const fn of_kafka(what: &'static str, load: &'static str, figure: Figure, bound: Bound) -> Aim {
+    Aim { what, load, figure, base: Some((System::Kafka, figure)), bound }
+}
+
+const fn of_bytes(what: &'static str, figure: Figure, most: f64) -> Aim {
+    Aim { what, load: "full", figure, base: None, bound: Bound::AtMost(most) }
+}
+
+const fn of_start(what: &'static str, figure: Figure, first: Figure, bound: Bound) -> Aim {
+    Aim { what, load: "lasting", figure, base: Some((System::Hutong, first)), bound }
+}
+
+pub const AIMS: [Aim; 9] = {
+    use Bound::{AtLeast, AtMost};
+    use Figure::{Cpu, FirstP99, FirstRate, Network, P99, Rate, Read, Written};
+    [
+        of_kafka("the rate, to Kafka's", "full", Rate, AtLeast(0.95)),
+        of_bytes("bytes written for a byte of records", Written, 1.15),
+        of_bytes("bytes read for a byte of records", Read, 0.05),
+        of_kafka("the p99, to Kafka's", "steady", P99, AtMost(2.0)),
+        of_kafka("CPU time, to Kafka's", "steady", Cpu, AtMost(1.0 / 3.0)),
+        of_kafka("CPU time, to Kafka's", "defaults", Cpu, AtMost(1.0 / 3.0)),
+        of_start("the rate, to that of the first 8 seconds", Rate, FirstRate, AtLeast(0.9)),
+        of_start("the p99, to that of the first 8 seconds", P99, FirstP99, AtMost(1.5)),
+        of_kafka("bytes on the network, to Kafka's", "idle", Network, AtMost(1.5)),
+    ]
+};
+
+/// How far an aim was reached.
+#[derive(Debug, PartialEq)]
+pub struct Reached {
+    pub value: f64,
+    /// The values of the least and the most favourable pair of rounds, the lower one first.
+    pub range: (f64, f64),
+    pub verdict: &'static str,
+}
+
+impl Aim {
+    /// `None` if a figure is missing.
+    pub fn reached(&self, results: &Results) -> Option<Reached> {
+        let row = results.row(self.load, System::Hutong)?;
+        let ours = row.figures.get(&self.figure)?;
+        let (other, base) = match self.base {
+            Some((system, figure)) => {
+                let other = results.row(self.load, system)?;
+                (other, other.figures.get(&figure)?)
+            }
+            None => (row, &Measured::new(1.0, Vec::new())),
+        };
+        let range = (ours.range().0 / base.range().1, ours.range().1 / base.range().0);
+        let holds = |value| match self.bound {
+            Bound::AtLeast(least) => value >= least,
+            Bound::AtMost(most) => value <= most,
+        };
+        let verdict = match (holds(range.0), holds(range.1)) {
+            _ if row.missed_rate => "missed: the rate wasn't held",
+            _ if other.missed_rate => "no claim: Kafka didn't hold the rate",
+            _ if other.run != row.run => "no claim: the rows are of two runs",
+            (true, true) => "met",
+            (false, false) => "missed",
+            _ => "no claim: the rounds lie on both sides",
+        };
+        Some(Reached { value: ours.all / base.all, range, verdict })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load;
+
+    fn measured(rounds: &[f64]) -> Measured {
+        Measured::new(rounds[0], rounds.to_vec())
+    }
+
+    fn results(rows: &[(&str, System, Figure, &[f64])]) -> Results {
+        let mut results = Results::default();
+        for (name, system, figure, rounds) in rows {
+            let load = load::ALL.iter().find(|load| load.name == *name).unwrap();
+            let mut row = Row::new("today", load, *system);
+            row.figures.insert(*figure, measured(rounds));
+            results.put(row);
+        }
+        results
+    }
+
+    #[test]
+    fn rounds_that_differ_by_more_than_the_ratio_claim_nothing() {
+        let of = |ours, theirs| claim(&measured(ours), &measured(theirs));
+        assert_eq!(of(&[20.0, 21.0], &[10.0, 11.0]), Some(2.0));
+        assert_eq!(of(&[10.0, 11.0], &[20.0, 21.0]), Some(0.5));
+        assert_eq!(of(&[20.0, 15.0], &[10.0, 16.0]), None, "they overlap");
+        assert_eq!(of(&[20.0, 50.0], &[10.0, 11.0]), None, "ours differ");
+        assert_eq!(of(&[20.0, 21.0], &[10.0, 4.0]), None, "theirs differ");
+        assert_eq!(of(&[20.0], &[10.0]), None, "one round says nothing about noise");
+    }
+
+    #[test]
+    fn an_aim_is_met_only_by_every_pair_of_rounds_of_one_run() {
+        let with = |ours| {
+            let kafka = ("full", System::Kafka, Figure::Rate, &[100.0, 102.0][..]);
+            results(&[("full", System::Hutong, Figure::Rate, ours), kafka])
+        };
+        let verdict = |results: &Results| AIMS[0].reached(results).unwrap().verdict;
+        assert_eq!(verdict(&with(&[97.0, 99.0])), "met");
+        assert_eq!(verdict(&with(&[90.0, 94.0])), "missed");
+        assert_eq!(verdict(&with(&[99.0, 96.0])), "no claim: the rounds lie on both sides");
+        let mut repeated = with(&[97.0, 99.0]);
+        repeated.rows[0].run = "tomorrow".into();
+        assert_eq!(verdict(&repeated), "no claim: the rows are of two runs");
+        assert_eq!(AIMS[1].reached(&repeated), None);
+    }
+
+    #[test]
+    fn the_worst_figure_is_a_low_rate_or_a_high_latency_at_a_rate_that_was_held() {
+        let mut results = results(&[
+            ("one", System::Hutong, Figure::Rate, &[10.0, 10.0]),
+            ("one", System::Kafka, Figure::Rate, &[20.0, 20.0]),
+            ("single", System::Hutong, Figure::Rate, &[900.0, 900.0]),
+            ("single", System::Kafka, Figure::Rate, &[9.0, 9.0]),
+            ("steady", System::Hutong, Figure::P99, &[3.0, 3.0]),
+            ("steady", System::Kafka, Figure::P99, &[1.0, 1.0]),
+        ]);
+        let found = |results: &Results| worst(results).map(|it| (it.0.load.clone(), it.2));
+        assert_eq!(found(&results), Some(("steady".into(), 3.0)));
+        results.rows[1].missed_rate = true;
+        assert_eq!(found(&results), Some(("one".into(), 0.5)));
+    }
+}
