@@ -147,6 +147,7 @@ impl Storage for ForJobs<'_> {
 
 impl Disk {
     /// Whether a dense file or a block of a segment has these bytes.
+    #[allow(dead_code, reason = "not every rig erases")]
     pub fn holds(&self, bytes: &[u8]) -> bool {
         let mut all = self.blocks.values().chain(self.dense.values());
         all.any(|stored| stored.windows(bytes.len()).any(|it| it == bytes))
