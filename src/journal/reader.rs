@@ -1,8 +1,8 @@
 //! Finds the entries in a journal on disk.
 //!
 //! An entry lies right behind the one before it or, if it didn't fit there or the segment was
-//! closed, at the start of the next segment. A shard must not wait for the disk, so it reads a page and has it [scanned](scan).
-//! Code that may wait moves a [`Window`] over the files.
+//! closed, at the start of the next segment. A shard must not wait for the disk, so it reads a
+//! page and has it [scanned](scan). Code that may wait moves a [`Window`] over the files.
 
 use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES};
 use crate::journal::source::SegmentSource;

@@ -183,23 +183,17 @@ fn run(
     let segment_bytes = ring.segment_bytes;
     match job {
         FileJob::Create { group, segment, header } => {
-            let path = segment_path(data_dir, group, segment);
             zeros.listen();
-            let made = before_spares(data_dir, || {
-                create_segment(&path, segment_bytes, &header, group, zeros)
-            });
-            let result = made.map_err(|error| failure("make", &path, &error));
-            Some(ShardMail::SegmentCreated { group, segment, result })
+            make_segment(data_dir, group, segment, |path| {
+                create_segment(path, segment_bytes, &header, group, zeros)
+            })
         }
         FileJob::Grow { group, segment, bytes, header } => {
-            let path = segment_path(data_dir, group, segment);
-            let made = before_spares(data_dir, || {
+            make_segment(data_dir, group, segment, |path| {
                 disk_room::check_part(data_dir, bytes.end - bytes.start)?;
                 let zeros = (segment == SegmentId(0)).then_some(&mut *zeros);
-                grow_segment(&path, segment_bytes, &bytes, &header, zeros)
-            });
-            let result = made.map_err(|error| failure("make", &path, &error));
-            Some(ShardMail::SegmentCreated { group, segment, result })
+                grow_segment(path, segment_bytes, &bytes, &header, zeros)
+            })
         }
         FileJob::Remove { group, segment } => {
             let path = segment_path(data_dir, group, segment);
@@ -213,16 +207,7 @@ fn run(
             None
         }
         FileJob::Checkpoint { group, position, bytes } => {
-            let dir = group_dir(data_dir, group);
-            let path = dir.join("checkpoint");
-            let written = match before_spares(data_dir, || replace_file(&dir, "checkpoint", &bytes))
-            {
-                Err(full) if is_full(&full) && is_marker(&bytes) => {
-                    overwrite(&path, &bytes).or(Err(full))
-                }
-                written => written,
-            };
-            let result = written.map_err(|error| failure("write", &path, &error));
+            let result = write_checkpoint(data_dir, group, &bytes);
             Some(ShardMail::CheckpointWritten { group, position, result })
         }
         FileJob::CreateGroup { group, checkpoint } => {
@@ -256,6 +241,19 @@ fn run(
     }
 }
 
+/// Makes a segment or a part of it. Returns the answer for its shard.
+fn make_segment(
+    data_dir: &Path,
+    group: GroupId,
+    segment: SegmentId,
+    mut make: impl FnMut(&Path) -> io::Result<()>,
+) -> Option<ShardMail> {
+    let path = segment_path(data_dir, group, segment);
+    let made = before_spares(data_dir, || make(&path));
+    let result = made.map_err(|error| failure("make", &path, &error));
+    Some(ShardMail::SegmentCreated { group, segment, result })
+}
+
 /// The end of a job for which no shard waits.
 fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option<ShardMail> {
     if let Err(error) = result {
@@ -270,6 +268,16 @@ fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> i
         Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => make(),
         made => made,
     }
+}
+
+fn write_checkpoint(data_dir: &Path, group: GroupId, bytes: &[u8]) -> Result<(), IoFailure> {
+    let dir = group_dir(data_dir, group);
+    let path = dir.join("checkpoint");
+    let written = match before_spares(data_dir, || replace_file(&dir, "checkpoint", bytes)) {
+        Err(full) if is_full(&full) && is_marker(bytes) => overwrite(&path, bytes).or(Err(full)),
+        written => written,
+    };
+    written.map_err(|error| failure("write", &path, &error))
 }
 
 /// Writes a marker over a checkpoint, which needs no disk space. The marker lies in one sector, so
