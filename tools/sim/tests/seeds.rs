@@ -143,6 +143,8 @@ fn seeds_with_small_journals_that_once_found_something_pass() {
     // A follower, or a snapshot for it, needed an entry that was damaged on the leader. The third
     // node had settled and trimmed it.
     all_pass([513, 1078].into_iter(), 3);
+    // A full follower got a snapshot that began before its own journal.
+    all_pass(616..=616, 3);
 }
 
 #[test]

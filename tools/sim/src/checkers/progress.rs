@@ -31,8 +31,12 @@ impl ProgressCheck {
     /// Checks a shard after a turn.
     pub fn turned(&mut self, node: usize, shard: &Shard<MemoryPage>) -> Result<(), String> {
         // A replica that is being filled isn't checked. When it is complete, it is at least as far
-        // as before.
-        for group in shard.groups().iter().filter(|group| !group.is_filling()) {
+        // as before. But its journal then begins where its leader's did, which may keep more.
+        for group in shard.groups().iter() {
+            if group.is_filling() {
+                self.last.entry((node, group.id)).and_modify(|it| it.start = Position(0));
+                continue;
+            }
             let progress = group.progress();
             let now = Positions {
                 start: group.journal.start(),
