@@ -71,8 +71,8 @@ pub enum Output<P> {
     /// Segments of a group must be deleted in the order of these actions, the oldest first, so that
     /// a crash leaves no gap.
     RemoveSegment { group: GroupId, segment: SegmentId },
-    /// While this is on, the group's files are deleted as soon as they are removed, and none is used
-    /// again. Those that wait for either are deleted now. `RemoveGroup` turns it off.
+    /// While this is on, the group's files are deleted as soon as they are removed, and none is
+    /// used again. Those that wait for either are deleted now. `RemoveGroup` turns it off.
     SetErasing { group: GroupId, is_on: bool },
     /// Replace the group's checkpoint atomically. A group has one such write at a time.
     WriteCheckpoint { group: GroupId, position: Position, bytes: Bytes },

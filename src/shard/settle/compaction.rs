@@ -156,8 +156,9 @@ impl<P: Page> Settle<'_, P> {
         self.piece_bytes() + if self.is_disk_full() { self.config.segment_bytes / 2 } else { 0 }
     }
 
-    /// The free space that a round needs for these blocks. An old file only goes once all its blocks
-    /// are replaced. On a full disk it is worth a try all the same, since most may be dropped.
+    /// The free space that a round needs for these blocks. An old file only goes once all its
+    /// blocks are replaced. On a full disk it is worth a try all the same, since most may be
+    /// dropped.
     fn room_for_round(&self, blocks: &[Block]) -> u64 {
         let by_file = blocks.chunk_by(|a, b| a.file == b.file).map(bytes_of);
         let largest = by_file.max().filter(|_| !self.is_disk_full()).unwrap_or(0);
