@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# How soon a node is ready, and how much disk and memory it takes: the figures of docs/for-tests.md.
+# How soon a node is ready, and how much disk and memory it takes: the figures of docs/performance.md.
 # Usage: benches/footprint.sh     (about 15 seconds; $HUTONG_BIN names a broker with hutong-load beside it)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

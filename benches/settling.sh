@@ -382,7 +382,7 @@ restarts() {
         stop_broker
     done
 }
-# How many blocks the directories of the dense files list. docs/journal-format.md draws them.
+# How many blocks the directories of the dense files list. docs/dev/journal-format.md draws them.
 blocks() {
     local file directory skip count=0
     for file in "$data"/broker/group-*/dense-*.records; do

@@ -1,6 +1,9 @@
 //! Compares the pages that have tables and drawings of the code's behaviour with the code itself.
-//! It reads the numbers, names and offsets from the pages. `docs/journal-format.md` shows the files
-//! on disk. Others list settings and the versions of Kafka's APIs.
+//! It reads the numbers, names and offsets from the pages. `docs/dev/journal-format.md` shows the
+//! files on disk. `reference` generates the lists of commands, settings, metrics, APIs and limits.
+
+#[path = "pages/reference.rs"]
+mod reference;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,19 +15,16 @@ use hutong::journal::format::{
     entry_bytes, write_entry,
 };
 use hutong::journal::recovery::Truncation;
-use hutong::kafka::api::APIS;
 use hutong::limits;
-use hutong::metadata::{BrokerConfig, BrokerFacts, ForAllTopics, TopicConfig};
 use hutong::model::ids::{DenseId, GroupId, NodeId, PartitionKey, SegmentId};
 use hutong::model::position::{LogIndex, Offset, Position, Term};
-use hutong::model::release::{Level, PEER_PROTOCOL_OLDEST};
+use hutong::model::release::PEER_PROTOCOL_OLDEST;
 use hutong::model::time::Wallclock;
 use hutong::partition::Partition;
 use hutong::replica::Members;
 use hutong::replica::vote::{VOTE_FILE_BYTES, Vote, VoteFile};
 use hutong::runtime::data_dir::{DataDir, DirFacts, segment_of_name, segment_path};
 use hutong::runtime::{group_dirs, known_nodes};
-use hutong::shard::clients::access::needs::NEEDS;
 use hutong::shard::log::checkpoint::{Checkpoint, decode};
 use hutong::shard::log::marker::{given_up, marker};
 use hutong::shard::peers::kinds::RequestKind;
@@ -333,39 +333,8 @@ fn the_readiness_probe_of_the_example_lets_a_cluster_start() {
 }
 
 #[test]
-fn each_api_has_its_versions_in_the_table() {
-    let page = read("compatibility.md");
-    let table = page.split("## APIs").nth(1).and_then(|rest| rest.split("\n## ").next()).unwrap();
-    let drawn: Vec<(String, String)> =
-        rows(table).map(|row| (row[0].clone(), row[1].clone())).collect();
-    let offered = APIS.iter().map(|api| {
-        let versions = if api.min == api.max {
-            api.min.to_string()
-        } else {
-            format!("{}-{}", api.min, api.max)
-        };
-        (api.name.to_string(), versions)
-    });
-    assert_eq!(drawn, offered.collect::<Vec<_>>());
-}
-
-#[test]
-fn the_rights_of_each_api_are_those_of_the_code() {
-    let page = read("acls.md");
-    for needs in &NEEDS {
-        let on = [needs.topic, needs.group, needs.transactional_id, needs.cluster];
-        let mut row = vec![needs.api.to_owned()];
-        row.extend(on.map(|operation| operation.map_or(String::new(), |it| it.to_string())));
-        row[4].extend(needs.or_cluster.map(|operation| format!(" or {operation}")));
-        row[4] = row[4].trim().to_owned();
-        let row = format!("\n| {} |\n", row.join(" | ")).replace("  ", " ");
-        assert!(page.contains(&row), "docs/acls.md lacks {row}");
-    }
-}
-
-#[test]
 fn each_request_between_nodes_is_on_its_page() {
-    let page = read("peer-protocol.md");
+    let page = read("dev/peer-protocol.md");
     // Lines that begin with a number are requests. Those of visitors are indented.
     let lines = page.lines().filter(|line| line.starts_with(|c: char| c.is_ascii_digit()));
     let mut drawn = BTreeMap::new();
@@ -382,74 +351,6 @@ fn each_request_between_nodes_is_on_its_page() {
     let known =
         RequestKind::ALL.iter().map(|kind| (*kind as u8, (format!("{kind:?}"), kind.since())));
     assert_eq!(drawn, known.collect(), "left: on the page");
-}
-
-#[test]
-fn each_setting_of_a_topic_is_on_its_page() {
-    let page = read("topics.md");
-    let described = TopicConfig::default().describe(ForAllTopics::NOTHING);
-    let known: BTreeSet<String> =
-        described.iter().map(|setting| setting.name.to_string()).collect();
-    let named: BTreeSet<String> =
-        quoted(&page).filter(|word| known.contains(*word)).map(String::from).collect();
-    assert_eq!(named, known, "left: named on the page");
-    let table =
-        page.split("## Settings\n").nth(1).and_then(|rest| rest.split("\n## ").next()).unwrap();
-    for row in rows(table) {
-        let name = row[0].trim_matches('`');
-        let setting = described.iter().find(|setting| setting.name == name);
-        let value = &setting.unwrap_or_else(|| panic!("there is no setting {name}")).value;
-        let drawn = row[1].split(' ').next().unwrap();
-        let has_no_bound = *value == i64::MAX.to_string() && row[1] == "no bound";
-        assert!(drawn == value || has_no_bound, "{name} is {value} by default, not {}", row[1]);
-    }
-}
-
-#[test]
-fn each_setting_of_consumer_groups_is_on_its_page() {
-    let page = read("consumer-groups.md");
-    let facts = BrokerFacts {
-        broker_id: 0,
-        advertised_listeners: String::new(),
-        data_directory: String::new(),
-        num_partitions: 1,
-        initial_rebalance_delay_ms: 3000,
-        auto_create_topics: true,
-    };
-    let table =
-        page.split("## Settings\n").nth(1).and_then(|rest| rest.split("\n## ").next()).unwrap();
-    let mut drawn = BTreeMap::new();
-    for row in rows(table) {
-        // Settings that belong together share a row, with their values in the same order.
-        let names: Vec<&str> = quoted(&row[0]).collect();
-        let values: Vec<&str> = match names.len() {
-            1 => vec![row[1].split(' ').next().unwrap()],
-            _ => row[1].split(", ").collect(),
-        };
-        assert_eq!(names.len(), values.len(), "{row:?}");
-        drawn.extend(
-            names.iter().map(|it| it.to_string()).zip(values.iter().map(|it| it.to_string())),
-        );
-    }
-    let settings = BrokerConfig::default().describe(&facts, Level::NEWEST);
-    let of_groups = settings.into_iter().filter(|setting| {
-        setting.name.starts_with("group.") || setting.name.starts_with("offsets.")
-    });
-    assert_eq!(drawn, of_groups.map(|it| (it.name.to_string(), it.value)).collect());
-}
-
-/// The rows of the tables in a text, as lists of cells.
-fn rows(text: &str) -> impl Iterator<Item = Vec<String>> {
-    let lines = text.lines().filter(|line| line.starts_with("| "));
-    // The first line of a table has its headings.
-    let rows =
-        lines.map(|line| line.trim_matches('|').split(" | ").map(|it| it.trim().into()).collect());
-    rows.skip(1)
-}
-
-/// The parts of a text between backticks.
-fn quoted(text: &str) -> impl Iterator<Item = &str> {
-    text.split('`').skip(1).step_by(2)
 }
 
 /// An entry with these runs. Each field of its header has a different value.
@@ -491,7 +392,7 @@ fn names(dir: &Path, top: &Path) -> Vec<String> {
 }
 
 fn page() -> String {
-    read("journal-format.md")
+    read("dev/journal-format.md")
 }
 
 fn read(name: &str) -> String {

@@ -544,13 +544,13 @@ fn anchor(heading: &str) -> String {
 #[test]
 fn troubleshooting_has_the_lines_that_are_logged() {
     let logged: String = sources().iter().map(|file| filled_in(&file.text)).collect();
-    let page = read("docs/troubleshooting.md");
+    let page = read("docs/operate/troubleshooting.md");
     let lines = page.split("**`").skip(1).filter_map(|rest| rest.split('`').next());
     let lines: Vec<&str> = lines.collect();
     assert!(lines.len() > 40, "the lines could be read");
     let missing = lines.iter().filter(|line| !logged.contains(*line));
     let broken: Vec<String> = missing
-        .map(|line| format!("docs/troubleshooting.md: `{line}` is nowhere in src/"))
+        .map(|line| format!("docs/operate/troubleshooting.md: `{line}` is nowhere in src/"))
         .collect();
     report("an operator finds a line as the log has it", &broken);
 }
@@ -571,25 +571,6 @@ fn filled_in(source: &str) -> String {
         out.push('…');
     }
     out + rest
-}
-
-#[test]
-fn the_docs_have_every_option_of_serve() {
-    let serve = <hutong::config::RawConfig as clap::Args>::augment_args(clap::Command::new(""));
-    let options = serve.get_arguments().filter_map(clap::Arg::get_long);
-    let options: BTreeSet<String> = options.map(|name| format!("`{name}`")).collect();
-    assert!(options.len() > 10, "the options could be read");
-    let page = read("docs/configuration.md");
-    let named: BTreeSet<String> = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `--"))
-        .filter_map(|line| line.split('`').next())
-        .map(|name| format!("`{name}`"))
-        .collect();
-    let mut broken = Vec::new();
-    broken.extend(options.difference(&named).map(|option| format!("{option} has no line")));
-    broken.extend(named.difference(&options).map(|option| format!("{option} doesn't exist")));
-    report("the table of options in docs/configuration.md has one line for each", &broken);
 }
 
 /// A source file.

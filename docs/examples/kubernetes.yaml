@@ -1,5 +1,5 @@
 # Three nodes with two shards each, for Kubernetes 1.28 or later. Clients log in with SCRAM over TLS,
-# and nodes know each other by certificates. ../containers.md makes the namespace and the secrets.
+# and nodes know each other by certificates. ../start/containers.md makes the namespace and the secrets.
 apiVersion: v1
 kind: Service
 metadata:
@@ -63,7 +63,7 @@ spec:
         runAsNonRoot: true
         fsGroup: 9092
         fsGroupChangePolicy: OnRootMismatch
-        # This profile forbids io_uring, so nodes use epoll. ../containers.md has one that allows it.
+        # This profile forbids io_uring, so nodes use epoll. ../start/containers.md has one that allows it.
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: hutong

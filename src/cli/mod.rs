@@ -113,6 +113,11 @@ struct CompletionsArgs {
     shell: Shell,
 }
 
+/// All commands with their options and their help.
+pub fn command() -> clap::Command {
+    <Cli as clap::CommandFactory>::command()
+}
+
 /// Runs the command that the arguments of this process name.
 pub fn main() -> ExitCode {
     let cli: Cli = match bootstrap::parse(std::env::args_os()) {

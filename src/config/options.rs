@@ -104,7 +104,7 @@ pub struct RawConfig {
 
     /// Level at which a new cluster begins, the same for all of its nodes. A lower one than the
     /// newest lets nodes go back to an earlier release; 'hutong cluster upgrade' raises it later
-    /// [default: the newest, 2]
+    /// [default: the newest]
     #[arg(long, value_name = "N")]
     pub cluster_level: Option<u16>,
 

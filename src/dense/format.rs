@@ -1,4 +1,5 @@
-//! The end of a dense file: its directory and its footer. `docs/journal-format.md` has the drawing.
+//! The end of a dense file: its directory and its footer. `docs/dev/journal-format.md` has the
+//! drawing.
 //!
 //! Both are written twice, because one flipped bit there would otherwise cost the whole file.
 

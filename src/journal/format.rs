@@ -1,7 +1,7 @@
 //! The journal's format on disk: segment headers, entries, and the runs in them.
 //!
 //! All numbers are little-endian, except in the record batches, which are Kafka's own bytes.
-//! `docs/journal-format.md` has the drawing.
+//! `docs/dev/journal-format.md` has the drawing.
 //!
 //! An entry states its own `position` and the checksum of the entry before it (`previous_crc`). So
 //! stale blocks in a recycled segment, or behind a truncation, are never taken for current entries.
@@ -15,7 +15,7 @@ use crate::model::ids::{GroupId, NodeId, PartitionKey, SegmentId};
 use crate::model::position::{Chain, LogIndex, Offset, Position, Term};
 use crate::model::time::Wallclock;
 
-/// The version of the format that `docs/journal-format.md` draws.
+/// The version of the format that `docs/dev/journal-format.md` draws.
 pub const FORMAT_VERSION: u16 = 1;
 
 /// A segment's header takes one alignment unit. Entries begin behind it.

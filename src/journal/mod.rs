@@ -2,7 +2,7 @@
 //!
 //! Everything written to a journal is an *entry*. An entry holds the requests that waited when it
 //! was made, and is one Raft entry. Entries that wait for the disk share a write.
-//! `docs/journal-format.md` draws the bytes.
+//! `docs/dev/journal-format.md` draws the bytes.
 //!
 //! Read the files in this order:
 //! - `format`: what is on disk

@@ -1,4 +1,4 @@
-//! The messages between a home and its participants. `docs/peer-protocol.md` shows their bytes.
+//! The messages between a home and its participants. `docs/dev/peer-protocol.md` shows their bytes.
 //!
 //! A message may be lost, repeated or overtaken, and may come from a leader that is deposed.
 

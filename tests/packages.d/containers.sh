@@ -32,7 +32,7 @@ test_image() {
     stop_broker
 
     step "image: the same volume with io_uring allowed, and a client that asks DNS"
-    (cd "$work" && sed -n '/^jq /,+1p' "$OLDPWD/docs/containers.md" | bash)
+    (cd "$work" && sed -n '/^jq /,+1p' "$OLDPWD/docs/start/containers.md" | bash)
     podman network create shop >/dev/null
     start_broker --network shop --security-opt "seccomp=$work/hutong-seccomp.json" \
         "${volume[@]}" "$image" serve --insecure --advertise broker

@@ -116,9 +116,9 @@ test_rpm() {
 }
 
 test_tar() {
-    step "tar: the commands of docs/install.md"
+    step "tar: the commands of docs/start/install.md"
     boot
-    on "cd /packages/1; $(sed -n '/^sudo tar /,/^`/s/^sudo //p' docs/install.md)"
+    on "cd /packages/1; $(sed -n '/^sudo tar /,/^`/s/^sudo //p' docs/start/install.md)"
     first_steps
     step "tar: the binary is static, and loads no module of the host to look up a name"
     says 'statically linked|not a dynamic' on 'ldd /usr/local/bin/hutong || true'

@@ -335,7 +335,8 @@ fn the_manuals_recipe_brings_a_topic_back_byte_for_byte() {
     run(at, "topic delete orders");
     let copy = Broker::start_in(copy, 1, &["--no-pin"]);
 
-    let (_, recipe) = include_str!("../../docs/backup.md").split_once("monday.log &\n").unwrap();
+    let (_, recipe) =
+        include_str!("../../docs/operate/backup.md").split_once("monday.log &\n").unwrap();
     let recipe = recipe.split_once("```").unwrap().0.replace("localhost:9192", &copy.address());
     let script = format!("set -e; hutong() {{ \"$0\" \"$@\"; }}\n{recipe}");
     let mut shell = Command::new("bash");

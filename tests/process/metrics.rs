@@ -304,14 +304,14 @@ fn the_documents_name_what_there_is() {
     assert!(commit(&mut client, "reader", "read", 1));
     let told = Scrape::of(&broker);
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let document = std::fs::read_to_string(root.join("docs/metrics.md")).unwrap();
+    let document = std::fs::read_to_string(root.join("docs/reference/metrics.md")).unwrap();
     let mut documented = BTreeSet::new();
     for line in document
         .lines()
         .filter(|line| line.starts_with("| `hutong_") || line.starts_with("| `process_"))
     {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-        let [name, kind, labels, unit, meaning] = cells[..] else { panic!("{line}") };
+        let [name, kind, labels, meaning] = cells[..] else { panic!("{line}") };
         let name = name.trim_matches('`');
         documented.insert(name.to_string());
         let (told_kind, help) = told.families.get(name).unwrap_or_else(|| panic!("no {name}"));
@@ -322,12 +322,9 @@ fn the_documents_name_what_there_is() {
             .map(|l| l.trim_matches('`').into())
             .collect();
         assert_eq!(told.labels(name), labels, "{name}");
-        let base = name.trim_end_matches("_total");
-        let in_name = ["seconds", "bytes"].into_iter().find(|unit| base.ends_with(unit));
-        assert_eq!(unit, in_name.unwrap_or_default(), "{name}");
     }
     let exposed: BTreeSet<String> = told.families.keys().cloned().collect();
-    assert_eq!(documented, exposed, "docs/metrics.md has a line for each metric");
+    assert_eq!(documented, exposed, "docs/reference/metrics.md has a line for each metric");
     let dashboard = std::fs::read_to_string(root.join("docs/grafana-dashboard.json")).unwrap();
     let dashboard: serde_json::Value = serde_json::from_str(&dashboard).unwrap();
     let mut expressions = Vec::new();

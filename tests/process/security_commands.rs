@@ -112,7 +112,7 @@ impl Tool<'_> {
 
 #[test]
 fn the_first_lines_of_the_security_page_work_as_written() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/security.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/secure/security.md");
     let page = fs::read_to_string(page).unwrap();
     let block = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
     // Unless the page says otherwise, the broker takes a port for each CPU.

@@ -68,7 +68,7 @@ pub struct ConsumeArgs {
     json: bool,
     /// What to print: %v value, %k key (both also with {hex} or {base64}), %V and %K their sizes,
     /// %h headers, %h{NAME} one header, %t topic, %p partition, %o offset, %d time, %T time in
-    /// milliseconds, %% and escapes such as \n
+    /// milliseconds, %% and escapes such as \n. kcat's %s and %S are the same as %v and %V
     #[arg(short, long, value_name = "TEXT", default_value = r"%v\n")]
     format: Format,
     /// What to print for a key or a value that is null [default: nothing]

@@ -1,7 +1,8 @@
 //! The list of all metrics, with their names, kinds, labels and meanings.
 //!
-//! A test compares `docs/metrics.md` and `docs/grafana-dashboard.json` with this list. The names
-//! follow Prometheus' conventions: base units, and `_total` at the end of counters.
+//! `docs/reference/metrics.md` is generated from it, and a test checks
+//! `docs/grafana-dashboard.json`. The names follow Prometheus' conventions: base units, and
+//! `_total` at the end of counters.
 
 /// How the value of a metric changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@
 //!
 //! From there, the compiler names each place that must know the request: its fields and bytes in
 //! `wire`, and what a shard does with it in `hearing`. Tests ask for an example of its bytes
-//! (`kinds/tests`) and for its line in `docs/peer-protocol.md`. Nodes that aren't open yet refuse
-//! it, unless it is a question about journals (`repair_wire`).
+//! (`kinds/tests`) and for its line in `docs/dev/peer-protocol.md`. Nodes that aren't open yet
+//! refuse it, unless it is a question about journals (`repair_wire`).
 //!
 //! `Request::Hello` and `Request::Visit` aren't in the list. A connection may begin with either. So
 //! they begin with other bytes, which can't be taken for a Kafka request.

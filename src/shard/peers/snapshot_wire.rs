@@ -1,5 +1,5 @@
 //! Messages for sending a snapshot to a member that lacks entries which its leader has trimmed.
-//! `docs/peer-protocol.md` shows their bytes, and `replication/snapshot_transfer` uses them.
+//! `docs/dev/peer-protocol.md` shows their bytes, and `replication/snapshot_transfer` uses them.
 
 use crate::model::fields::Fields;
 use crate::model::ids::{GroupId, NodeId};

@@ -1,6 +1,6 @@
 //! Requests of visitors, which aren't nodes of the cluster: `hutong cluster`, which changes the
-//! cluster, and a node that wants to join and has no data yet. `docs/peer-protocol.md` shows their
-//! bytes.
+//! cluster, and a node that wants to join and has no data yet. `docs/dev/peer-protocol.md` shows
+//! their bytes.
 //!
 //! A visitor says hello under the id `hello::VISITOR`, and sends one request after the other. Tools
 //! of release 0.1.0 send these requests without a hello, so nodes answer that, too. `trust` says

@@ -1,4 +1,4 @@
-//! The messages between nodes, which are the payloads of duplex frames. `docs/peer-protocol.md`
+//! The messages between nodes, which are the payloads of duplex frames. `docs/dev/peer-protocol.md`
 //! shows their bytes.
 //!
 //! A request begins with a byte for its kind, and `kinds` lists them all. The format of an answer

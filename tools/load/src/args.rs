@@ -197,7 +197,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "N", default_value = "1", value_parser = at_least_one)]
     pub batch_records: usize,
 
-    /// all, or 0 to 5: docs/topics.md tells of 2 to 5
+    /// all, or 0 to 5: docs/use/topics.md tells of 2 to 5
     #[arg(long, default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,
 

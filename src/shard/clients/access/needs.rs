@@ -1,5 +1,5 @@
-//! The right that each API needs on the resources that it names, as in Kafka. `docs/acls.md` shows
-//! this table, and a test compares them.
+//! The right that each API needs on the resources that it names, as in Kafka. The table in
+//! `docs/reference/apis.md` is generated from this one.
 
 use crate::kafka::api::{APIS, api_index};
 use crate::security::acl::Operation;

@@ -17,7 +17,7 @@ const IN_FLIGHT_MAX_IDEMPOTENT: usize = 5;
 #[command(
     about = "Send numbered records through kills and fail-overs, and tell what became of each",
     long_about = "Send numbered records through kills and fail-overs, and tell what became of \
-                  each: lost, duplicated, reordered, corrupt and more, see docs/verify.md.\n\n\
+                  each: lost, duplicated, reordered, corrupt and more, see docs/dev/verify.md.\n\n\
                   Kill, pause and restart brokers while it runs. It keeps trying; when --duration \
                   is over it waits until the cluster has settled, reads the topic from its \
                   beginning to its end, and compares.",
@@ -64,7 +64,7 @@ pub struct VerifyArgs {
     #[arg(requires = "transactions")]
     pub transaction_timeout: Duration,
 
-    /// all, or 0 to 5: docs/topics.md tells of 2 to 5
+    /// all, or 0 to 5: docs/use/topics.md tells of 2 to 5
     #[arg(long, default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,
 

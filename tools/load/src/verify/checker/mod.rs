@@ -2,7 +2,7 @@
 //! the findings.
 //!
 //! The rules are those of Jepsen's workload for Kafka, as far as they apply to this program. Its
-//! consumers keep their partitions. `docs/verify.md` explains the rules.
+//! consumers keep their partitions. `docs/dev/verify.md` explains the rules.
 //!
 //! Everything is compared with one read of the whole log, which is made when nothing changes any
 //! more. That read is the truth. The broker's responses to producers, and what consumers saw

@@ -1,0 +1,253 @@
+//! Generates the parts of `docs/reference/` that the code knows, and compares them with the pages.
+//! With `HUTONG_WRITE_DOCS=1` the pages are written instead.
+//!
+//! A part stands between `<!-- generated: NAME -->` and `<!-- end -->`. A cell of a table that ends
+//! in `<!-- CONSTANT -->` has the value of that limit.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use clap::{Arg, Command};
+use hutong::kafka::api::APIS;
+use hutong::limits;
+use hutong::metadata::{BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, TopicConfig};
+use hutong::model::release::Level;
+use hutong::runtime::metrics::families::FAMILIES;
+use hutong::shard::clients::access::needs::NEEDS;
+
+const BEGIN: &str = "<!-- generated: ";
+const END: &str = "<!-- end -->";
+/// The heading of the options that all clients of a cluster have.
+const LOGIN: &str = "Login";
+
+#[test]
+fn the_reference_says_what_the_code_does() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference");
+    let mut outdated = Vec::new();
+    for page in ["apis.md", "commands.md", "limits.md", "metrics.md", "settings.md"] {
+        let old = fs::read_to_string(folder.join(page)).unwrap();
+        assert!(old.contains("<!-- "), "{page} has nothing that is generated");
+        let new = with_limits(&with_parts(&old));
+        if std::env::var_os("HUTONG_WRITE_DOCS").is_some() {
+            fs::write(folder.join(page), new).unwrap();
+        } else if new != old {
+            outdated.push(page);
+        }
+    }
+    assert!(outdated.is_empty(), "run this test with HUTONG_WRITE_DOCS=1 to update {outdated:?}");
+}
+
+fn with_parts(page: &str) -> String {
+    let mut pieces = page.split(BEGIN);
+    let mut text = pieces.next().unwrap().to_owned();
+    for piece in pieces {
+        let (name, rest) = (piece.split(' ').next().unwrap(), piece.split_once(END).unwrap().1);
+        let part = match name {
+            "apis" => apis(),
+            "commands" => commands(),
+            "serve" => serve(),
+            "cluster-settings" => settings(cluster_settings()),
+            "topic-settings" => settings(topic_settings(true)),
+            "topic-settings-without-effect" => {
+                let names = topic_settings(false).into_iter().map(|it| format!("`{}`", it.name));
+                names.collect::<Vec<_>>().join(", ") + "\n"
+            }
+            "metrics" => metrics(),
+            _ => panic!("there is no part {name}"),
+        };
+        text += &format!("{BEGIN}{name} -->\n\n{part}\n{END}{rest}");
+    }
+    text
+}
+
+fn apis() -> String {
+    let rows = APIS.iter().zip(&NEEDS).map(|(api, needs)| {
+        let last = if api.min == api.max { String::new() } else { format!("-{}", api.max) };
+        let [topic, group, id, mut cluster] =
+            [needs.topic, needs.group, needs.transactional_id, needs.cluster]
+                .map(|operation| operation.map_or(String::new(), |it| it.to_string()));
+        cluster.extend(needs.or_cluster.map(|operation| format!(" or {operation}")));
+        [api.name.to_owned(), format!("{}{last}", api.min), topic, group, id, cluster]
+    });
+    table(["API", "versions", "topic", "consumer group", "transactional id", "cluster"], rows)
+}
+
+/// All commands that do something, with the words that call them.
+fn leaves(command: &Command, words: &str) -> Vec<(String, Command)> {
+    let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+    let below = |it: &Command| leaves(it, &format!("{words} {}", it.get_name()));
+    match command.has_subcommands() {
+        true => shown.flat_map(below).collect(),
+        false => vec![(words.to_owned(), command.clone())],
+    }
+}
+
+fn all_commands() -> Vec<(String, Command)> {
+    let mut program = hutong::cli::command().disable_help_subcommand(true);
+    // This gives each command the options of the commands above it.
+    program.build();
+    leaves(&program, "hutong")
+}
+
+fn commands() -> String {
+    let is_login = |arg: &&Arg| arg.get_help_heading() == Some(LOGIN);
+    let (mut text, mut login) = (String::new(), String::new());
+    for (words, command) in all_commands().iter().filter(|it| it.0 != "hutong serve") {
+        let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
+        // The help indents its examples by two spaces, and Markdown by four.
+        let lines = about.lines().map(|line| match line.starts_with("  ") {
+            true => format!("  {line}\n"),
+            false => format!("{}\n", plain(line)),
+        });
+        text += &format!("## `{words}`\n\n{}\n", lines.collect::<String>());
+        text += &options(command.get_arguments().filter(|arg| !is_login(arg)));
+        if command.get_arguments().any(|arg| is_login(&arg)) {
+            text += "\nIt takes the [login options](#login-options).\n";
+            login = options(command.get_arguments().filter(is_login));
+        }
+        text += "\n";
+    }
+    format!("{text}## Login options\n\n{login}")
+}
+
+fn serve() -> String {
+    options(hutong::cli::command().find_subcommand("serve").unwrap().get_arguments())
+}
+
+fn options<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
+    let rows = args.filter(|arg| !arg.is_hide_set() && arg.get_id() != "help").map(|arg| {
+        let mut words = Vec::from_iter(arg.get_short().map(|short| format!("-{short},")));
+        words.extend(arg.get_long().map(|long| format!("--{long}")));
+        // A switch of `serve` may have a value, with which it overrides the file.
+        if arg.get_action().takes_values() && !arg.is_require_equals_set() {
+            let name = arg.get_value_names().map(|names| names[0].to_string());
+            words.push(name.unwrap_or_else(|| arg.get_id().as_str().to_uppercase()));
+        }
+        let help = arg.get_long_help().or(arg.get_help()).unwrap().to_string();
+        let (mut help, mut default) = match help.split_once("[default: ") {
+            Some((help, rest)) => (help.to_owned(), rest.trim_end_matches(']').to_owned()),
+            None => (help, String::new()),
+        };
+        if arg.get_action().takes_values() && !arg.is_require_equals_set() {
+            default.extend(arg.get_default_values().iter().map(|it| it.to_string_lossy()));
+            let values = arg.get_possible_values().into_iter().filter(|it| !it.is_hide_set());
+            let values: Vec<String> = values.map(|it| it.get_name().to_owned()).collect();
+            if values.iter().any(|value| !help.contains(value)) {
+                help = format!("{}: {}", help.trim_end(), values.join(", "));
+            }
+        }
+        [format!("`{}`", words.join(" ").replace('|', "\\|")), plain(&default), plain(&help)]
+    });
+    table(["option", "default", "meaning"], rows)
+}
+
+fn cluster_settings() -> Vec<DescribedConfig> {
+    let facts = BrokerFacts {
+        broker_id: 0,
+        advertised_listeners: String::new(),
+        data_directory: String::new(),
+        num_partitions: 1,
+        initial_rebalance_delay_ms: 3000,
+        auto_create_topics: true,
+    };
+    let mut all = BrokerConfig::default().describe(&facts, Level::NEWEST);
+    all.retain(|setting| !setting.read_only);
+    all
+}
+
+fn topic_settings(has_effect: bool) -> Vec<DescribedConfig> {
+    let for_all = ForAllTopics { level: Level::NEWEST, defaults: &BTreeMap::new() };
+    let mut all = TopicConfig::default().describe(for_all);
+    all.retain(|it| it.documentation.starts_with("Accepted for compatibility") != has_effect);
+    all
+}
+
+fn settings(mut all: Vec<DescribedConfig>) -> String {
+    all.sort_by_key(|setting| setting.name);
+    let row = |it: DescribedConfig| [format!("`{}`", it.name), it.value, plain(it.documentation)];
+    table(["setting", "default", "meaning"], all.into_iter().map(row))
+}
+
+fn metrics() -> String {
+    let rows = FAMILIES.iter().map(|family| {
+        let labels: Vec<String> = family.labels.iter().map(|it| format!("`{it}`")).collect();
+        let name = format!("`{}`", family.name);
+        [name, family.kind.name().to_owned(), labels.join(", "), family.help.to_owned()]
+    });
+    table(["metric", "type", "labels", "meaning"], rows)
+}
+
+fn with_limits(page: &str) -> String {
+    let fill = |cell: &str| {
+        let named = cell.strip_suffix(" --> ").and_then(|cell| cell.split_once("<!-- "));
+        named.map_or(cell.to_owned(), |(_, name)| format!(" {} <!-- {name} --> ", limit(name)))
+    };
+    let line = |line: &str| line.split('|').map(fill).collect::<Vec<_>>().join("|") + "\n";
+    page.lines().map(line).collect()
+}
+
+fn limit(name: &str) -> String {
+    macro_rules! value_of {
+        ($($constant:ident)*) => {
+            match name {
+                $(stringify!($constant) => limits::$constant.to_string(),)*
+                _ => panic!("add {name} to this list"),
+            }
+        };
+    }
+    let digits = value_of! {
+        ABORTED_TRANSACTIONS_MAX ACLS_BYTES_MAX ACLS_MAX ACLS_PER_CHANGE_MAX
+        CHECKPOINT_JOURNAL_BYTES CLASSIC_PROTOCOLS_MAX COMMIT_METADATA_BYTES_MAX
+        CONNECTION_UNSENT_BYTES_MAX CONSOLE_DECOMPRESSED_BYTES_MAX CONSOLE_QUEUE_BYTES_MAX
+        CONSUMER_GROUPS_BYTES_MAX CONSUMER_GROUPS_MAX CONSUMER_GROUP_BATCH_BYTES_MAX
+        CONSUMER_GROUP_BYTES_MAX CONSUMER_GROUP_MEMBERS_MAX CONSUMER_GROUP_NAME_BYTES_MAX
+        CONSUMER_GROUP_REGEXES_MAX FETCH_RESPONSE_BYTES_MAX FETCH_SESSION_PARTITIONS_MAX
+        FETCH_WAIT_MS_MAX FRAME_BYTES_MAX GIVEN_MEMBER_IDS_MAX GROUPS_MAX GROUP_FRAME_BYTES_MAX
+        HANDSHAKE_STEPS_MAX HTTP_JOBS_MAX LONG_POLL_PARTITIONS_MAX NODES_MAX
+        OFFSET_METADATA_CHARS_MAX OPEN_TRANSACTION_PARTS_MAX PAGE_CLIENTS_MAX
+        PAGE_DECOMPRESSED_BYTES_MAX PAGE_FIELD_BYTES_MAX PAGE_GROUPS_MAX PAGE_HEADERS_MAX
+        PAGE_PREVIEW_BYTES PAGE_ROWS_MAX PAGE_SESSIONS_MAX PAGE_USER_SESSIONS_MAX
+        PARTITIONS_FRAME_BYTES_MAX PARTITIONS_MAX PRODUCERS_PER_PARTITION_MAX
+        PRODUCE_DECOMPRESSED_BYTES_MAX QUOTAS_MAX RECORD_BATCH_BYTES_MAX
+        REQUEST_QUEUE_BYTES_MAX SHARDS_MAX SHARD_MAIL_BYTES_FULL SHARD_MAIL_BYTES_MAX
+        SHARD_UNSENT_BYTES_MAX SMALL_FRAME_BYTES_MAX STAGED_OFFSETS_BYTES_MAX STRANGERS_MAX
+        STRANGER_FRAME_BYTES_MAX TLS_FIRST_MESSAGE_BYTES_MAX TLS_MESSAGE_BYTES_MAX
+        TOPIC_PARTITIONS_MAX TOPIC_REGEX_BYTES_MAX TOPIC_REGEX_COMPILED_BYTES_MAX
+        TRANSACTIONAL_IDS_MAX TRANSACTIONAL_ID_BYTES_MAX TRANSACTION_PARTS_MAX
+        UNCOMMITTED_BYTES_MAX USERS_MAX
+    };
+    if !name.contains("BYTES") {
+        let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
+        return groups.collect::<Vec<_>>().join(",");
+    }
+    let bytes: f64 = digits.parse().unwrap();
+    let units = [("MiB", 1_048_576.0), ("KiB", 1024.0), ("bytes", 1.0)];
+    let (unit, size) = units.into_iter().find(|(_, size)| bytes >= *size).unwrap();
+    format!("{} {unit}", (bytes / size * 10.0).floor() / 10.0)
+}
+
+/// A line of help, of which nothing may be taken for Markdown.
+fn plain(text: &str) -> String {
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let escape = |text: &str| {
+        let marks = ["\\", "*", "<", "|"];
+        marks.iter().fold(text.to_owned(), |text, mark| text.replace(mark, &format!("\\{mark}")))
+    };
+    // Every second part is code already.
+    let parts = words.split('`').enumerate();
+    let parts = parts.map(|(at, part)| if at % 2 == 0 { escape(part) } else { part.to_owned() });
+    parts.collect::<Vec<_>>().join("`")
+}
+
+fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let line = |cells: [String; N]| {
+        let cells: String = cells.iter().map(|cell| format!("| {} ", cell.trim())).collect();
+        cells.replace("|  ", "| ") + "|\n"
+    };
+    let rows: String = rows.map(line).collect();
+    match rows.is_empty() {
+        true => rows,
+        false => format!("{}{}|\n{rows}", line(head.map(String::from)), "|---".repeat(N)),
+    }
+}
