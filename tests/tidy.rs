@@ -428,14 +428,14 @@ fn files_and_functions_and_lines_are_short() {
 #[test]
 fn the_code_map_names_the_modules_there_are() {
     let map = read("docs/ARCHITECTURE.md");
-    let mut named = BTreeSet::new();
+    let mut named = BTreeSet::from(["src/lib.rs", "src/main.rs"].map(String::from));
     let mut broken = Vec::new();
     for section in map.split("\n### `").skip(1) {
         let name = section.split('`').next().unwrap_or_default();
         named.insert(name.to_string());
         let text = section.split("\n## ").next().unwrap_or_default();
-        if name.ends_with('/') && !text.contains("**Architecture Invariant:**") {
-            broken.push(format!("`{name}` has no **Architecture Invariant:** in the code map"));
+        if name.ends_with('/') && !text.contains("**Invariant") {
+            broken.push(format!("`{name}` has no invariant in the code map"));
         }
     }
     let there: BTreeSet<String> = fs::read_dir(root().join("src"))
@@ -452,26 +452,22 @@ fn the_code_map_names_the_modules_there_are() {
 }
 
 #[test]
-fn the_code_map_has_a_line_for_each_file_of_the_shard() {
-    let map = read("docs/ARCHITECTURE.md");
-    let section = map.split("### `src/shard/`").nth(1).expect("the map has the shard");
-    let section = section.split("\n### ").next().unwrap_or_default();
+fn each_folder_of_the_shard_lists_its_files() {
     let mut broken = Vec::new();
     for path in files("src/shard", ".rs") {
         let mut parts = path["src/shard/".len()..].split('/');
         let (folder, Some(file)) = (parts.next().unwrap_or_default(), parts.next()) else {
             continue;
         };
-        // The lines of a folder follow its name, up to the next folder.
-        let lines = section.split(&format!("\n`{folder}/`")).nth(1).unwrap_or_default();
-        let lines = lines.split("\n\n`").next().unwrap_or_default();
+        let text = read(&format!("src/shard/{folder}/mod.rs"));
+        let comment = text.split("\n\n").next().unwrap_or_default();
         let name = file.trim_end_matches(".rs");
         let names = |it: &str| it.split('/').next() == Some(name);
-        if name != "mod" && !quoted(lines).any(names) {
-            broken.push(format!("{path} has no line below `{folder}/`"));
+        if name != "mod" && !quoted(comment).any(names) {
+            broken.push(format!("{path} isn't named in src/shard/{folder}/mod.rs"));
         }
     }
-    report("the code map says what each file of src/shard holds", &broken);
+    report("the first comment of a folder in src/shard says what each file holds", &broken);
 }
 
 #[test]

@@ -4,6 +4,31 @@
 //! command returns an error, and only `main` in this file turns it into a line on standard error
 //! and an exit code. The code is 2 if the command was used wrongly, and 1 if it was used correctly
 //! but failed.
+//!
+//! - `serve`: `hutong serve` starts a node
+//! - `page/`: the page that `serve` runs beside the node. `web/` has what the browser runs, without
+//!   a build step
+//! - `produce/`: `hutong produce`: a thread reads the input, and the main thread sends it
+//!   idempotently
+//! - `consume/`: `hutong consume`: a thread for each leader fetches and prints, and the main thread
+//!   is the group's member
+//! - `records/`: fetches, leaders and retries for these three
+//! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
+//!   any Kafka cluster
+//! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
+//!   Kafka clients, too
+//! - `cert/`: `hutong cert` makes and shows certificates
+//! - `cluster_cmd/`: `hutong cluster` shows and changes the nodes and groups of a cluster
+//! - `top/`: `hutong top` shows what a broker's metrics endpoint reports
+//! - `doctor/`: `hutong doctor` checks the host, and changes nothing
+//! - `journal/`: `hutong journal` checks the files of a stopped node, and changes nothing
+//! - `backup`: `hutong backup` copies the data of a running node
+//! - `man`, `signals`: man pages, and an orderly stop after Ctrl-C
+//! - `bootstrap`: the option `--bootstrap`, with which all commands name the cluster
+//! - `login/`: the options and client properties with which all commands log in. `file` also tells
+//!   `bootstrap` which cluster they name
+//! - `client/`, `cluster`: a connection to a Kafka broker, and a cluster as its clients see it
+//! - `output`: aligned columns, and readable sizes and times
 
 mod access_settings;
 mod acl;

@@ -4,6 +4,17 @@
 //! option overrides the file, and the file overrides the default. [`Config`] is the meaning.
 //! Nothing behind this module looks at arguments, asks whether an option was set, or checks a range
 //! again.
+//!
+//! `options` has the command line, `presets` the defaults of `--dev` and of the image, and `page`
+//! the page's options. `file` reads the configuration file. `listeners` reads the listeners of a
+//! node. `reach` says where one of them listens, and which address its clients are told. `peers`
+//! reads the list of the cluster's nodes. `text_file` reads text in the encodings in which people
+//! save it, also for the tools. `security/` has the options about TLS, logins and the audit log,
+//! and finds what they leave open.
+//!
+//! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
+//! option has set, once the data directory is known. `memory` divides a memory limit among caches,
+//! queues and jobs.
 
 use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs};

@@ -4,15 +4,20 @@
 //! journal. Every replica has it, only applied entries change it, and a new leader starts from
 //! it. The live state belongs to the leader alone. It says who waits for what, and until when.
 //!
-//! - [`classic`] has the protocol of groups whose members assign the partitions themselves.
-//! - [`modern`] has the protocol of KIP-848, in which the coordinator assigns.
-//! - `registry` has all live groups, each in the form of its protocol.
-//! - `outbox` has what was decided: answers, and records to be appended.
-//! - `consumer` handles requests of the new protocol.
-//! - `either` handles requests of the classic protocol for groups of either protocol.
-//! - `switch` moves a group with its members from one protocol to the other.
-//! - `staging` decides who may send offsets within a transaction.
-//! - `room` limits how much memory all groups take.
+//! - `record`: the records about consumer groups in a journal
+//! - `store`: the result of all records that were applied
+//! - `live`: the leader's coordinator
+//! - `registry`: all live groups, each in the form of its protocol. Its comment explains how the
+//!   leader works ahead of the store
+//! - `outbox`: the answers and records that were decided
+//! - `classic/`: the classic protocol, in which the members assign the partitions
+//! - `modern/`: the protocol of KIP-848, in which the coordinator assigns the partitions
+//! - `consumer`: the requests of members that use the new protocol
+//! - `either`: the requests of members that use the classic protocol, for groups of either protocol
+//! - `switch`: moves a group with its members from one protocol to the other
+//! - `staging`, `store/staged`: who may send offsets within a transaction, and the offsets that
+//!   wait for its end
+//! - `room`: limits how much memory all consumer groups may take
 //!
 //! These modules take events and the time. Callers are plain numbers to them. They hand out
 //! [`Record`]s to be appended. An answer that depends on a record is given once the record is

@@ -9,6 +9,19 @@
 //!
 //! Each block covers a range of offsets, and has all records of it that still exist. So a gap
 //! within a block comes from compaction, and a gap between blocks is a loss.
+//!
+//! - `block`, `format`: the bytes on disk
+//! - `cleaned`: how far a partition is compacted, and since when
+//! - `shelf`: the files of a group, and which block has an offset
+//! - `storage`: the trait by which jobs reach files
+//! - `reader`, `writer`: read and write blocks for jobs
+//! - `outline`: the runs of each segment, noted while its entries are applied
+//! - `gather`: reads and checks scattered blocks
+//! - `jobs/keep`: makes a dense file of a segment, without a copy
+//! - `jobs/settle`: sorts a stretch of the journal into files
+//! - `jobs/rewrite`, `jobs/key_map`, `jobs/outcomes`: merge and compact, without the records of
+//!   aborted transactions
+//! - `jobs/copy`, `jobs/check`: copy blocks between nodes, and search a file for damage
 
 pub mod block;
 pub mod cleaned;

@@ -5,15 +5,18 @@
 //! `docs/dev/journal-format.md` draws the bytes.
 //!
 //! Read the files in this order:
-//! - `format`: what is on disk
-//! - `page` and `cache`: what is in memory
-//! - `segments`: where the next entry goes
-//! - `flush`: how much is certainly on disk
-//! - `entry_starts`: where readers may begin
-//! - this file: the writer, which combines all of these
-//! - `writes`: what goes to disk in one write
-//! - `reader`: how entries are found on disk
-//! - `recovery`: what to believe after a crash
+//!
+//! - `format`: the bytes on disk
+//! - `page`, `cache`: entries in memory
+//! - `segments`: which segment files exist, and where the next entry goes
+//! - `flush`: up to where everything is certainly on disk
+//! - `entry_starts`: where some of the entries begin, so that a reader can request several chunks
+//!   at once
+//! - `mod`: the writer, which combines all of these
+//! - `writes`: which entries go to disk in one write, and when
+//! - `reader`: finds the entries in a page or in the files, for all who read a journal from disk
+//! - `recovery`: how much of a journal to believe after a crash
+//! - `source`: how recovery and the offline tools read journal files
 
 use std::collections::VecDeque;
 use std::ops::Range;

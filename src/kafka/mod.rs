@@ -6,6 +6,19 @@
 //! A request passes `frame`, then `header`. A Produce request then goes to `produce`, which reads
 //! it by hand, since it is the hot path. All others go to `api`, where `bounds` checks the bytes
 //! before the `kafka_protocol` crate decodes them.
+//!
+//! - `api`: the table of all APIs and versions that this broker supports
+//! - `frame`, `header`: the length in front of a request, and the request's header
+//! - `produce`, `produce_response`, `fetch`: the messages that are written by hand
+//! - `bounds`, `request_schemas`: check the bytes of all other requests before the crate decodes
+//!   them
+//! - `unpack`, `partitioner`: the whole records of a batch, and Java's partition of a key, for
+//!   tools
+//! - `control_batch`: the marker that ends a transaction
+//! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
+//! - `compact`: rebuilds a batch without some of its records
+//! - `record_batch`, `record_check`, `compression`: read the header of a batch, count its records,
+//!   and decompress them
 
 pub mod api;
 pub mod authorized_operations;

@@ -11,6 +11,27 @@
 //! accepted forever. Otherwise, replicas of different releases would end up with different
 //! catalogs, and old snapshots would be unreadable. If a release accepts more than before, it must
 //! wait for the cluster's level ([`Catalog::level`]).
+//!
+//! - `catalog`: the state and its lookups
+//! - `command`, `apply`: the commands, and the code that checks them and carries them out
+//! - `snapshot`, `codec`: the encoded catalog
+//! - `placement`: chooses the groups for new partitions and for consumer groups
+//! - `layout/`: which nodes the cluster has, and which of them should hold each group. It computes
+//!   the new layout when nodes come and go
+//! - `layout/balance`, `layout/spread`: the planner: its goals, and the search that spreads
+//!   replicas and leaders over shards
+//! - `layout/groups`, `layout/earlier`: the fixed rules by which a topic finds or creates its
+//!   groups
+//! - `setting`: the type of a setting. It checks the values that are set
+//! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
+//! - `transaction_config`: the settings of transactions, and the level that they need
+//! - `topic_config`: the settings of one topic, parsed once
+//! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
+//!   release didn't know
+//! - `asked`: translates clients' changes of settings into commands
+//! - `name`: Kafka's rules for topic names
+//! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
+//! - `words`: commands in words, for the audit log
 
 pub mod access;
 mod apply;

@@ -2,6 +2,13 @@
 //! written as bytes and read back.
 //!
 //! Plain values without behaviour of their own. Depends on nothing.
+//!
+//! - `ids`: the ids of nodes, groups, connections and so on
+//! - `position`: positions, offsets, and Raft's indexes and terms
+//! - `qos`: the levels of acknowledgement
+//! - `time`: times as values
+//! - `release`: what nodes of different releases must know about each other
+//! - `codec`, `fields`: write and read the fields of journals and checkpoints
 
 pub mod codec;
 pub mod failure;

@@ -2,6 +2,11 @@
 //!
 //! A partition owns no bytes. It is an index over its group's journal, so ten thousand partitions
 //! cost as much as ten. It doesn't know that Kafka exists.
+//!
+//! `index` finds the place of an offset in the journal. `producers` has the state of idempotent
+//! producers, and `silence` finds those that have expired. `checkpoint` encodes a partition for a
+//! checkpoint. `transactions` has its open transactions and its stable offset, and `aborted` the
+//! packed list of aborted ones.
 
 use crate::model::ids::PartitionKey;
 use crate::model::position::{Offset, Position, Term};

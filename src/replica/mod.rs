@@ -16,6 +16,14 @@
 //!   since this release of raft-rs only lists entries that are on the local disk.
 //! - A message that would break Raft's assumptions never reaches it (`guard`).
 //! - Its only randomness, the election timeout, is replaced after each call.
+//!
+//! - `log_store`: the Raft log, as the crate reads it
+//! - `guard`: checks the messages of other members before the crate sees them
+//! - `message`, `wire`: Raft's messages for other members, and their bytes
+//! - `members`: which nodes belong to the group, and how that changes
+//! - `received`: up to where a majority has the log in memory
+//! - `vote`: the file with Raft's term and vote. It has two slots, which are written in turn
+//! - `status`: how far each member is, for metrics and tools
 
 use std::collections::{BTreeMap, VecDeque};
 

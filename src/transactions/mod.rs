@@ -6,6 +6,17 @@
 //!
 //! Every replica has the [`Store`], which only applied records change. A group's [`Leader`] begins
 //! with a copy of it, and works ahead of it. The leader reports nothing before it is applied.
+//!
+//! - `words`: the small types that all others share
+//! - `id_state`: the state of a transactional id, and Kafka's rules for its requests
+//! - `record`, `store`: the records in a journal, and the result of all that were applied
+//! - `message`: the messages between a home and its participants
+//! - `leader`: the leader of one group, which is a home and a participant at once
+//! - `home`, `timers`: new epochs, participants and ends; time-outs and expiry
+//! - `participant`: asks the home before data is accepted, and makes the markers
+//! - `outbox`: the records that were decided, and what waits for them
+//! - `restore`: new producer ids and the ends of open transactions, when journals end at different
+//!   moments
 
 mod home;
 mod id_state;

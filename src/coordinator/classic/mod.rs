@@ -6,6 +6,11 @@
 //!
 //! The groups are in the coordinator's registry, and [`Classic`] borrows what this protocol
 //! changes.
+//!
+//! - `group`: the state of one consumer group
+//! - `join`, `rebalance`, `sync`: the steps from a new member to new assignments
+//! - `heartbeat`: heartbeats, members that leave, and which members may commit offsets
+//! - `timers`: what happens when time passes
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -1,4 +1,13 @@
 //! What goes into a shard and what comes out of it, and small types that the other folders share.
+//!
+//! - `input`: every event that can happen to a shard
+//! - `output`: every action that a shard can ask for
+//! - `message`: the messages between the shards of a node
+//! - `config`: the settings that a shard gets when it is created
+//! - `access`: the settings about security, and the result of a TLS handshake
+//! - `tickets`: identify the client, node or shard that waits for an answer
+//! - `endpoints`: where clients reach a node, by listener
+//! - `ends`: where partitions begin and end, for other nodes and the metrics
 
 pub mod access;
 pub mod config;

@@ -1,4 +1,59 @@
 //! Requests of Kafka clients, and their responses.
+//!
+//! - `connections/`: the requests of each client, and the responses in the same order. `throttle`
+//!   pauses a connection
+//! - `access/`: `mod` has the session of each connection, with its principal
+//! - `access/login`, `access/checks`: the steps of a SASL login, and the checks of its tokens
+//! - `access/needs`, `access/rights`: the right that each API needs, and whether a client has it
+//! - `access/writable`: the same for Produce, with one bit for each topic
+//! - `access/gate`: who may speak the peer protocol
+//! - `access/quotas`: what clients have spent of their quotas
+//! - `access/audit`: reports logins and denials
+//! - `produce/`: `mod` checks produce requests, and `answers` writes the responses
+//! - `produce/deleted_topics`: helps producers that continue to write after their topic was deleted
+//!   and created again
+//! - `produce/transactional`: checks that a batch belongs to an open transaction
+//! - `producer_ids`: ids for idempotent and transactional producers
+//! - `transactions/home`: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn
+//! - `transactions/enrol`: parks a request with records or offsets while its groups ask the home
+//! - `transactions/describe`, `transactions/abort`: the requests of operators
+//! - `transactions/waiting`, `transactions/codes`: the requests that wait, their responses, and the
+//!   error codes of each version
+//! - `transactions/post`: carries messages between groups
+//! - `fetch/job`: the progress of one fetch request
+//! - `fetch/reader`: collects the batches of one partition
+//! - `fetch/behind`, `fetch/chunks`: read records from disk that are no longer in the journal cache
+//! - `fetch/settled`, `fetch/blocks`: read records from dense files
+//! - `fetch/sweeps`: reads the blocks of one kept segment together
+//! - `fetch/long_poll`: fetch requests that found too few records, and wait for new ones
+//! - `fetch/incremental`: requests that open, continue or close a fetch session, and the jobs of
+//!   sessions
+//! - `fetch/session`, `fetch/session_cache`: the partitions of one fetch session, and the eviction
+//!   of sessions
+//! - `fetch/sieve`: leaves aborted batches out for readers of committed records
+//! - `fetch/response`: writes the response to a fetch
+//! - `fetch/list_offsets`: ListOffsets and OffsetForLeaderEpoch: find the offset for a timestamp or
+//!   a leader epoch
+//! - `admin/topics`: CreateTopics, DeleteTopics and CreatePartitions
+//! - `admin/configs`: describes and changes the settings of topics and brokers
+//! - `admin/describe`: requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions
+//!   and ApiVersions
+//! - `admin/records`: DeleteRecords, which moves the start of a partition's log
+//! - `admin/quorum`: DescribeQuorum: which node leads a group, and how far its members are
+//! - `admin/log_dirs`: DescribeLogDirs: what the data directory holds, and how large its disk is
+//! - `admin/features`: UpdateFeatures, with which Kafka's tools raise the cluster level
+//! - `admin/acls`, `admin/users`, `admin/quotas`: describe and change ACLs, users and quotas
+//! - `admin/reassignments`: ListPartitionReassignments. The list is always empty
+//! - `consumer_groups/find`: FindCoordinator: which broker coordinates a consumer group
+//! - `consumer_groups/classic`, `consumer_groups/consumer`: the requests of the classic protocol
+//!   and of the new one
+//! - `consumer_groups/offsets`, `consumer_groups/fetch`: the requests about committed offsets, and
+//!   the response to OffsetFetch
+//! - `consumer_groups/staging`: TxnOffsetCommit
+//! - `consumer_groups/describe`: describes, lists and deletes consumer groups
+//! - `consumer_groups/retention`: deletes committed offsets that have expired
+//! - `consumer_groups/topics`: the part of the catalog that consumer groups need
+//! - `random`: the shard's only source of randomness
 
 pub mod access;
 pub mod admin;

@@ -1,4 +1,7 @@
 //! Which nodes lead which groups, and their addresses. Each shard of each node is a Kafka broker.
+//!
+//! `catalog_control` holds this shard's copy of the catalog, and changes the catalog. `changes`
+//! remembers who asked for each change, for the audit log.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,24 @@
 //!
 //! Every entry goes the same way: queue -> append -> (flush and replicate, side by side) -> commit
 //! -> apply. This file keeps the order; `append` turns the queue into entries.
+//!
+//! - `request_queue`: checked batches that wait to be appended
+//! - `append/`: turns the queue into entries. `control` adds what isn't records, and `transactions`
+//!   the markers
+//! - `transactions`: the group's transactions, and what applied entries do to them
+//! - `replay`: puts an entry that was read from disk or came from the leader into its partitions
+//! - `entry`, `outcome`: what an entry does when it is applied, and what happens to a producer's
+//!   batch
+//! - `partitions`: the partitions of a group, by slot and by key
+//! - `pending_responses`: produce requests that wait until their level is reached
+//! - `checkpoint`: the checkpoint file
+//! - `marker`: replaces the checkpoint file while the group receives a snapshot
+//! - `retention`: deletes old records, and forgets silent producers
+//! - `settled`: the group's dense files, and what the journal keeps for their sake
+//! - `brake`: slows producers while the journal is far beyond its size
+//! - `clocks`: compares this node's clock with those of other nodes. If it may be wrong, no record
+//!   is deleted for its age
+//! - `disk_space`: what a group may still write when the disk is full
 
 use std::collections::{BTreeMap, VecDeque};
 

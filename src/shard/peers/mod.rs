@@ -11,6 +11,22 @@
 //! another cluster, has other fixed settings, or speaks no common protocol version. After the
 //! handshake, both sides send requests whenever they like (`duplex`), without waiting for earlier
 //! answers.
+//!
+//! - `kinds`: the list of all requests between nodes. A new request begins with a line here
+//! - `wire`: the bytes of the messages between nodes
+//! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
+//!   questions about journals and settled records
+//! - `visit`: the bytes of requests from tools and from nodes that want to join
+//! - `pulse`: a shard's traffic and latencies for the page, and their bytes
+//! - `link`: one connection
+//! - `dials`: decides which shards of other nodes this shard dials, and when
+//! - `greetings`: dials nodes that should have dialed this one
+//! - `hello`: the first message of each side
+//! - `handshake`: checks who the other node is, and which protocol version both nodes speak
+//! - `trust`: the right that each request needs
+//! - `refusal`: why two nodes refuse to work together
+//! - `speaking`, `hearing`: the requests to other nodes, and the requests from them
+//! - `layouts`: notices that another node has a newer layout, and asks for it
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -4,13 +4,13 @@
 //! The journals of a group are the same on all its nodes, byte for byte. So an entry that is
 //! damaged here lies undamaged at the same position of another node.
 //!
-//! - `scrub` reads through all journals to find damage before a reader does. `fetch` and `catch_up`
-//!   report damage that they come upon.
-//! - `mend` asks the other nodes in turn, checks the entry it gets, and has it written in place of
-//!   the damaged one. Then whoever waits for that entry reads again.
-//! - `questions` answers other nodes that ask for entries.
-//! - `given` takes entries from a node that is still starting, if no running node has them.
-//! - `look` reads entries from the disk for all of these.
+//! - `scrub`: reads all journals slowly, to find damaged entries
+//! - `unreadable`: finds out which entry is lost when a read has failed
+//! - `mend`: asks other nodes for a damaged entry, and writes it again
+//! - `given`: accepts an entry from a node that is still starting
+//! - `questions`: answers questions of other nodes and tools about the journals of this shard
+//! - `look`: reads entries from disk for all of these
+//! - `at_start`: repairs the entries without which a node can't start
 //!
 //! Only entries that are committed and on this disk are repaired. Nothing else is written to their
 //! place any more, and no leader can have a different entry there. A fetched entry must name the

@@ -3,6 +3,20 @@
 //! One member leads, and the others follow (`follow`). The leader brings up a follower that is
 //! behind. It sends entries from its journal (`catch_up`), or a snapshot if the journal no longer
 //! has them (`snapshot_transfer`).
+//!
+//! - `groups`: the groups of a shard
+//! - `follow`: handles the leader's messages, and carries out what Raft asks for
+//! - `feed`: reads the journal for a member that is behind
+//! - `catch_up`: the leader sends entries to a follower that needs older ones than the journal
+//!   cache has
+//! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.
+//!   `send` is the leader's side and `transfers` its state, `fill` is the follower's side,
+//!   `member_reads` sets the pace of the reads, and `relief` decides when a snapshot helps a
+//!   follower with a full disk
+//! - `counting`: whether this node's replica counts for the majority, and how far it lags
+//! - `fitness`: whether the disks of the members can be written to. A member whose disk can't must
+//!   not lead
+//! - `slow_disk`: whether this node's disk is so much slower than the others that it must not lead
 
 use std::ops::Deref;
 

@@ -1,4 +1,7 @@
 //! What a shard tells about itself.
+//!
+//! `numbers` has the values for the metrics, `topics` the sizes of topics, `lag` the data for the
+//! lag of consumer groups, `pulse` the numbers for the page, and `readiness` those for `/ready`.
 
 pub mod lag;
 pub mod numbers;

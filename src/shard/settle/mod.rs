@@ -2,6 +2,16 @@
 //!
 //! Each node decides alone what it settles, merges and compacts. Members only ask each other for
 //! missing records (`pull`, `give`), and whether tombstones may go (`tombstones`).
+//!
+//! - `passes`: when records leave the journal
+//! - `keeping`: whether a segment is kept or copied, and which of its blocks are copied later
+//! - `merges`: which files are merged or rewritten
+//! - `compaction`, `tombstones`: which partitions are compacted, and when their tombstones go
+//! - `erasing`: takes the values that compaction has removed off the disk
+//! - `ages`: how old the records are that wait for `max.compaction.lag.ms`
+//! - `damage`: damaged blocks, and the scrub of dense files
+//! - `room`: frees space for a snapshot that doesn't fit on the disk
+//! - `pull`, `give`: fetch missing records from another member, and answer such requests
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;

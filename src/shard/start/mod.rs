@@ -1,4 +1,9 @@
 //! Makes groups from the files on a node's disk.
+//!
+//! - `open`: recovers a group from its checkpoint and its journal
+//! - `loss`: notices that files of a group are missing, or older than the rest
+//! - `last_node`: turns a stopped node into a cluster of its own
+//! - `fence`: keeps such a node from giving out a producer id, an epoch or a partition key again
 
 mod fence;
 pub mod last_node;

@@ -2,6 +2,24 @@
 //!
 //! Only the code in this folder sees the whole shard. All other code borrows the parts that it
 //! changes (`handlers`).
+//!
+//! - `inputs`: handles events from disks and from other shards
+//! - `requests`, `dispatch`: read the requests of clients, and pass each to its handler
+//! - `access`: lets clients in, follows changed users and ACLs, and creates the first user
+//! - `handlers`: which parts of the shard each kind of work may change
+//! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
+//! - `groups`: one group's part of the turn: append, commit, answer
+//! - `applied`: what changes in the shard when entries are applied
+//! - `repairs`, `snapshots`, `settling`, `transactions`: the parts of these that need the whole
+//!   shard
+//! - `upkeep`: time-outs, retention, checkpoints and new segments
+//! - `lost_segments`: notices that the first segments of a journal are missing
+//! - `layout`: creates the groups that this node should hold, and deletes the others
+//! - `node_facts`: records each node's data directory and number of shards in the layout
+//! - `leaders`: moves the leadership of groups to the nodes that should lead them
+//! - `level`: raises the cluster level
+//! - `serving`: decides when a shard starts to serve clients, and when it has stopped
+//! - `visits`: answers `hutong cluster`, nodes that want to join, and nodes that collect metrics
 
 use crate::journal::page::Page;
 use crate::model::time::Now;

@@ -16,6 +16,8 @@
 //! - `transactions` is the load of runs with transactions. `restore` backs these up.
 //! - `checkers` has the rules that must always hold.
 //! - `lie` plants bugs, to test the checkers. `provoke` makes them show soon.
+//!
+//! `releases` runs nodes of two releases, and `segment` is a file of the disk.
 
 pub mod access;
 pub mod carry;
