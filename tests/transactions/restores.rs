@@ -5,8 +5,9 @@ use hutong::kafka::record_batch;
 use hutong::model::ids::NodeId;
 use hutong::model::release::Level;
 use hutong::shard::peers::visit::Change;
-use kafka_protocol::messages::InitProducerIdRequest;
+use kafka_protocol::messages::{DeleteTopicsRequest, InitProducerIdRequest};
 
+use crate::calls::text;
 use crate::layouts::{ALL, FAR, Layout, NEAR, Partition, THIRD, in_each};
 use crate::producer::{Producer, Protocol, produced};
 use crate::reader::{ABORT, COMMIT, NOTHING};
@@ -158,6 +159,36 @@ fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice(
         assert!((7_000_001..9_000_000).contains(&id), "{id}");
         cluster.create_topic_at(0, "new", 1);
         assert_eq!(cluster.offset_of(&readers, ("new", 0)), (None, false));
+    }
+}
+
+#[test]
+fn a_catalog_that_is_behind_a_deletion_brings_back_no_transaction_without_a_marker() {
+    for commits_again in [false, true] {
+        in_each(&BOTH_WAYS, |cluster, mut producer| {
+            cluster.create_topic_at(0, "doomed", 3);
+            let catalog = cluster.copy_beside(THIRD);
+            let mut all = (0..3).map(|number| ("doomed", number));
+            let doomed = all.find(|it| cluster.group_of(*it) == cluster.group_of(FAR)).unwrap();
+            assert_eq!([doomed, FAR].map(|to| producer.send(cluster, to, "a")), [0; 2]);
+            let delete = DeleteTopicsRequest::default().with_topic_names(vec![text("doomed")]);
+            assert_eq!(
+                cluster.call(0, 5, &delete.with_timeout_ms(1000)).responses[0].error_code,
+                0
+            );
+            cluster.run_ms(20);
+            producer.abort(cluster);
+            let mut older = vec![catalog];
+            if commits_again {
+                producer.send(cluster, FAR, "b");
+                older.push(cluster.copy_beside(FAR));
+                producer.commit(cluster);
+            }
+            cluster.restore(older);
+            assert_eq!(cluster.ends(doomed), (0, 0));
+            assert_eq!(cluster.written(FAR)[..2], ["a", ABORT]);
+            assert_eq!(cluster.committed(FAR).len(), usize::from(commits_again));
+        });
     }
 }
 

@@ -26,6 +26,7 @@ use crate::shard::log::transactions::{apply_edges, apply_group_records, apply_re
 use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
 use crate::shard::start::open::{Replayed, replay_group};
+use crate::shard::start::unmarked::Unmarked;
 use crate::transactions::{self, KnownEnds};
 
 /// How many terms are skipped. The other nodes may have led in later terms than this node knows.
@@ -255,20 +256,13 @@ fn settle(
     commands: &mut Vec<Command>,
     ends: &mut KnownEnds,
 ) -> Result<Checkpoint, Undecodable> {
-    let Replayed {
-        applied,
-        catalog,
-        partitions,
-        consumer_groups,
-        transactions,
-        members,
-        entries,
-        ..
-    } = replayed;
+    let Replayed { applied, catalog, partitions, consumer_groups, transactions, .. } = replayed;
+    let members = replayed.members;
     let mut checkpoint =
         Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog };
     ends.note_store(&checkpoint.transactions);
-    for entry in entries {
+    let mut unmarked = Unmarked::after(&checkpoint);
+    for entry in replayed.entries {
         let Checkpoint { applied, partitions, consumer_groups, transactions, members, .. } =
             &mut checkpoint;
         let undecodable = |why| Undecodable { index: entry.index, why };
@@ -281,6 +275,7 @@ fn settle(
                 partition.commit(grown.end);
             }
         }
+        let mut ended = Vec::new();
         for item in entry.control {
             match item {
                 ControlItem::Command { command, .. } => commands.push(command),
@@ -296,6 +291,9 @@ fn settle(
                 ControlItem::Transactions(batch) => {
                     for record in transactions::Record::decode_all(&batch.records).flatten() {
                         ends.note_record(&record, transactions);
+                        if let transactions::Record::Ended { producer_id, .. } = record {
+                            ended.push(producer_id);
+                        }
                     }
                     apply_records(&batch.records, transactions, consumer_groups)
                         .map_err(undecodable)?;
@@ -304,8 +302,10 @@ fn settle(
                 ControlItem::Members(_) => {}
             }
         }
+        unmarked.note_entry(&entry.edges, &ended);
         *applied = Chain { index: entry.index, term: entry.term, crc: entry.crc, end: entry.end };
     }
+    unmarked.deleted.into_iter().for_each(|key| checkpoint.partitions.remove(key));
     let version = checkpoint.members.version + 1;
     checkpoint.members = Members { version, ..Members::formed(vec![node]) };
     Ok(checkpoint)

@@ -4,8 +4,10 @@
 //! - `loss`: notices that files of a group are missing, or older than the rest
 //! - `last_node`: turns a stopped node into a cluster of its own
 //! - `fence`: keeps such a node from giving out a producer id, an epoch or a partition key again
+//! - `unmarked`: finds the deleted partitions that its catalog still has
 
 mod fence;
 pub mod last_node;
 pub mod loss;
 pub mod open;
+mod unmarked;

@@ -61,11 +61,8 @@ impl World {
                 }
             }
         }
-        copy.until("the end of all transactions", |copy| {
-            let mut groups = copy.shard.groups().iter();
-            groups.all(|group| group.consumer_groups.staged_bytes() == 0)
-                && copy.partitions().all(|it| it.open_transactions().next().is_none())
-        })?;
+        let ended = copy.until("the end of all transactions", |copy| copy.unended().is_none());
+        ended.map_err(|error| format!("{error}: {}", copy.unended().unwrap_or_default()))?;
         written.iter().try_for_each(|written| copy.check(written))
     }
 
@@ -88,6 +85,20 @@ impl World {
 impl Restored {
     fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.shard.groups().iter().flat_map(|group| group.partitions.iter())
+    }
+
+    /// Something that an open transaction has written, in words.
+    fn unended(&self) -> Option<String> {
+        self.shard.groups().iter().find_map(|group| {
+            let is_open = |it: &&Partition| it.open_transactions().next().is_some();
+            let what = match group.partitions.iter().find(is_open) {
+                Some(it) => format!("{:?} in {}", it.open_transactions().next(), it.key),
+                None if group.consumer_groups.staged_bytes() > 0 => "staged offsets".to_owned(),
+                None => return None,
+            };
+            let opened = Vec::from_iter(group.transactions.store.all_opened());
+            Some(format!("group {} has {what}, and has opened {opened:?}", group.id))
+        })
     }
 
     fn partition(&self, key: PartitionKey) -> Result<&Partition, String> {
