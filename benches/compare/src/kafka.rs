@@ -130,6 +130,10 @@ impl Node<'_> {
              transaction.state.log.min.isr={majority}\n",
             data.display()
         );
+        if nodes > 1 {
+            // The default of 64 KiB holds one packet of the loopback, and TCP then stalls.
+            text.push_str("replica.socket.receive.buffer.bytes=-1\n");
+        }
         if flushes_all {
             text.push_str("log.flush.interval.messages=1\n");
         }
