@@ -173,7 +173,7 @@ impl Cluster {
                 self.links.extend([(here, there), (there, here)]);
             }
             Output::Respond { connection, parts } => {
-                let bytes = parts.iter().map(bytes_of).collect::<Vec<_>>().concat();
+                let bytes = bytes_of(&parts);
                 self.nodes[node].inputs.push(Input::Sent { connection, bytes: bytes.len() });
                 match self.links.get(&(node, connection)) {
                     Some(&(to, connection)) => {
@@ -192,10 +192,11 @@ fn opened(connection: ConnectionId) -> Input<BenchPage> {
     Input::ConnectionOpened { connection, host: String::new(), listener: ListenerId(0) }
 }
 
-/// The bytes of a response's part.
-pub fn bytes_of(part: &Part<BenchPage>) -> &[u8] {
-    match part {
-        Part::Bytes(bytes) => bytes,
+/// The bytes of a response.
+pub fn bytes_of(parts: &[Part<BenchPage>]) -> Vec<u8> {
+    let slices = parts.iter().map(|part| match part {
+        Part::Bytes(bytes) => &bytes[..],
         Part::Page { page, start, end } => &page.bytes()[*start..*end],
-    }
+    });
+    slices.collect::<Vec<_>>().concat()
 }

@@ -9,7 +9,7 @@
 //! - `--profile TEXT` counts only cases with TEXT in their names, and keeps their profiles, which
 //!   tell what the instructions are spent on.
 //!
-//! What is counted is one function that does nothing but turns of a warm shard: its caches are
+//! Valgrind counts one function that does nothing but turns of a warm shard: its caches are
 //! full, each partition has been written to. The work is the same each time; two runs of one
 //! binary differ by less than 0.1 %. Another compiler or C library moves the counts a little.
 //!

@@ -109,7 +109,7 @@ fn batch(shape: Batches, producer: record_batch::Producer) -> Vec<u8> {
     batch
 }
 
-/// So many bytes of text that compresses as events in JSON do.
+/// Text of this size, which compresses as events in JSON do.
 fn json(bytes: usize) -> Vec<u8> {
     let next = |seed: &u64| Some(seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
     let events = std::iter::successors(Some(u64::MAX / 3), next).enumerate().map(|(time, seed)| {

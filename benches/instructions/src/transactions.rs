@@ -6,7 +6,7 @@ use hutong::kafka::crc::crc32c;
 use hutong::kafka::record_batch::{Producer, build_batch};
 use hutong::shard::output::Part;
 
-use crate::cluster;
+use crate::cluster::bytes_of;
 use crate::support::frames::{TOPIC, frame, header, put_string};
 use crate::support::page::BenchPage;
 use crate::support::rig::{Load, Rig};
@@ -54,10 +54,6 @@ impl Transactions {
     pub fn finish(self) {
         assert_eq!(bytes_of(&self.heard), self.expected, "every transaction has committed");
     }
-}
-
-fn bytes_of(parts: &[Part<BenchPage>]) -> Vec<u8> {
-    parts.iter().flat_map(cluster::bytes_of).copied().collect()
 }
 
 /// Asks InitProducerId in version 0.
