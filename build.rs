@@ -1,4 +1,4 @@
-//! Tells the program which commit it is built from, if that is known: see `src/model/release.rs`.
+//! Tells the program which commit it is built from, if that is known: see `src/node/os/program.rs`.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,23 +1,38 @@
 //! Hutong, a message broker for Linux.
 //!
-//! Read the modules in this order: `model` (types that all others share), `kafka` and `duplex` (the
-//! two protocols), `journal`, `dense`, `replica` (consensus), `partition`, `coordinator`,
-//! `transactions`, `security` and `metadata`, `shard` (the core, which joins them), and `runtime`
-//! (the I/O). `docs/ARCHITECTURE.md` is the map.
+//! This crate has the commands and the page. The broker is in the crates beside them, whose modules
+//! are offered here, too. `docs/ARCHITECTURE.md` is the map.
 
 pub mod cli;
-pub mod config;
-pub mod coordinator;
-pub mod dense;
-pub mod duplex;
-pub mod journal;
-pub mod kafka;
-pub mod limits;
-pub mod metadata;
-pub mod model;
-pub mod partition;
-pub mod replica;
-pub mod runtime;
-pub mod security;
-pub mod shard;
-pub mod transactions;
+mod page;
+
+pub use hutong_core::{
+    coordinator, dense, journal, metadata, partition, replica, shard, transactions,
+};
+pub use hutong_node::config;
+pub use hutong_protocol::{duplex, kafka, limits, model, security};
+
+/// The modules of a node, side by side.
+pub mod runtime {
+    pub use hutong_node::data_dir::{ephemeral, group_dirs, known_nodes};
+    pub use hutong_node::disk::*;
+    pub use hutong_node::driver::{alarm, flush_task, inbox, read_task, shard_io, solo};
+    pub use hutong_node::net::*;
+    pub use hutong_node::os::*;
+    pub use hutong_node::start::*;
+    pub use hutong_node::{access, backup, counters, data_dir, driver};
+    pub use hutong_tls as tls;
+
+    /// The mail of a shard.
+    pub mod mesh {
+        pub use hutong_node::driver::mesh::*;
+        pub use hutong_node::mail::*;
+    }
+
+    /// The metrics, with their server.
+    pub mod metrics {
+        pub use hutong_node::http;
+        pub use hutong_node::metrics::*;
+        pub use hutong_node::os::process;
+    }
+}

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     // The library is compiled without this flag, so only this file can tell.
     if cfg!(target_feature = "crt-static") {
-        hutong::runtime::static_libc::use_built_in_lookups();
+        hutong_node::os::static_libc::use_built_in_lookups();
     }
     hutong::cli::main()
 }

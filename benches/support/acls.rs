@@ -1,7 +1,7 @@
 //! The requests that turn ACLs on, and create many of them.
 
-use hutong::security::acl::{Operation, Pattern, Permission, ResourceKind};
-use hutong::security::names::ANONYMOUS;
+use hutong_protocol::security::acl::{Operation, Pattern, Permission, ResourceKind};
+use hutong_protocol::security::names::ANONYMOUS;
 
 use super::frames::{TOPIC, frame, header, put_string};
 

@@ -1,7 +1,7 @@
 //! Requests as a client sends them, written by hand, so that nothing of what is measured takes
 //! part in making them.
 
-use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 /// The topic that all requests are for.
 pub const TOPIC: &str = "topic";

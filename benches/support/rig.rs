@@ -4,19 +4,19 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
-use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
-use hutong::model::release::{Level, Release};
-use hutong::model::time::{Now, Time, Wallclock};
-use hutong::security::names::principal_of;
-use hutong::shard::boundary::access::{AccessConfig, TlsPeer};
-use hutong::shard::input::Input;
-use hutong::shard::output::{Output, Part};
-use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 
 use super::page::BenchPage;
 use super::{acls, frames};
+use hutong_core::journal::source::{GroupFiles, SegmentSource};
+use hutong_core::shard::boundary::access::AccessConfig;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
+use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
+use hutong_protocol::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
+use hutong_protocol::model::release::{Level, Release};
+use hutong_protocol::model::time::{Now, Time, Wallclock};
+use hutong_protocol::security::names::{TlsPeer, principal_of};
 
 /// A request is answered one turn later, so no deadline ever comes near.
 pub const TURN_NANOS: u64 = 100_000;

@@ -1,8 +1,8 @@
 //! Any bytes as what a journal and a checkpoint say about consumer groups, and as what their
 //! members say to each other.
 
-use hutong::coordinator::modern::embedded;
-use hutong::coordinator::{Record, Store};
+use hutong_core::coordinator::modern::embedded;
+use hutong_core::coordinator::{Record, Store};
 
 /// Reads `data` as records and applies them, as a store, and as consumers' own words.
 pub fn group_records(data: &[u8]) {

@@ -1,15 +1,15 @@
 //! Segment files of all kinds through recovery: any bytes; entries of any content with a right
 //! checksum; and a valid journal with damage.
 
-use hutong::journal::format::{Entry, Run, RunKind, SegmentHeader, checksum};
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
-use hutong::journal::segments::Segments;
-use hutong::journal::source::SegmentSource;
-use hutong::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
-use hutong::model::ids::{GroupId, NodeId, PartitionKey, SegmentId, WriteId};
-use hutong::model::position::{LogIndex, Offset, Position, Term};
-use hutong::model::time::Wallclock;
+use hutong_core::journal::format::{Entry, Run, RunKind, SegmentHeader, checksum};
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
+use hutong_core::journal::segments::Segments;
+use hutong_core::journal::source::SegmentSource;
+use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
+use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, SegmentId, WriteId};
+use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
+use hutong_protocol::model::time::Wallclock;
 
 use crate::Numbers;
 

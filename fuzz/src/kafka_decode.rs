@@ -1,12 +1,12 @@
 //! Any bytes as requests: as a frame of their own, and as the body of an API they choose.
 
 use bytes::Bytes;
-use hutong::kafka::api::{self, APIS, decode_request};
-use hutong::kafka::frame::{next_frame, whole_frames};
-use hutong::kafka::header::RequestHeader;
-use hutong::kafka::produce::ProduceRequest;
-use hutong::kafka::record_batch;
-use hutong::limits::FRAME_BYTES_MAX;
+use hutong_protocol::kafka::api::{self, APIS, decode_request};
+use hutong_protocol::kafka::frame::{next_frame, whole_frames};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::ProduceRequest;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::FRAME_BYTES_MAX;
 
 /// Decodes `data` as a stream of frames, as one frame, and, its first two bytes naming API and
 /// version, as a body.

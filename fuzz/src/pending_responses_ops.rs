@@ -1,9 +1,9 @@
 //! Lists of operations on the ring of pending responses, against a plain list.
 
-use hutong::model::position::Position;
-use hutong::model::qos::Qos;
-use hutong::model::time::Time;
-use hutong::shard::log::pending_responses::{PendingResponses, Progress};
+use hutong_core::shard::log::pending_responses::{PendingResponses, Progress};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::time::Time;
 
 use crate::Numbers;
 

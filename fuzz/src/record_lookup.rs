@@ -1,7 +1,7 @@
 //! Any bytes as the records of a batch of any codec: lookups by time and compaction walk them.
 
-use hutong::kafka::compact::{keys, retain};
-use hutong::kafka::record_batch::{
+use hutong_protocol::kafka::compact::{keys, retain};
+use hutong_protocol::kafka::record_batch::{
     BATCH_HEADER_BYTES, Producer, build_batch, find_timestamp, max_timestamp_record,
     set_max_timestamp,
 };

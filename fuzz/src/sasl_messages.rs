@@ -1,8 +1,10 @@
 //! Any bytes as each message of each SASL mechanism. None of them may prove a password.
 
-use hutong::security::scram::{Credential, Hash, ITERATIONS_MIN, ScramClient, ScramServer};
-use hutong::security::secret::Secret;
-use hutong::security::{oauthbearer, plain};
+use hutong_protocol::security::scram::{
+    Credential, Hash, ITERATIONS_MIN, ScramClient, ScramServer,
+};
+use hutong_protocol::security::secret::Secret;
+use hutong_protocol::security::{oauthbearer, plain};
 
 /// Gives `data` to the server and to the client of SCRAM at both of their steps, and to the readers
 /// of PLAIN and OAUTHBEARER. The client's nonce is `01`, and the server adds `02`.

@@ -1,7 +1,7 @@
 //! Any bytes as what a journal, a checkpoint and another node say about transactions.
 
-use hutong::kafka::control_batch::Marker;
-use hutong::transactions::{Envelope, Record, Store};
+use hutong_core::transactions::{Envelope, Record, Store};
+use hutong_protocol::kafka::control_batch::Marker;
 
 /// Reads `data` as records, as a store, as messages and as a marker. Whatever is read must come out
 /// the same when it is written and read again.

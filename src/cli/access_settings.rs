@@ -9,8 +9,8 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
-use super::client::check;
-use super::cluster::{Cluster, text};
+use hutong_client::cluster::{Cluster, text};
+use hutong_client::connection::check;
 
 /// Whether ACLs count.
 pub const AUTHORIZER: &str = "hutong.authorizer";

@@ -9,18 +9,19 @@ use anyhow::ensure;
 use clap::Args;
 use kafka_protocol::messages::ListTransactionsRequest;
 
-use super::UsageError;
-use super::client::Endpoint;
-use super::cluster::Cluster;
 use super::cluster_cmd::look::look;
 use super::group::list::{ListArgs, groups_of_all};
-use super::login::{Login, LoginArgs};
-use super::output::{human_bytes, plural, print, printable};
+use super::output::{human_bytes, plural, print};
 use super::transaction::ids;
-use crate::config::ByteSize;
-use crate::model::ids::GroupId;
-use crate::model::position::{LogIndex, Term};
-use crate::runtime::backup::{Backup, Committed, Copied};
+use hutong_client::cluster::Cluster;
+use hutong_client::command_line::UsageError;
+use hutong_client::connection::Endpoint;
+use hutong_client::login::{Login, LoginArgs};
+use hutong_node::backup::{Backup, Committed, Copied};
+use hutong_node::config::ByteSize;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::text::printable;
 
 /// How often the progress is printed to a terminal.
 const TOLD_EVERY: Duration = Duration::from_secs(5);

@@ -6,13 +6,11 @@
 //! but failed.
 //!
 //! - `serve`: `hutong serve` starts a node
-//! - `page/`: the page that `serve` runs beside the node. `web/` has what the browser runs, without
-//!   a build step
 //! - `produce/`: `hutong produce`: a thread reads the input, and the main thread sends it
 //!   idempotently
 //! - `consume/`: `hutong consume`: a thread for each leader fetches and prints, and the main thread
 //!   is the group's member
-//! - `records/`: fetches, leaders and retries for these three
+//! - `escapes`: the escapes in the formats and separators of these two
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
@@ -23,38 +21,26 @@
 //! - `doctor/`: `hutong doctor` checks the host, and changes nothing
 //! - `journal/`: `hutong journal` checks the files of a stopped node, and changes nothing
 //! - `backup`: `hutong backup` copies the data of a running node
-//! - `man`, `signals`: man pages, and an orderly stop after Ctrl-C
-//! - `bootstrap`: the option `--bootstrap`, with which all commands name the cluster
-//! - `login/`: the options and client properties with which all commands log in. `file` also tells
-//!   `bootstrap` which cluster they name
-//! - `client/`, `cluster`: a connection to a Kafka broker, and a cluster as its clients see it
+//! - `man`: man pages
 //! - `output`: aligned columns, and readable sizes and times
 
 mod access_settings;
 mod acl;
 mod backup;
-pub mod bootstrap;
 mod cert;
-pub mod client;
-#[cfg(test)]
-mod client_tests;
-pub mod cluster;
 mod cluster_cmd;
 mod consume;
 mod doctor;
-mod group;
+mod escapes;
+pub(crate) mod group;
 mod journal;
-pub mod login;
 mod man;
 mod output;
-mod page;
 mod produce;
 mod quota;
-mod records;
 mod serve;
-pub mod signals;
 mod top;
-mod topic;
+pub(crate) mod topic;
 mod transaction;
 mod user;
 
@@ -63,15 +49,16 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
+pub use hutong_client::command_line::{UsageError, bootstrap, sentence, signals};
+pub use hutong_client::{cluster, connection as client, login};
 
-use crate::config::{ConfigError, ServeArgs};
-use crate::model::release;
-use output::{StdoutClosed, print, printable};
+use hutong_node::config::{ConfigError, ServeArgs};
+use hutong_node::os::program;
+use hutong_protocol::model::text::printable;
+use output::{StdoutClosed, print};
 
-/// The command can't do what it was asked for. A flag or a setting must change.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct UsageError(pub String);
+/// The version, with the commit that the program is built from if that is known.
+const RELEASE: &str = env!("HUTONG_RELEASE");
 
 /// The command did its work and found a problem, which it has already printed.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +68,7 @@ struct FoundBad;
 #[derive(Debug, Parser)]
 #[command(
     name = "hutong",
-    version = release::NAME,
+    version = RELEASE,
     about = "A message broker for Linux that speaks Kafka",
     long_about = "A message broker for Linux: one shard per core, durable on a majority, and it \
                   speaks Kafka, so every Kafka client and tool works with it.\n\n\
@@ -145,6 +132,7 @@ pub fn command() -> clap::Command {
 
 /// Runs the command that the arguments of this process name.
 pub fn main() -> ExitCode {
+    program::set_name(RELEASE);
     let cli: Cli = match bootstrap::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return answer_parse_error(&error),
@@ -227,18 +215,6 @@ fn answer_parse_error(error: &clap::Error) -> ExitCode {
             ExitCode::from(2)
         }
     }
-}
-
-/// clap's message in one line, without the heading, the usage lines and the hint at `--help`.
-pub fn sentence(rendered: &str) -> String {
-    let text = rendered.strip_prefix("error: ").unwrap_or(rendered);
-    let end = ["\n\nUsage:", "\n\nFor more information"]
-        .iter()
-        .filter_map(|mark| text.find(mark))
-        .min()
-        .unwrap_or(text.len());
-    let said = text[..end].split_whitespace().collect::<Vec<_>>().join(" ");
-    format!("{said} (--help tells more)")
 }
 
 #[cfg(test)]

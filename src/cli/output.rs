@@ -146,12 +146,6 @@ pub fn plural(count: usize, noun: &str) -> String {
     format!("{count} {noun}{s}")
 }
 
-/// Replaces control characters in a text from a server or a file, which could otherwise control the
-/// terminal.
-pub fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,10 +187,5 @@ mod tests {
         table.row(["a-long-name".to_owned(), "1".to_owned()]);
         table.row(["b".to_owned()]);
         assert_eq!(table.render(), " NAME         N\n a-long-name  1\n b\n");
-    }
-
-    #[test]
-    fn control_characters_are_not_passed_on() {
-        assert_eq!(printable("a\x1b[2Jb\n"), "a?[2Jb?");
     }
 }

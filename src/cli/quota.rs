@@ -9,11 +9,12 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde_json::json;
 
-use super::client::check;
-use super::cluster::{Cluster, ConnectArgs, text};
-use super::output::{Table, human_bytes, plural, print, print_json, printable};
+use super::output::{Table, human_bytes, plural, print, print_json};
 use super::user::bare;
-use crate::config::ByteSize;
+use hutong_client::cluster::{Cluster, ConnectArgs, text};
+use hutong_client::connection::check;
+use hutong_node::config::ByteSize;
+use hutong_protocol::model::text::printable;
 
 /// Whom a quota is for: a name for each of Kafka's entity types. `None` is the type's default.
 type Entity = BTreeMap<String, Option<String>>;

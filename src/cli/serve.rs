@@ -1,13 +1,15 @@
 //! The `hutong serve` command: runs a node until a signal stops it.
 
-use super::page;
-use crate::config::{Config, ServeArgs};
-use crate::runtime::{ephemeral, logging, node};
+use crate::page;
+use hutong_node::config::{Config, ServeArgs};
+use hutong_node::data_dir::ephemeral;
+use hutong_node::os::logging;
+use hutong_node::start::node;
 
 /// Runs a node.
 ///
 /// # Errors
-/// The error contains a [`crate::config::ConfigError`] if the settings are wrong (exit code 2). Any
+/// The error contains a [`hutong_node::config::ConfigError`] if the settings are wrong (exit code 2). Any
 /// other error is what went wrong while the node started or ran.
 pub fn run(args: ServeArgs) -> anyhow::Result<()> {
     let config = Config::from_args(&args)?;

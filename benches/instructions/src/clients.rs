@@ -1,7 +1,7 @@
 //! The cases with the requests of real clients. A count has all that one node does for one Produce
 //! request, with the consumer's requests that go with it.
 
-use hutong::kafka::record_batch::{CODEC_NONE, CODEC_ZSTD};
+use hutong_protocol::kafka::record_batch::{CODEC_NONE, CODEC_ZSTD};
 
 use crate::cluster::Cluster;
 use crate::consumer::Consumer;

@@ -4,11 +4,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes};
-use hutong::journal::page::Page;
-use hutong::model::ids::{ConnectionId, ListenerId};
-use hutong::shard::Shard;
-use hutong::shard::input::Input;
-use hutong::shard::output::{Output, Part};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
 
@@ -16,6 +11,11 @@ use crate::measured_rounds;
 use crate::request_frame::request_frame;
 use crate::support::page::BenchPage;
 use crate::support::rig::{TURN_NANOS, at, done_by_disk, open};
+use hutong_core::journal::page::Page;
+use hutong_core::shard::Shard;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::output::{Output, Part};
+use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 
 /// So small that entries leave it after a hundred batches.
 const JOURNAL_CACHE_BYTES: usize = 2 << 20;

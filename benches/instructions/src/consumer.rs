@@ -1,8 +1,6 @@
 //! The only member of a classic consumer group. Like Java's, it reads in a fetch session, and only
 //! names the partitions whose offsets have moved.
 
-use hutong::kafka::record_batch::batches;
-use hutong::model::ids::ConnectionId;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::offset_commit_request::{
@@ -16,6 +14,8 @@ use kafka_protocol::messages::{
 use crate::cluster::Cluster;
 use crate::producer::{PARTITIONS, Producer};
 use crate::support::frames::TOPIC;
+use hutong_protocol::kafka::record_batch::batches;
+use hutong_protocol::model::ids::ConnectionId;
 
 const FETCH_VERSION: i16 = 16;
 

@@ -25,10 +25,10 @@ use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use hutong::kafka::record_batch::CODEC_ZSTD;
 use serde::Deserialize;
 
 use clients::{Clients, FULL, PILED, SMALL, With};
+use hutong_protocol::kafka::record_batch::CODEC_ZSTD;
 use producer::{Batches, CODEC_LZ4};
 use support::rig::{Load, Rig};
 use transactions::Transactions;

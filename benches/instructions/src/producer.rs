@@ -1,10 +1,5 @@
 //! An idempotent producer that sends what Java's does by default, and checks every offset.
 
-use hutong::kafka::crc::crc32c;
-use hutong::kafka::record_batch::{
-    self, BATCH_HEADER_BYTES, CODEC_NONE, CODEC_ZSTD, NewRecord, build_full_batch,
-};
-use hutong::model::ids::ConnectionId;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
@@ -13,6 +8,11 @@ use kafka_protocol::messages::{
 
 use crate::cluster::Cluster;
 use crate::support::frames::TOPIC;
+use hutong_protocol::kafka::crc::crc32c;
+use hutong_protocol::kafka::record_batch::{
+    self, BATCH_HEADER_BYTES, CODEC_NONE, CODEC_ZSTD, NewRecord, build_full_batch,
+};
+use hutong_protocol::model::ids::ConnectionId;
 
 /// The partitions of the topic. A producer writes to them in turn.
 pub const PARTITIONS: usize = 100;

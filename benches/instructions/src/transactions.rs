@@ -2,9 +2,9 @@
 //! partitions, and an EndTxn. All requests are written before the count begins.
 
 use bytes::Bytes;
-use hutong::kafka::crc::crc32c;
-use hutong::kafka::record_batch::{Producer, build_batch};
-use hutong::shard::output::Part;
+use hutong_core::shard::output::Part;
+use hutong_protocol::kafka::crc::crc32c;
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 use crate::cluster::bytes_of;
 use crate::support::frames::{TOPIC, frame, header, put_string};

@@ -2,16 +2,17 @@
 
 use std::io::Write;
 
-use hutong::kafka::api::APIS;
-use hutong::kafka::record_batch::{
-    BATCH_HEADER_BYTES, NewRecord, Producer, build_batch, build_timed_batch,
-};
 use kafka_protocol::messages;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::protocol::{Encodable, StrBytes};
+
+use hutong_protocol::kafka::api::APIS;
+use hutong_protocol::kafka::record_batch::{
+    BATCH_HEADER_BYTES, NewRecord, Producer, build_batch, build_timed_batch,
+};
 
 /// A request of each API in each of its versions, as the target takes them: the API's place in
 /// the table, the version's place in its range, the body.
@@ -195,10 +196,10 @@ pub fn records() -> Vec<Vec<u8>> {
 pub fn groups() -> Vec<Vec<u8>> {
     use std::rc::Rc;
 
-    use hutong::coordinator::modern::member::{Current, MemberState, Profile, Subscription};
-    use hutong::coordinator::modern::{ModernRecord, TopicPartition};
-    use hutong::coordinator::{ClassicMember, ClassicState, CommittedOffset, Record, Store};
-    use hutong::model::ids::{PartitionKey, TopicId};
+    use hutong_core::coordinator::modern::member::{Current, MemberState, Profile, Subscription};
+    use hutong_core::coordinator::modern::{ModernRecord, TopicPartition};
+    use hutong_core::coordinator::{ClassicMember, ClassicState, CommittedOffset, Record, Store};
+    use hutong_protocol::model::ids::{PartitionKey, TopicId};
 
     let group = || "group".to_owned();
     let offset = CommittedOffset {
@@ -223,7 +224,7 @@ pub fn groups() -> Vec<Vec<u8>> {
     let has = |from: i32| {
         let each =
             (from..from + 3).map(|n| TopicPartition { topic: TopicId([3; 16]), partition: n });
-        each.collect::<hutong::coordinator::modern::Partitions>()
+        each.collect::<hutong_core::coordinator::modern::Partitions>()
     };
     let current = Current {
         epoch: 2,
@@ -275,10 +276,10 @@ pub fn groups() -> Vec<Vec<u8>> {
 
 /// The records of one transaction, a marker, and a message of each kind.
 pub fn transactions() -> Vec<Vec<u8>> {
-    use hutong::kafka::control_batch::Marker;
-    use hutong::model::ids::{GroupId, PartitionKey};
-    use hutong::model::time::Wallclock;
-    use hutong::transactions::{Envelope, Opened, Part, Producer, Record};
+    use hutong_core::transactions::{Envelope, Opened, Part, Producer, Record};
+    use hutong_protocol::kafka::control_batch::Marker;
+    use hutong_protocol::model::ids::{GroupId, PartitionKey};
+    use hutong_protocol::model::time::Wallclock;
 
     let (id, producer) = (|| "".into(), Producer { id: 0, epoch: 1 });
     let (home, since) = (GroupId(1), Wallclock(1000));

@@ -7,11 +7,11 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 
 use super::list::report;
 use super::words::{Resources, check_operation, operation, principal};
-use crate::cli::UsageError;
-use crate::cli::client::check;
-use crate::cli::cluster::{Cluster, text};
-use crate::security::acl::Operation::{Create, Describe, Read, Write};
-use crate::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
+use hutong_client::cluster::{Cluster, text};
+use hutong_client::command_line::UsageError;
+use hutong_client::connection::check;
+use hutong_protocol::security::acl::Operation::{Create, Describe, Read, Write};
+use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
 // The options that all ACLs of a command share.
 #[derive(Debug, Args)]

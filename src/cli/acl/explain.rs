@@ -11,12 +11,13 @@ use super::list::{AclsOff, read, to_json};
 use super::words::{Resources, check_operation, operation, operations_on, principal};
 use crate::cli::FoundBad;
 use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
-use crate::cli::cluster::Cluster;
-use crate::cli::output::{print, print_json, printable};
-use crate::security::acl::{
+use crate::cli::output::{print, print_json};
+use hutong_client::cluster::Cluster;
+use hutong_protocol::model::text::printable;
+use hutong_protocol::security::acl::{
     Acl, CLUSTER_NAME, Decision, Operation, Question, ResourceKind, explain,
 };
-use crate::security::names::EVERYONE;
+use hutong_protocol::security::names::EVERYONE;
 
 #[derive(Debug, Args)]
 #[command(

@@ -9,10 +9,13 @@ use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use serde_json::{Value, json};
 
 use super::words::{Resources, principal};
-use crate::cli::client::check;
-use crate::cli::cluster::{Cluster, text};
-use crate::cli::output::{Table, plural, print, print_json, printable};
-use crate::security::acl::{ANY, Acl, MATCH, Operation, Pattern, Permission, ResourceKind};
+use crate::cli::output::{Table, plural, print, print_json};
+use hutong_client::cluster::{Cluster, text};
+use hutong_client::connection::check;
+use hutong_protocol::model::text::printable;
+use hutong_protocol::security::acl::{
+    ANY, Acl, MATCH, Operation, Pattern, Permission, ResourceKind,
+};
 
 const SECURITY_DISABLED: i16 = 54;
 

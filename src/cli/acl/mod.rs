@@ -14,9 +14,9 @@ use clap::{Args, Subcommand};
 pub use list::count_of;
 
 use super::access_settings::{ALLOW_EVERYONE, AUTHORIZER, AccessSettings};
-use super::cluster::{Cluster, ConnectArgs};
 use super::output::print;
-use crate::security::acl::Permission;
+use hutong_client::cluster::{Cluster, ConnectArgs};
+use hutong_protocol::security::acl::Permission;
 
 #[derive(Debug, Args)]
 #[command(

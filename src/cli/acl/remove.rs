@@ -8,10 +8,10 @@ use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 
 use super::list::{read, report};
 use super::words::{Resources, operation, principal};
-use crate::cli::client::check;
-use crate::cli::cluster::{Cluster, text};
 use crate::cli::output::print;
-use crate::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
+use hutong_client::cluster::{Cluster, text};
+use hutong_client::connection::check;
+use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
 /// How many ACLs one request removes. Brokers limit that.
 const PER_REQUEST: usize = 100;

@@ -2,10 +2,10 @@
 
 use clap::Args;
 
-use crate::cli::UsageError;
 use crate::cli::user::bare;
-use crate::security::acl::{CLUSTER_NAME, Operation, ResourceKind, is_principal};
-use crate::security::names::principal_of;
+use hutong_client::command_line::UsageError;
+use hutong_protocol::security::acl::{CLUSTER_NAME, Operation, ResourceKind, is_principal};
+use hutong_protocol::security::names::principal_of;
 
 // The resources that a command is about. clap makes a group of these options, which has the name of
 // the type.

@@ -11,10 +11,10 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use time::{Duration, OffsetDateTime};
 
 use super::files::Pair;
-use crate::cli::login::random;
 use crate::cli::output::print;
 use crate::cli::user;
-use crate::runtime::tls::pem::Pem;
+use hutong_client::login::random;
+use hutong_tls::pem::Pem;
 
 /// The name of a CA's files.
 const CA: &str = "ca";

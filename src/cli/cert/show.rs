@@ -11,9 +11,10 @@ use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-use crate::cli::output::{Table, plural, print, print_json, printable};
-use crate::runtime::tls::pem::Pem;
-use crate::security::subject::subject_of;
+use crate::cli::output::{Table, plural, print, print_json};
+use hutong_protocol::model::text::printable;
+use hutong_protocol::security::subject::subject_of;
+use hutong_tls::pem::Pem;
 
 #[derive(Debug, Args)]
 #[command(

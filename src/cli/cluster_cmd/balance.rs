@@ -7,10 +7,10 @@ use clap::Args;
 use super::change::{Cluster, PAUSE, WaitArgs, repeated};
 use super::found::Found;
 use crate::cli::output::{Table, plural, print};
-use crate::metadata::layout::{Layout, NodeState, balance};
-use crate::model::ids::{GroupId, NodeId};
-use crate::shard::peers::visit::{Change, Visit};
-use crate::shard::peers::wire::{self, Request};
+use hutong_core::metadata::layout::{Layout, NodeState, balance};
+use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::wire::{self, Request};
+use hutong_protocol::model::ids::{GroupId, NodeId};
 
 #[derive(Debug, Args)]
 #[command(

@@ -11,15 +11,15 @@ use clap::Args;
 
 use super::found::{Found, Led};
 use super::look;
-use crate::cli::client::{ClientError, Endpoint};
-use crate::cli::login::Login;
 use crate::cli::output::{plural, print};
-use crate::config::peers::Peer;
-use crate::metadata::layout::balance::SHARDS_UNKNOWN;
-use crate::model::ids::{GroupId, NodeId, ShardId};
-use crate::runtime::journal_client::JournalClient;
-use crate::runtime::node_connection::NodeConnection;
-use crate::shard::peers::visit::{Change, NO_MAJORITY, Visit};
+use hutong_client::connection::{ClientError, Endpoint};
+use hutong_client::login::Login;
+use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
+use hutong_core::shard::peers::visit::{Change, NO_MAJORITY, Visit};
+use hutong_node::config::peers::Peer;
+use hutong_node::net::journal_client::JournalClient;
+use hutong_node::net::node_connection::NodeConnection;
+use hutong_protocol::model::ids::{GroupId, NodeId, ShardId};
 
 /// The pause between two checks of the progress, and before a change is repeated.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);

@@ -1,10 +1,10 @@
 //! The state of a cluster, and whether it is healthy.
 
-use crate::cli::client::Endpoint;
 use crate::cli::output::plural;
-use crate::kafka::snapshot_progress::SnapshotProgress;
-use crate::metadata::layout::NodeState;
-use crate::model::release::{Level, Release};
+use hutong_client::connection::Endpoint;
+use hutong_core::metadata::layout::NodeState;
+use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
+use hutong_protocol::model::release::{Level, Release};
 
 /// How many items of a list are named. The others are only counted.
 const NAMED_MAX: usize = 8;

@@ -14,14 +14,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::found::{Found, Group, Led, Node, Replica};
-use crate::cli::client::{ClientError, Connection, Endpoint, explained};
-use crate::cli::login::Login;
-use crate::cli::output::printable;
-use crate::kafka::snapshot_progress::SnapshotProgress;
-use crate::metadata::layout::NodeState;
-use crate::model::ids::{BROKERS_PER_NODE, NodeId};
-use crate::model::release::Level;
-use crate::runtime::journal_client::JournalClient;
+use hutong_client::connection::{ClientError, Connection, Endpoint, explained};
+use hutong_client::login::Login;
+use hutong_core::metadata::layout::NodeState;
+use hutong_node::net::journal_client::JournalClient;
+use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
+use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::text::printable;
 
 /// The name of the topic whose partitions represent the groups.
 const GROUPS_TOPIC: &str = "__cluster_metadata";

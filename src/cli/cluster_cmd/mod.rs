@@ -18,9 +18,9 @@ use clap::{Args, Subcommand};
 
 use change::{AddArgs, AddGroupsArgs, Cluster, DrainArgs, RemoveArgs, TransferArgs};
 
-use super::client::Endpoint;
-use super::login::{Login, LoginArgs};
 use super::output::{print, print_json};
+use hutong_client::connection::Endpoint;
+use hutong_client::login::{Login, LoginArgs};
 
 #[derive(Debug, Args)]
 #[command(

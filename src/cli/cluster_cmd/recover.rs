@@ -6,7 +6,7 @@ use anyhow::bail;
 use clap::Args;
 
 use crate::cli::output::{plural, print};
-use crate::runtime::last_node::Recovery;
+use hutong_node::start::last_node::Recovery;
 
 #[derive(Debug, Args)]
 #[command(

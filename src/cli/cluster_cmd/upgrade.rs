@@ -6,8 +6,8 @@ use clap::Args;
 use super::change::Cluster;
 use super::found::Found;
 use crate::cli::output::print;
-use crate::model::release::Level;
-use crate::shard::peers::visit::Visit;
+use hutong_core::shard::peers::visit::Visit;
+use hutong_protocol::model::release::Level;
 
 /// The group whose leader decides on the level.
 const CATALOG_GROUP: i32 = 0;

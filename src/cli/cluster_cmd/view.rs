@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use super::found::{Found, Group, Led, Node, Replica, list};
-use crate::cli::output::{Table, human_bytes, plural, printable};
-use crate::metadata::layout::NodeState;
-use crate::model::release::Level;
+use crate::cli::output::{Table, human_bytes, plural};
+use hutong_core::metadata::layout::NodeState;
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::text::printable;
 
 /// Lists nodes and groups. The last line says that the cluster is healthy. If it isn't, the caller
 /// shows that as an error.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cli::group::member_data::{Share, Subscription};
+use hutong_client::group::member_data::{Share, Subscription};
 
 const RANGE: &str = "range";
 const COOPERATIVE: &str = "cooperative-sticky";

@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use time::{Duration, OffsetDateTime};
 
-use crate::cli::records::Record;
-use crate::cli::records::escapes::{put_harmless, put_unescaped};
+use crate::cli::escapes::{put_harmless, put_unescaped};
+use hutong_client::records::Record;
 
 /// What is printed of each record.
 #[derive(Clone, Debug)]

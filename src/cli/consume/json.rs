@@ -6,7 +6,7 @@ use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 
 use super::format::Style;
-use crate::cli::records::Record;
+use hutong_client::records::Record;
 
 /// Appends one record.
 pub fn put(

@@ -21,16 +21,16 @@ use super::assignor::{ASSIGNORS, Counts, assign};
 use super::position::Offsets;
 use super::progress::Progress;
 use super::session::TICK;
-use crate::cli::client::{check, code_of};
-use crate::cli::cluster::{Cluster, text, topic};
 use crate::cli::complain;
-use crate::cli::group::coordinator::{Subject, fetch_offsets, group_id};
-use crate::cli::group::member_data::{
+use hutong_client::cluster::{Cluster, text, topic};
+use hutong_client::connection::{check, code_of};
+use hutong_client::group::coordinator::{Subject, fetch_offsets, group_id};
+use hutong_client::group::member_data::{
     Subscription, assigned, assignment_bytes, subscription_bytes,
 };
-use crate::cli::records::leaders::REFRESH;
-use crate::cli::records::retry::Patience;
-use crate::kafka::error_code::ErrorCode;
+use hutong_client::records::leaders::REFRESH;
+use hutong_client::records::retry::Patience;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// As in Kafka's own clients, so that every cluster accepts it.

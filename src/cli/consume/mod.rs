@@ -20,10 +20,10 @@ use anyhow::{Context, Result};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use super::cluster::ConnectArgs;
-use super::records::retry::{Interrupted, Patience, RetryArgs};
-use super::signals::stop_on_signal;
 use format::Format;
+use hutong_client::cluster::ConnectArgs;
+use hutong_client::command_line::signals::stop_on_signal;
+use hutong_client::records::retry::{Interrupted, Patience, RetryArgs};
 use position::Position;
 
 #[derive(Debug, Args)]
@@ -95,7 +95,7 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
     let cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
-    match session::run(args, cluster, Patience::new(&args.retry, stop)) {
+    match session::run(args, cluster, Patience::new(&args.retry, stop, super::complain)) {
         Err(error) if error.is::<Interrupted>() => Ok(()),
         outcome => outcome.with_context(|| format!("can't consume topic {}", args.topic)),
     }

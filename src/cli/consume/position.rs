@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use anyhow::{Context, Result};
 
-use crate::cli::client::check;
-use crate::cli::cluster::{Cluster, topic};
 use crate::cli::group::target::{Moment, age};
-use crate::cli::records::leaders::Leaders;
-use crate::cli::records::now_ms;
-use crate::cli::topic::offsets::{EARLIEST, LATEST, list_offsets};
+use hutong_client::cluster::{Cluster, topic};
+use hutong_client::connection::check;
+use hutong_client::records::leaders::Leaders;
+use hutong_client::records::now_ms;
+use hutong_client::topic::offsets::{EARLIEST, LATEST, list_offsets};
 
 /// An offset for each of some partitions.
 pub type Offsets = BTreeMap<i32, i64>;

@@ -10,7 +10,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use super::format::{Format, Style};
 use super::{ConsumeArgs, json};
 use crate::cli::output::{StdoutClosed, write_failure};
-use crate::cli::records::Record;
+use hutong_client::records::Record;
 
 /// How much is gathered for one write.
 const WRITE_BYTES: usize = 32 << 10;

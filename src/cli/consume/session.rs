@@ -15,11 +15,11 @@ use super::position::{Offsets, Position};
 use super::printer::{Printer, check_reader};
 use super::progress::{Place, Progress};
 use super::reader::{self, Event};
-use crate::cli::cluster::Cluster;
 use crate::cli::complain;
 use crate::cli::output::StdoutClosed;
-use crate::cli::records::leaders::Leaders;
-use crate::cli::records::retry::{Interrupted, Patience};
+use hutong_client::cluster::Cluster;
+use hutong_client::records::leaders::Leaders;
+use hutong_client::records::retry::{Interrupted, Patience};
 
 /// How often the main thread looks for signals and for work that is due.
 pub const TICK: Duration = Duration::from_millis(50);

@@ -5,9 +5,10 @@ use std::fs;
 
 use serde_json::json;
 
-use super::super::output::{plural, printable};
+use super::super::output::plural;
 use super::report::Check;
-use crate::config::{ContainerLimits, allowed_cpus};
+use hutong_node::config::{ContainerLimits, allowed_cpus};
+use hutong_protocol::model::text::printable;
 
 /// Clock sources that are read without a system call.
 const FAST_CLOCKS: [&str; 5] =

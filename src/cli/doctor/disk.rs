@@ -14,7 +14,7 @@ use super::measure::{Run, Runs, measure};
 use super::paced::{self, Pace};
 use super::report::Check;
 use super::scratch::ScratchFile;
-use crate::runtime::executor::start_executor;
+use hutong_node::os::executor::start_executor;
 
 /// The measurement takes about five seconds. Without a limit, a disk that hangs would make the
 /// command hang, too.

@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::super::output::{human_bytes, human_count};
 use super::report::Check;
-use crate::config::{ByteSize, ContainerLimits, Io};
-use crate::runtime::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
-use crate::runtime::host::status_field;
+use hutong_node::config::{ByteSize, ContainerLimits, Io};
+use hutong_node::os::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
+use hutong_node::os::host::status_field;
 
 /// The first kernel version whose io_uring has all that the broker uses.
 const KERNEL_MIN: (u32, u32) = (5, 11);

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use nix::libc;
 
-use crate::runtime::direct_file::DirectFile;
-use crate::runtime::disk_memory::DiskBuffer;
-use crate::runtime::executor::spawn_local;
+use hutong_node::os::direct_file::DirectFile;
+use hutong_node::os::disk_memory::DiskBuffer;
+use hutong_node::os::executor::spawn_local;
 
 /// The size of the file that is written. It is so large that a disk's own cache doesn't hide
 /// everything.

@@ -21,11 +21,12 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 
+use super::FoundBad;
 use super::output::{print, print_json};
-use super::{FoundBad, UsageError};
-use crate::config::{ByteSize, Io};
-use crate::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
-use crate::runtime::executor::choose_io;
+use hutong_client::command_line::UsageError;
+use hutong_node::config::{ByteSize, Io};
+use hutong_node::os::executor::choose_io;
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
 use paced::Pace;
 use report::{Check, Level};
 

@@ -18,9 +18,9 @@ use serde_json::json;
 use super::super::output::{human_bytes, human_count, human_duration};
 use super::measure::{complete, fill, filled, new_histogram};
 use super::report::Check;
-use crate::runtime::direct_file::DirectFile;
-use crate::runtime::disk_memory::DiskBuffer;
-use crate::runtime::executor::{sleep, spawn_local};
+use hutong_node::os::direct_file::DirectFile;
+use hutong_node::os::disk_memory::DiskBuffer;
+use hutong_node::os::executor::{sleep, spawn_local};
 
 /// How many writes may be under way. Further ones wait, and count from when they were due.
 const IN_FLIGHT_MAX: usize = 64;

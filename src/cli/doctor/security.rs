@@ -6,9 +6,9 @@ use std::path::Path;
 use serde_json::json;
 
 use super::report::Check;
-use crate::model::ids::CATALOG_GROUP;
-use crate::runtime::access::exposure;
-use crate::runtime::data_dir::group_dir;
+use hutong_node::access::exposure;
+use hutong_node::data_dir::group_dir;
+use hutong_protocol::model::ids::CATALOG_GROUP;
 
 const LISTENERS: &str = "security.listeners";
 
@@ -61,7 +61,7 @@ mod tests {
 
     use super::super::report::Level;
     use super::*;
-    use crate::config::security::exposure::{Exposure, Risk};
+    use hutong_node::config::security::exposure::{Exposure, Risk};
 
     #[test]
     fn the_last_start_and_the_mode_of_the_directory_decide() {

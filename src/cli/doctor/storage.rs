@@ -18,7 +18,7 @@ use super::device::{Mount, check as device_check, mount_of};
 use super::kernel::kernel_version;
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
-use crate::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_DEFAULT, SEGMENTS_AHEAD};
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_DEFAULT, SEGMENTS_AHEAD};
 
 /// A smaller block that many disks accept. The broker itself always uses `ENTRY_ALIGN_BYTES`.
 const SECTOR_BYTES: usize = 512;

@@ -4,10 +4,11 @@ use anyhow::bail;
 use clap::Args;
 use kafka_protocol::messages::DeleteGroupsRequest;
 
-use super::super::client::explained;
-use super::super::cluster::Cluster;
-use super::super::output::{print, printable};
-use super::coordinator::{Subject, group_id};
+use super::super::output::print;
+use hutong_client::cluster::Cluster;
+use hutong_client::connection::explained;
+use hutong_client::group::coordinator::{Subject, group_id};
+use hutong_protocol::model::text::printable;
 
 /// Kafka's error code for a group that doesn't exist.
 const GROUP_ID_NOT_FOUND: i16 = 69;

@@ -7,12 +7,13 @@ use clap::Args;
 use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
-use super::super::cluster::Cluster;
-use super::super::output::{Table, plural, print_each, printable};
-use super::super::topic::offsets::{Offsets, held_back, offsets};
-use super::consumer_group::{ConsumerGroup, group};
-use super::coordinator::{Committed, Subject, committed};
+use super::super::output::{Table, plural, print_each};
 use super::list::or_dash;
+use hutong_client::cluster::Cluster;
+use hutong_client::group::consumer_group::{ConsumerGroup, group};
+use hutong_client::group::coordinator::{Committed, Subject, committed};
+use hutong_client::topic::offsets::{Offsets, held_back, offsets};
+use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
@@ -233,9 +234,9 @@ pub fn to_json(told: &Told) -> Value {
 mod tests {
     use kafka_protocol::protocol::StrBytes;
 
-    use super::super::super::topic::offsets::Ends;
-    use super::super::consumer_group::Member;
     use super::*;
+    use hutong_client::group::consumer_group::Member;
+    use hutong_client::topic::offsets::Ends;
 
     #[test]
     fn what_is_behind_counts_from_what_is_committed() {

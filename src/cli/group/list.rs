@@ -9,10 +9,11 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
-use super::super::client::explained;
-use super::super::cluster::Cluster;
-use super::super::output::{Table, print, print_json, printable};
-use super::coordinator::{LOADING, patiently};
+use super::super::output::{Table, print, print_json};
+use hutong_client::cluster::Cluster;
+use hutong_client::connection::explained;
+use hutong_client::group::coordinator::{LOADING, patiently};
+use hutong_protocol::model::text::printable;
 
 /// The first version in which groups can be filtered by their state.
 const STATES_FROM: i16 = 4;

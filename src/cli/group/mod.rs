@@ -3,19 +3,16 @@
 //!
 //! Nothing here is specific to Hutong, so the same commands work against any Kafka.
 
-pub(super) mod consumer_group;
-pub(super) mod coordinator;
 mod delete;
-pub(super) mod describe;
-pub(super) mod list;
-pub(super) mod member_data;
+pub(crate) mod describe;
+pub(crate) mod list;
 mod plan;
 mod reset;
-pub(super) mod target;
+pub(crate) mod target;
 
 use clap::{Args, Subcommand};
 
-use super::cluster::{Cluster, ConnectArgs};
+use hutong_client::cluster::{Cluster, ConnectArgs};
 
 #[derive(Debug, Args)]
 #[command(

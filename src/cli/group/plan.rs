@@ -10,10 +10,10 @@ use std::path::Path;
 use csv::{ReaderBuilder, StringRecord};
 use kafka_protocol::messages::TopicName;
 
-use super::super::UsageError;
-use super::super::cluster::topic;
-use super::super::output::printable;
-use crate::config::text_file;
+use hutong_client::cluster::topic;
+use hutong_client::command_line::UsageError;
+use hutong_node::config::text_file;
+use hutong_protocol::model::text::printable;
 
 /// What may separate fields. A spreadsheet uses a character that doesn't occur in numbers of its
 /// language.

@@ -11,15 +11,16 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 use serde_json::json;
 
-use super::super::UsageError;
-use super::super::client::explained;
-use super::super::cluster::Cluster;
-use super::super::output::{Table, plural, print, print_json, printable};
-use super::super::topic::offsets::{Offsets, at_time, offsets};
-use super::consumer_group::group;
-use super::coordinator::{Committed, Subject, committed, group_id};
+use super::super::output::{Table, plural, print, print_json};
 use super::plan::from_file;
 use super::target::{Moment, Partitions};
+use hutong_client::cluster::Cluster;
+use hutong_client::command_line::UsageError;
+use hutong_client::connection::explained;
+use hutong_client::group::consumer_group::group;
+use hutong_client::group::coordinator::{Committed, Subject, committed, group_id};
+use hutong_client::topic::offsets::{Offsets, at_time, offsets};
+use hutong_protocol::model::text::printable;
 
 /// Kafka's error code if somebody who isn't a member commits offsets of a group that has members.
 const UNKNOWN_MEMBER_ID: i16 = 25;

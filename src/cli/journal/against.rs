@@ -9,13 +9,13 @@ use std::collections::VecDeque;
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
 
-use super::super::UsageError;
-use crate::cli::client::Endpoint;
-use crate::cli::login::Login;
-use crate::model::ids::GroupId;
-use crate::model::position::Position;
-use crate::runtime::journal_client::JournalClient;
-use crate::shard::peers::repair_wire::{EntrySum, JournalPlace};
+use hutong_client::command_line::UsageError;
+use hutong_client::connection::Endpoint;
+use hutong_client::login::Login;
+use hutong_core::shard::peers::repair_wire::{EntrySum, JournalPlace};
+use hutong_node::net::journal_client::JournalClient;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
 
 /// The last lines of a comparison. Without them, "equal" would seem to cover all stored records.
 pub const SCOPE: &str = "Only journal entries were compared. Settled records were not: each node \

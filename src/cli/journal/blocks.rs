@@ -6,12 +6,12 @@ use super::super::output::{human_bytes, human_count};
 use super::inspect::{full_name, topic_partition};
 use super::settled::{Settled, missing_to_text};
 use super::walk::BadPlace;
-use crate::dense::Block;
-use crate::dense::gather::read_blocks;
-use crate::dense::shelf::Flaw;
-use crate::journal::source::SegmentSource;
-use crate::kafka::record_batch;
-use crate::model::ids::{DenseId, PartitionKey};
+use hutong_core::dense::Block;
+use hutong_core::dense::gather::read_blocks;
+use hutong_core::dense::shelf::Flaw;
+use hutong_core::journal::source::SegmentSource;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
 /// A number of batches, and of the records in them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -172,8 +172,8 @@ fn check(block: &Block, extent: &[u8]) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
-    use crate::model::position::Offset;
+    use hutong_protocol::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
+    use hutong_protocol::model::position::Offset;
 
     fn batch(offset: i64, timestamp: i64) -> Vec<u8> {
         let mut batch = build_batch(&[(None, &b"value"[..]); 2], timestamp, Producer::NONE);

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::stopped::GroupState;
-use crate::journal::format::{Entry, RunKind, SEGMENT_HEADER_BYTES};
-use crate::model::ids::PartitionKey;
-use crate::model::position::{LogIndex, Position};
-use crate::partition::Partition;
+use hutong_core::journal::format::{Entry, RunKind, SEGMENT_HEADER_BYTES};
+use hutong_core::partition::Partition;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{LogIndex, Position};
 
 /// The contents of one segment, added up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,16 +2,17 @@
 
 use serde_json::{Value, json};
 
-use super::super::output::{Table, human_bytes, printable};
+use super::super::output::{Table, human_bytes};
 use super::inspect::topic_partition;
 use super::transactions::{markers_to_json, markers_to_text, records_to_json, records_to_text};
-use crate::coordinator::Record;
-use crate::journal::format::{Entry, Run, RunKind};
-use crate::kafka::record_batch;
-use crate::metadata::{Catalog, Command};
-use crate::model::ids::NodeId;
-use crate::model::position::Position;
-use crate::replica::Members;
+use hutong_core::coordinator::Record;
+use hutong_core::journal::format::{Entry, Run, RunKind};
+use hutong_core::metadata::{Catalog, Command};
+use hutong_core::replica::Members;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::text::printable;
 
 /// Collects the entries to show.
 pub struct Entries<'a> {

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::super::output::{print, print_json, printable};
-use super::super::{FoundBad, UsageError};
+use super::super::FoundBad;
+use super::super::output::{print, print_json};
 use super::blocks::Blocks;
 use super::contents::{Contents, Share, kept_from};
 use super::entries::Entries;
@@ -15,9 +15,11 @@ use super::inspect_report;
 use super::settled::Settled;
 use super::stopped::{CheckpointFacts, GroupState, Stopped};
 use super::walk::{BadPlace, walk};
-use crate::metadata::Catalog;
-use crate::model::ids::{DenseId, GroupId, PartitionKey};
-use crate::model::position::Position;
+use hutong_client::command_line::UsageError;
+use hutong_core::metadata::Catalog;
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(

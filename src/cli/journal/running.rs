@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use super::super::FoundBad;
 use super::super::output::{print, print_json};
 use super::against::{Against, Compared, SCOPE, check_kept, connect};
-use crate::cli::login::Login;
-use crate::model::ids::GroupId;
-use crate::model::position::Position;
-use crate::runtime::journal_client::JournalClient;
-use crate::shard::peers::repair_wire::{EntrySum, JournalPlace};
+use hutong_client::login::Login;
+use hutong_core::shard::peers::repair_wire::{EntrySum, JournalPlace};
+use hutong_node::net::journal_client::JournalClient;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
 
 /// One group of the first node, and the result of comparing it.
 struct Walked {

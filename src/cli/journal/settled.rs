@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use super::inspect::{full_name, topic_partition};
 use super::stopped::GroupState;
 use super::walk::BadPlace;
-use crate::dense::{Block, Class, Shelf};
-use crate::journal::source::SegmentSource;
-use crate::metadata::Catalog;
-use crate::model::ids::PartitionKey;
-use crate::model::position::Offset;
+use hutong_core::dense::{Block, Class, Shelf};
+use hutong_core::journal::source::SegmentSource;
+use hutong_core::metadata::Catalog;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
 
 /// The settled records of one group.
 pub struct Settled<'a> {

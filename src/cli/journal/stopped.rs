@@ -5,20 +5,20 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::journal::recovery::Recovered;
-use crate::journal::source::GroupFiles;
-use crate::metadata::Catalog;
-use crate::model::ids::{CATALOG_GROUP, GroupId, NodeId, PartitionKey};
-use crate::model::position::Chain;
-use crate::partition::Partition;
-use crate::replica::vote::{Vote, VoteFile};
-use crate::runtime::data_dir::{DataDir, DirFacts, group_dir};
-use crate::runtime::segment_source::DirSource;
-use crate::shard::log::checkpoint;
-use crate::shard::log::entry::{AppendedEntry, ControlItem};
-use crate::shard::log::partitions::Partitions;
-use crate::shard::start::loss::{Loss, loss_of};
-use crate::shard::start::open::{Replayed, replay_group};
+use hutong_core::journal::recovery::Recovered;
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::metadata::Catalog;
+use hutong_core::partition::Partition;
+use hutong_core::replica::vote::{Vote, VoteFile};
+use hutong_core::shard::log::checkpoint;
+use hutong_core::shard::log::entry::{AppendedEntry, ControlItem};
+use hutong_core::shard::log::partitions::Partitions;
+use hutong_core::shard::start::loss::{Loss, loss_of};
+use hutong_core::shard::start::open::{Replayed, replay_group};
+use hutong_node::data_dir::{DataDir, DirFacts, group_dir};
+use hutong_node::disk::segment_source::DirSource;
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::position::Chain;
 
 /// A data directory that no process uses. None can, as long as this value lives.
 pub struct Stopped {

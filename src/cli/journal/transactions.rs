@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::inspect::full_name;
-use crate::kafka::control_batch::Marker;
-use crate::kafka::record_batch::batches;
-use crate::metadata::Catalog;
-use crate::transactions::{Part, Phase, Record};
+use hutong_core::metadata::Catalog;
+use hutong_core::transactions::{Part, Phase, Record};
+use hutong_protocol::kafka::control_batch::Marker;
+use hutong_protocol::kafka::record_batch::batches;
 
 /// The records of a run of transactions.
 pub fn records_to_json(data: &[u8], catalog: &Catalog) -> Value {

@@ -15,21 +15,21 @@ use super::running;
 use super::settled::Settled;
 use super::stopped::Stopped;
 use super::walk::{BadPlace, walk};
-use crate::cli::login::LoginArgs;
-use crate::coordinator::Record;
-use crate::journal::format::{Entry, Run, RunKind};
-use crate::journal::recovery::Cut;
-use crate::journal::source::GroupFiles;
-use crate::kafka::record_batch;
-use crate::metadata::Command;
-use crate::model::ids::{CATALOG_GROUP, GroupId, PartitionKey, SegmentId};
-use crate::model::position::{LogIndex, Position, Term};
-use crate::replica::Members;
-use crate::replica::vote::VoteFile;
-use crate::runtime::journal_client::JournalClient;
-use crate::shard::log::checkpoint::{self, Checkpoint};
-use crate::shard::peers::repair_wire::EntrySum;
-use crate::transactions;
+use hutong_client::login::LoginArgs;
+use hutong_core::coordinator::Record;
+use hutong_core::journal::format::{Entry, Run, RunKind};
+use hutong_core::journal::recovery::Cut;
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::metadata::Command;
+use hutong_core::replica::Members;
+use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::log::checkpoint::{self, Checkpoint};
+use hutong_core::shard::peers::repair_wire::EntrySum;
+use hutong_core::transactions;
+use hutong_node::net::journal_client::JournalClient;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, PartitionKey, SegmentId};
+use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 #[derive(Debug, Args)]
 #[command(

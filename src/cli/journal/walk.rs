@@ -3,12 +3,12 @@
 
 use serde_json::{Value, json};
 
-use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
-use crate::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
-use crate::journal::source::{GroupFiles, SegmentSource};
-use crate::model::ids::{DenseId, GroupId, NodeId, SegmentId};
-use crate::model::position::Position;
-use crate::replica::vote::VoteFile;
+use hutong_core::journal::format::{Entry, SEGMENT_HEADER_BYTES};
+use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
+use hutong_core::journal::source::{GroupFiles, SegmentSource};
+use hutong_core::replica::vote::VoteFile;
+use hutong_protocol::model::ids::{DenseId, GroupId, NodeId, SegmentId};
+use hutong_protocol::model::position::Position;
 
 /// Where a problem is, and what it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,11 +105,11 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::journal::page::{MemoryPage, Page};
-    use crate::journal::segments::Segments;
-    use crate::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
-    use crate::model::position::{LogIndex, Term};
-    use crate::model::time::Wallclock;
+    use hutong_core::journal::page::{MemoryPage, Page};
+    use hutong_core::journal::segments::Segments;
+    use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
+    use hutong_protocol::model::position::{LogIndex, Term};
+    use hutong_protocol::model::time::Wallclock;
 
     const SEGMENT_BYTES: u64 = 16 << 10;
     const NODE: NodeId = NodeId(1);

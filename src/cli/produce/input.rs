@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use super::split::{Cut, Pieces};
 use super::{ProduceArgs, json};
 use crate::cli::output::human_bytes;
-use crate::kafka::record_batch::NewHeader;
-use crate::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
+use hutong_protocol::kafka::record_batch::NewHeader;
+use hutong_protocol::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 
 /// The most that the numbers of a record, and those of a header, take in a batch.
 const RECORD_FRAME_BYTES: usize = 32;

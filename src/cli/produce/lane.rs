@@ -6,9 +6,9 @@ use std::io;
 use bytes::Bytes;
 
 use super::input::{Entry, Origin};
-use crate::cli::records::now_ms;
-use crate::kafka::record_batch::{NewRecord, Producer, build_full_batch};
-use crate::limits::CONSOLE_BATCH_BYTES_MAX;
+use hutong_client::records::now_ms;
+use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
+use hutong_protocol::limits::CONSOLE_BATCH_BYTES_MAX;
 
 /// One batch of a partition is under way at a time, so retries can't change the order.
 pub struct Lane {

@@ -18,12 +18,12 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
-use super::cluster::ConnectArgs;
 use super::complain;
+use super::escapes::Separator;
 use super::output::plural;
-use super::records::escapes::Separator;
-use super::records::retry::RetryArgs;
-use crate::kafka::record_batch::NewHeader;
+use hutong_client::cluster::ConnectArgs;
+use hutong_client::records::retry::RetryArgs;
+use hutong_protocol::kafka::record_batch::NewHeader;
 use queue::Queue;
 use sender::Sender;
 

@@ -12,17 +12,17 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use super::ProduceArgs;
 use super::input::{Entry, Origin};
 use super::lane::Lane;
-use crate::cli::client::{check, error_name};
-use crate::cli::cluster::{Cluster, topic};
 use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, print};
-use crate::cli::records::leaders::Leaders;
-use crate::cli::records::now_ms;
-use crate::cli::records::retry::{Patience, is_final};
-use crate::kafka::error_code::ErrorCode;
-use crate::kafka::partitioner::partition_of_key;
-use crate::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
-use crate::limits::CONSOLE_BATCH_BYTES_MAX;
+use hutong_client::cluster::{Cluster, topic};
+use hutong_client::connection::{check, error_name};
+use hutong_client::records::leaders::Leaders;
+use hutong_client::records::now_ms;
+use hutong_client::records::retry::{Patience, is_final};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::partitioner::partition_of_key;
+use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
+use hutong_protocol::limits::CONSOLE_BATCH_BYTES_MAX;
 
 /// The last version of Produce that names topics. Later ones take their ids.
 const PRODUCE_BY_NAME: i16 = 12;
@@ -51,7 +51,7 @@ pub struct Sender<'a> {
 impl<'a> Sender<'a> {
     /// Finds or makes the topic, and gets a producer id.
     pub fn new(mut cluster: Cluster, args: &'a ProduceArgs) -> Result<Sender<'a>> {
-        let patience = Patience::new(&args.retry, Arc::default());
+        let patience = Patience::new(&args.retry, Arc::default(), complain);
         let leaders = find_or_create(&mut cluster, &args.topic, &patience)?;
         args.partition.map_or(Ok(()), |partition| leaders.check_partition(partition))?;
         let producer = patience.retry(|| new_producer(&mut cluster))?;

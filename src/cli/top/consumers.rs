@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::cli::output::{Table, human_count, printable};
+use crate::cli::output::{Table, human_count};
 use crate::cli::top::page::Page;
-use crate::runtime::metrics::families;
+use hutong_node::metrics::families;
+use hutong_protocol::model::text::printable;
 
 /// How many partitions of a group the text shows. These are the ones that lag furthest behind.
 const PARTITIONS_SHOWN: usize = 5;

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::UsageError;
-use super::client::Endpoint;
 use super::output::{print, print_json};
+use hutong_client::command_line::UsageError;
+use hutong_client::connection::Endpoint;
 use page::Page;
 use rates::Rates;
 

@@ -9,9 +9,9 @@ use anyhow::{Context, Result, anyhow, bail};
 use hdrhistogram::Histogram;
 use serde::Deserialize;
 
-use crate::cli::client::Endpoint;
-use crate::runtime::metrics::families::Family;
-use crate::runtime::metrics::json;
+use hutong_client::connection::Endpoint;
+use hutong_node::metrics::families::Family;
+use hutong_node::metrics::json;
 
 /// How long it may take to connect and to read the whole response.
 const TIMEOUT: Duration = Duration::from_secs(10);

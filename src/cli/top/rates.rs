@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 use crate::cli::top::consumers::ConsumerRates;
 use crate::cli::top::page::Page;
 use crate::cli::top::transactions::TransactionRates;
-use crate::runtime::metrics::families::{self, Family};
+use hutong_node::metrics::families::{self, Family};
 
 /// The stages of a produce request, in the order in which it passes them.
 const STAGES: [&str; 7] = ["queue", "flush", "commit", "order", "release", "socket", "total"];

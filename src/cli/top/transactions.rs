@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::cli::output::{Table, human_age, human_count};
 use crate::cli::top::page::Page;
 use crate::cli::top::view::per_second;
-use crate::runtime::metrics::families::{self, Family};
+use hutong_node::metrics::families::{self, Family};
 
 /// The fields whose names end in `_rate` are per second.
 #[derive(Default, PartialEq, Serialize)]

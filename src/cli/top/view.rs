@@ -5,9 +5,10 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
-use crate::cli::output::{Table, human_age, human_bytes, human_count, human_duration, printable};
+use crate::cli::output::{Table, human_age, human_bytes, human_count, human_duration};
 use crate::cli::top::consumers;
 use crate::cli::top::rates::{GroupRates, Rates, ShardRates};
+use hutong_protocol::model::text::printable;
 
 /// The percentiles that are shown, and their headings.
 const PERCENTILES: [(&str, f64); 4] =
@@ -333,7 +334,7 @@ fn group_json(group: &GroupRates) -> Value {
 mod tests {
     use super::*;
     use crate::cli::top::page::Page;
-    use crate::runtime::metrics::json::encode;
+    use hutong_node::metrics::json::encode;
 
     fn page(requests: u64, times: &[(u64, u64)], started: f64) -> Page {
         let mut histogram = Histogram::<u64>::new_with_bounds(100, 60_000_000_000, 2).unwrap();

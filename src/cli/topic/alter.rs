@@ -9,9 +9,9 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::super::cluster::{Cluster, topic};
 use super::super::output::{plural, print};
 use super::{RESOURCE_TOPIC, Setting, server_error};
+use hutong_client::cluster::{Cluster, topic};
 
 /// The operations of `IncrementalAlterConfigs` that are used here.
 const OPERATION_SET: i8 = 0;

@@ -7,9 +7,9 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::protocol::StrBytes;
 
-use super::super::cluster::{Cluster, topic};
 use super::super::output::{plural, print};
 use super::{Setting, server_error};
+use hutong_client::cluster::{Cluster, topic};
 
 /// Kafka's error code for a name that is already taken.
 const TOPIC_ALREADY_EXISTS: i16 = 36;

@@ -6,9 +6,10 @@ use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 
-use super::super::cluster::{Cluster, topic};
-use super::super::output::{print, printable};
+use super::super::output::print;
 use super::{UNKNOWN_TOPIC_OR_PARTITION, server_error};
+use hutong_client::cluster::{Cluster, topic};
+use hutong_protocol::model::text::printable;
 
 /// The first version whose requests name topics by name or by id. Older ones hold names only.
 const VERSION_WITH_IDS: i16 = 6;

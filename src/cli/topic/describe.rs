@@ -13,13 +13,14 @@ use kafka_protocol::messages::{BrokerId, DescribeConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use super::super::client::error_name;
-use super::super::cluster::Cluster;
-use super::super::output::{Table, human_bytes, plural, print, print_json, printable};
+use super::super::output::{Table, human_bytes, plural, print, print_json};
 use super::list::{name, replicas};
-use super::offsets::{Ends, Offsets, offsets};
-use super::sizes::Sizes;
 use super::{RESOURCE_TOPIC, UNKNOWN_TOPIC_OR_PARTITION, server_error};
+use hutong_client::cluster::Cluster;
+use hutong_client::connection::error_name;
+use hutong_client::topic::offsets::{Ends, Offsets, offsets};
+use hutong_client::topic::sizes::Sizes;
+use hutong_protocol::model::text::printable;
 
 /// The source of a setting that nobody has set.
 const SOURCE_DEFAULT: i8 = 5;

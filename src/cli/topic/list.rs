@@ -4,8 +4,9 @@ use clap::Args;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::json;
 
-use super::super::cluster::Cluster;
-use super::super::output::{Table, print, print_json, printable};
+use super::super::output::{Table, print, print_json};
+use hutong_client::cluster::Cluster;
+use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(long_about = "List all topics.\n\n\

@@ -6,15 +6,13 @@
 mod alter;
 mod create;
 mod delete;
-pub(super) mod describe;
-pub(super) mod list;
-pub(super) mod offsets;
-pub(super) mod sizes;
+pub(crate) mod describe;
+pub(crate) mod list;
 
 use clap::{Args, Subcommand};
 
-use super::client::server_error;
-use super::cluster::ConnectArgs;
+use hutong_client::cluster::ConnectArgs;
+use hutong_client::connection::server_error;
 
 /// The resource type of topics in requests about configs.
 const RESOURCE_TOPIC: i8 = 2;

@@ -10,11 +10,12 @@ use kafka_protocol::messages::{EndTxnRequest, WriteTxnMarkersRequest};
 
 use super::ids::{self, ONGOING};
 use super::partitions::{Open, open_in};
-use crate::cli::client::check;
-use crate::cli::cluster::{Cluster, topic};
-use crate::cli::group::coordinator::Subject;
-use crate::cli::output::{print, printable};
-use crate::kafka::error_code::ErrorCode;
+use crate::cli::output::print;
+use hutong_client::cluster::{Cluster, topic};
+use hutong_client::connection::check;
+use hutong_client::group::coordinator::Subject;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::text::printable;
 
 /// The first version of EndTxn that raises the epoch. After an older one, the producer wouldn't
 /// notice the abort, and could commit the rest of its transaction.

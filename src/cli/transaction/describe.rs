@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 
 use super::ids;
 use super::partitions::{Open, open_in};
-use crate::cli::cluster::Cluster;
 use crate::cli::complain;
-use crate::cli::group::coordinator::Subject;
-use crate::cli::output::{Table, human_age, print, print_each, print_json, printable};
+use crate::cli::output::{Table, human_age, print, print_each, print_json};
+use hutong_client::cluster::Cluster;
+use hutong_client::group::coordinator::Subject;
+use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(

@@ -9,11 +9,11 @@ use kafka_protocol::messages::{
     DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId,
 };
 
-use crate::cli::client::check;
-use crate::cli::cluster::{Cluster, text};
-use crate::cli::group::coordinator::{LOADING, Subject, patiently};
-use crate::cli::records::now_ms;
-use crate::kafka::error_code::ErrorCode;
+use hutong_client::cluster::{Cluster, text};
+use hutong_client::connection::check;
+use hutong_client::group::coordinator::{LOADING, Subject, patiently};
+use hutong_client::records::now_ms;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The state of a transaction that nobody has decided yet.
 pub const ONGOING: &str = "Ongoing";

@@ -9,10 +9,11 @@ use kafka_protocol::messages::ListTransactionsRequest;
 use serde_json::json;
 
 use super::ids::{self, Listed, OPEN_STATES};
-use crate::cli::cluster::{Cluster, text};
 use crate::cli::group::list::one_of;
 use crate::cli::group::target::age;
-use crate::cli::output::{Table, human_age, print, print_json, printable};
+use crate::cli::output::{Table, human_age, print, print_json};
+use hutong_client::cluster::{Cluster, text};
+use hutong_protocol::model::text::printable;
 
 /// The states of an id without an open transaction.
 const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];

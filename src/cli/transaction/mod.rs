@@ -12,7 +12,7 @@ mod partitions;
 
 use clap::{Args, Subcommand};
 
-use super::cluster::ConnectArgs;
+use hutong_client::cluster::ConnectArgs;
 
 #[derive(Debug, Args)]
 #[command(

@@ -7,11 +7,11 @@ use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 
-use crate::cli::client::{check, code_of};
-use crate::cli::cluster::{Cluster, topic};
-use crate::cli::group::coordinator::patiently;
-use crate::cli::records::leaders::Leaders;
-use crate::kafka::error_code::ErrorCode;
+use hutong_client::cluster::{Cluster, topic};
+use hutong_client::connection::{check, code_of};
+use hutong_client::group::coordinator::patiently;
+use hutong_client::records::leaders::Leaders;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// An answer has all producers of each partition, so a request names only so many.
 const PARTITIONS_PER_REQUEST: usize = 100;

@@ -8,15 +8,15 @@ use clap::Args;
 
 use super::credentials::{self, Mechanisms};
 use super::name;
-use crate::cli::UsageError;
 use crate::cli::access_settings::AccessSettings;
 use crate::cli::acl::count_of;
-use crate::cli::cluster::Cluster;
 use crate::cli::output::{plural, print};
-use crate::config::text_file;
-use crate::security::names::{Mechanism, principal_of};
-use crate::security::scram::{Hash, ITERATIONS_DEFAULT, ITERATIONS_MAX, ITERATIONS_MIN};
-use crate::security::secret::Secret;
+use hutong_client::cluster::Cluster;
+use hutong_client::command_line::UsageError;
+use hutong_protocol::security::names::{Mechanism, principal_of};
+use hutong_protocol::security::scram::{Hash, ITERATIONS_DEFAULT, ITERATIONS_MAX, ITERATIONS_MIN};
+use hutong_protocol::security::secret::Secret;
+use hutong_tls::secret_file;
 
 #[derive(Debug, Args)]
 struct NewCredentials {
@@ -215,10 +215,10 @@ impl NewCredentials {
 
     fn password(&self) -> Result<Secret, String> {
         if let Some(file) = self.new_password_file.as_ref().filter(|it| it.as_os_str() != "-") {
-            return text_file::read_password(file);
+            return secret_file::read_password(file);
         }
         if !std::io::stdin().is_terminal() {
-            return text_file::password_from(std::io::stdin(), "standard input");
+            return secret_file::password_from(std::io::stdin(), "standard input");
         }
         let ask = |prompt: &str| {
             let typed = rpassword::prompt_password(prompt).map(Secret::new);

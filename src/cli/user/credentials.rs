@@ -11,11 +11,11 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
 
-use crate::cli::client::check;
-use crate::cli::cluster::{Cluster, text};
-use crate::cli::login::random;
-use crate::security::scram::{Hash, SALT_BYTES};
-use crate::security::secret::Secret;
+use hutong_client::cluster::{Cluster, text};
+use hutong_client::connection::check;
+use hutong_client::login::random;
+use hutong_protocol::security::scram::{Hash, SALT_BYTES};
+use hutong_protocol::security::secret::Secret;
 
 const RESOURCE_NOT_FOUND: i16 = 91;
 const DUPLICATE_RESOURCE: i16 = 92;

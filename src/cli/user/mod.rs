@@ -6,9 +6,9 @@ mod show;
 
 use clap::{Args, Subcommand};
 
-use super::cluster::ConnectArgs;
-use crate::limits::USER_NAME_BYTES_MAX;
-use crate::security::names::{USER_PREFIX, is_user_name};
+use hutong_client::cluster::ConnectArgs;
+use hutong_protocol::limits::USER_NAME_BYTES_MAX;
+use hutong_protocol::security::names::{USER_PREFIX, is_user_name};
 
 #[derive(Debug, Args)]
 #[command(

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 use super::credentials::{self, Mechanisms};
 use super::name;
 use crate::cli::access_settings::AccessSettings;
-use crate::cli::cluster::Cluster;
-use crate::cli::output::{Table, print, print_json, printable};
-use crate::security::names::{Mechanism, principal_of};
+use crate::cli::output::{Table, print, print_json};
+use hutong_client::cluster::Cluster;
+use hutong_protocol::model::text::printable;
+use hutong_protocol::security::names::{Mechanism, principal_of};
 
 #[derive(Debug, Args)]
 #[command(

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-pub use hutong::cli::UsageError;
-use hutong::cli::client::Endpoint;
-use hutong::cli::login::{Login, LoginArgs};
-use hutong::config::{allowed_cpus, cpu_list};
+pub use hutong_client::command_line::UsageError;
+use hutong_client::connection::Endpoint;
+use hutong_client::login::{Login, LoginArgs};
+use hutong_node::config::{allowed_cpus, cpu_list};
 
 use crate::compress::Codec;
 use crate::consume::ConsumeArgs;

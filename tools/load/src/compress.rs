@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use hutong::kafka::crc::crc32c;
+use hutong_protocol::kafka::crc::crc32c;
 
 /// Where the records and the header's fields begin in a batch.
 const RECORDS_AT: usize = 61;

@@ -1,6 +1,6 @@
 //! Pinning threads to CPUs.
 
-use hutong::runtime::host::pin_thread;
+use hutong_node::os::host::pin_thread;
 
 /// Pins the calling thread, if a CPU is given. The arguments have already been checked, so this
 /// process may use that CPU.

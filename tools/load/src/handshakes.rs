@@ -12,10 +12,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use hdrhistogram::Histogram;
-use hutong::cli::client::{Connection, Endpoint};
-use hutong::cli::login::{Login, LoginArgs};
-use hutong_hist::summary::Summary as Percentiles;
-use hutong_hist::units::{count, duration};
 use kafka_protocol::messages::MetadataRequest;
 use nix::libc::linger;
 use nix::sys::socket::{setsockopt, sockopt};
@@ -25,6 +21,10 @@ use crate::args::{Bootstrap, UsageError, at_least_one, rate, time};
 use crate::process::{cpu_of, memory_of};
 use crate::report::histogram;
 use crate::routes::ANSWER_TIMEOUT;
+use hutong_client::connection::{Connection, Endpoint};
+use hutong_client::login::{Login, LoginArgs};
+use hutong_hist::summary::Summary as Percentiles;
+use hutong_hist::units::{count, duration};
 
 /// How often a thread that sleeps looks whether the run is over.
 const LOOK: Duration = Duration::from_millis(50);
@@ -111,7 +111,7 @@ type Made = (Histogram<u64>, Vec<Connection>);
 /// A message about the first connection that failed.
 pub fn handshakes(args: &HandshakesArgs) -> anyhow::Result<()> {
     let (login, stop) = (args.login()?, Arc::<AtomicBool>::default());
-    hutong::cli::signals::stop_on_signal(stop.clone())?;
+    hutong_client::command_line::signals::stop_on_signal(stop.clone())?;
     // What either side sets up only once is not the cost of a connection.
     let first = Connection::open_first_as(&args.bootstrap.brokers, ANSWER_TIMEOUT, &login)?;
     let algorithms = first.into_stream().into_parts().1.and_then(|tls| tls.algorithms());

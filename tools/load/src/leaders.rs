@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use hutong::cli::client::Endpoint;
-use hutong::cli::login::Login;
+use hutong_client::connection::Endpoint;
+use hutong_client::login::Login;
 
 use crate::routes::{Routes, look_up};
 

@@ -34,7 +34,7 @@ mod worker;
 use std::io::{Write, stdout};
 use std::process::ExitCode;
 
-use hutong::cli::bootstrap;
+use hutong_client::command_line::bootstrap;
 
 use args::{Cli, Command};
 use report::Summary;

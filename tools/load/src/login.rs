@@ -4,10 +4,10 @@
 use std::io;
 
 use anyhow::Context;
-use hutong::cli::client::{ClientError, Endpoint};
-use hutong::cli::login::Login;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::security::names::Protocol;
+use hutong_client::connection::{ClientError, Endpoint};
+use hutong_client::login::Login;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::security::names::Protocol;
 
 use crate::net::connection::Connection;
 use crate::net::renewal::Renewal;

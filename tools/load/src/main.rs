@@ -4,6 +4,6 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     // Each TLS record has a block of its own, which would be paged in again for each write.
-    hutong::runtime::host::keep_large_blocks();
+    hutong_node::os::host::keep_large_blocks();
     hutong_load::main()
 }

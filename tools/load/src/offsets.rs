@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use anyhow::{Context, bail};
-use hutong::cli::client::{Connection, Endpoint, explained};
-use hutong::cli::cluster::topic;
-use hutong::cli::login::Login;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 
 use crate::routes::{ANSWER_TIMEOUT, Routes, TopicWish};
+use hutong_client::cluster::topic;
+use hutong_client::connection::{Connection, Endpoint, explained};
+use hutong_client::login::Login;
 
 /// The replica id of consumers.
 const NO_REPLICA: BrokerId = BrokerId(-1);

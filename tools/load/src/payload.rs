@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
-use hutong::kafka::partitioner::partition_of_key;
-use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::partitioner::partition_of_key;
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 use crate::compress::{Codec, compress};
 
@@ -160,7 +160,7 @@ impl Values {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong::kafka::record_batch::{batches, crc_matches};
+    use hutong_protocol::kafka::record_batch::{batches, crc_matches};
 
     fn shape(keys: usize, codec: Codec) -> Shape {
         Shape { record_bytes: 50, batch_records: 8, keys, source: Source::Random, codec }

@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 use std::{slice, thread};
 
 use anyhow::{Context, anyhow, bail};
-use hutong::cli::client::{Endpoint, error_name};
-use hutong::cli::cluster::{Cluster, NOT_CONTROLLER, topic};
-use hutong::cli::login::Login;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, MetadataResponse};
 
 use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
 use crate::offsets::{End, offsets};
+use hutong_client::cluster::{Cluster, NOT_CONTROLLER, topic};
+use hutong_client::connection::{Endpoint, error_name};
+use hutong_client::login::Login;
 
 /// How long to wait for a response about the cluster.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

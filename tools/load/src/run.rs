@@ -38,7 +38,7 @@ impl Place {
         let cpus = target.cpus()?;
         let log = output.open_log()?;
         let stop = Arc::new(AtomicBool::new(false));
-        hutong::cli::signals::stop_on_signal(stop.clone())?;
+        hutong_client::command_line::signals::stop_on_signal(stop.clone())?;
         Ok(Place { cpus, log, stop })
     }
 
@@ -171,7 +171,7 @@ mod tests {
     use std::io;
     use std::net::TcpListener;
 
-    use hutong::cli::client::Endpoint;
+    use hutong_client::connection::Endpoint;
 
     use super::*;
     use crate::net::connection::Connection;

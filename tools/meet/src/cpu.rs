@@ -2,8 +2,9 @@
 
 use std::io;
 
-use hutong::runtime::host::pin_thread;
 use nix::sched::sched_getcpu;
+
+use hutong_node::os::host::pin_thread;
 
 /// Where one of the two ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

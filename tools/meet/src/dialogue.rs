@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use hutong::duplex::{Frame, Kind, Serial, SerialError};
 use thiserror::Error;
+
+use hutong_protocol::duplex::{Frame, Kind, Serial, SerialError};
 
 /// Zhang's question, which begins a meeting.
 pub const EATEN: &str = "吃了没，您吶?";

@@ -14,12 +14,12 @@ use std::net::TcpStream;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use hutong::duplex::{FrameError, Frames};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use thiserror::Error;
 
 use crate::dialogue::{Side, Who, Wrong};
+use hutong_protocol::duplex::{FrameError, Frames};
 
 /// The longest payload. No sentence and no reason for a refusal is longer.
 pub const PAYLOAD_BYTES_MAX: usize = 256;
@@ -237,7 +237,7 @@ impl Line {
     }
 }
 
-const _: () = assert!(HEARD_BYTES > 2 * (PAYLOAD_BYTES_MAX + hutong::duplex::HEAD_BYTES));
+const _: () = assert!(HEARD_BYTES > 2 * (PAYLOAD_BYTES_MAX + hutong_protocol::duplex::HEAD_BYTES));
 
 fn lost<S: Side>(side: &S) -> TalkError {
     TalkError::Gone { who: S::OTHER, progress: side.progress() }
@@ -266,7 +266,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread;
 
-    use hutong::duplex::{Frame, Kind, Serial, put};
+    use hutong_protocol::duplex::{Frame, Kind, Serial, put};
 
     use super::*;
 

@@ -6,12 +6,12 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use clap::error::ErrorKind::{DisplayHelp, DisplayVersion};
-use hutong::cli::sentence;
-use hutong::config::allowed_cpus;
+use hutong_client::command_line::sentence;
 use hutong_meet::hello::{IN_FLIGHT_MAX, Plan};
 use hutong_meet::lane::{self, Account, Manner};
 use hutong_meet::li::TRANSCRIPT_MEETS_MAX;
 use hutong_meet::report;
+use hutong_node::config::allowed_cpus;
 
 const MEETS_DEFAULT: u64 = 100_000;
 const IN_FLIGHT_DEFAULT: u32 = 8192;

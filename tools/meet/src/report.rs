@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use hutong::duplex::HEAD_BYTES;
 use serde_json::{Value, json};
 
 use crate::dialogue::MEETING;
 use crate::lane::Account;
+use hutong_protocol::duplex::HEAD_BYTES;
 
 /// How many sentences a meeting has.
 pub const MEETING_MESSAGES: u64 = MEETING.len() as u64;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hutong::duplex::{Frame, Incoming, Kind, Outstanding, Serial, put};
+use hutong_protocol::duplex::{Frame, Incoming, Kind, Outstanding, Serial, put};
 
 use crate::dialogue::{
     A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, RESPECTS, Side, Spoken, WHERE_TO, Who, Wrong,

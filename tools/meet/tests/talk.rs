@@ -6,15 +6,15 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use hutong::duplex::{Frames, Kind, Serial, put};
+use Kind::{Answer, Request};
+
 use hutong_meet::dialogue::{
     A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, MEETING, RESPECTS, WHERE_TO,
 };
 use hutong_meet::hello::{Plan, encode_answer};
 use hutong_meet::lane::{self, Account, Manner, MeetError};
 use hutong_meet::zhang::SPEAK_BYTES;
-
-use Kind::{Answer, Request};
+use hutong_protocol::duplex::{Frames, Kind, Serial, put};
 
 fn both(meets: u64, in_flight: u32, transcript: bool) -> [Account; 2] {
     let manner = Manner { transcript, ..Manner::default() };

@@ -3,18 +3,17 @@
 //! In such a run, nodes know each other by certificates. The ordinary clients have the certificate
 //! of a super user. `clients/warden` logs in by SASL, and changes users, ACLs and quotas.
 
-use hutong::model::ids::{ConnectionId, ListenerId};
-use hutong::security::names::{Mechanism, PeerSecurity, Protocol, principal_of};
-use hutong::security::scram::{Credential, Hash, ITERATIONS_MIN};
-use hutong::security::secret::Secret;
-use hutong::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess, TlsPeer};
-use hutong::shard::input::Input;
-use hutong::shard::{Endpoint, Endpoints, ShardConfig};
-
 use crate::Options;
 use crate::host::Place;
 use crate::lie::Lie;
 use crate::world::World;
+use hutong_core::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess};
+use hutong_core::shard::input::Input;
+use hutong_core::shard::{Endpoint, Endpoints, ShardConfig};
+use hutong_protocol::model::ids::{ConnectionId, ListenerId};
+use hutong_protocol::security::names::{Mechanism, PeerSecurity, Protocol, TlsPeer, principal_of};
+use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MIN};
+use hutong_protocol::security::secret::Secret;
 
 /// From here on, odd seeds have security. Lower seeds have none, so that those which once found a
 /// bug keep their runs.

@@ -1,13 +1,13 @@
 //! The driver's part: takes turns, delivers inputs to the shards, and carries out their outputs.
 //! `storage` does that for the disk.
 
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::model::ids::{ConnectionId, ShardId};
-use hutong::model::time::Time;
-use hutong::shard::input::Input;
-use hutong::shard::message::ShardMessage;
-use hutong::shard::output::{Output, Part};
-use hutong::shard::replication::Group;
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::shard::input::Input;
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::replication::Group;
+use hutong_protocol::model::ids::{ConnectionId, ShardId};
+use hutong_protocol::model::time::Time;
 
 use crate::checkers::{consensus, responses};
 use crate::connection::What;

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use hutong::kafka::frame::next_frame;
-use hutong::shard::peers::visit::Change;
+use hutong_core::shard::peers::visit::Change;
+use hutong_protocol::kafka::frame::next_frame;
 
 use crate::checkers::FetchedPart;
 use crate::clients::fetch_session::FetchSession;

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use hutong::model::ids::ShardId;
+use hutong_protocol::model::ids::ShardId;
 
 /// A future event. `life` is the number of a node's process. Events for an earlier process are
 /// ignored.

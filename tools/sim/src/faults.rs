@@ -2,8 +2,8 @@
 //! fails, its clock is changed, or its clients disconnect. `network` has the faults between
 //! machines.
 
-use hutong::model::ids::ConnectionId;
-use hutong::shard::input::Input;
+use hutong_core::shard::input::Input;
+use hutong_protocol::model::ids::ConnectionId;
 
 use crate::checkers::liveness;
 use crate::events::Event;

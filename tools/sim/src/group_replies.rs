@@ -1,8 +1,6 @@
 //! Decodes the node's responses to members of consumer groups, and checks them.
 
 use bytes::Bytes;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::GroupId;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, FindCoordinatorResponse, HeartbeatResponse, JoinGroupResponse,
     LeaveGroupResponse, OffsetCommitResponse, OffsetFetchResponse, SyncGroupResponse,
@@ -13,10 +11,11 @@ use crate::clients::group_requests::{assigned, claim};
 use crate::clients::member::BOTH;
 use crate::connection::{Asked, Claim, PartitionId, Reply, Speaker, What};
 use crate::host::Place;
-use crate::lie;
 use crate::membership::held;
-use crate::wire;
 use crate::world::World;
+use crate::{lie, wire};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::GroupId;
 
 /// Errors that any coordinator may return.
 const ELSEWHERE: &[ErrorCode] =

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::model::ids::{BROKERS_PER_NODE, GroupId, WriteId};
-use hutong::model::position::Position;
-use hutong::model::time::{Now, Time, Wallclock};
+use hutong_protocol::model::ids::{BROKERS_PER_NODE, GroupId, WriteId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 use crate::dense::work::Work;
 use crate::disk::Disk;

@@ -2,12 +2,12 @@
 //! outputs are falsified.
 
 use bytes::Bytes;
-use hutong::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::BatchHeader;
-use hutong::limits::FRAME_BYTES_MAX;
-use hutong::model::qos::Qos;
-use hutong::shard::peers::wire::Request;
+use hutong_core::shard::peers::wire::Request;
+use hutong_protocol::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::limits::FRAME_BYTES_MAX;
+use hutong_protocol::model::qos::Qos;
 
 use crate::connection::PartitionId;
 

@@ -7,10 +7,10 @@
 
 use std::collections::BTreeSet;
 
-use hutong::journal::format::SEGMENT_HEADER_BYTES;
-use hutong::model::ids::GroupId;
-use hutong::model::position::Position;
-use hutong::shard::replication::Group;
+use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
+use hutong_core::shard::replication::Group;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
 
 use crate::disk::losses::Folder;
 use crate::events::Event;

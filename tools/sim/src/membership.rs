@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use hutong::journal::page::MemoryPage;
-use hutong::metadata::Layout;
-use hutong::metadata::layout::NodeState;
-use hutong::model::ids::{GroupId, NodeId};
-use hutong::model::position::Position;
-use hutong::replica::Members;
-use hutong::shard::peers::visit::{self, Change};
-use hutong::shard::replication::Group;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::metadata::Layout;
+use hutong_core::metadata::layout::NodeState;
+use hutong_core::replica::Members;
+use hutong_core::shard::peers::visit::{self, Change};
+use hutong_core::shard::replication::Group;
+use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::position::Position;
 
 use crate::connection::{Reply, What};
 use crate::events::Event;

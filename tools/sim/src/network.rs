@@ -11,11 +11,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use hutong::kafka::frame::whole_frames;
-use hutong::limits::FRAME_BYTES_MAX;
-use hutong::model::ids::{ConnectionId, ListenerId};
-use hutong::shard::boundary::access::TlsPeer;
-use hutong::shard::input::Input;
+use hutong_core::shard::input::Input;
+use hutong_protocol::kafka::frame::whole_frames;
+use hutong_protocol::limits::FRAME_BYTES_MAX;
+use hutong_protocol::model::ids::{ConnectionId, ListenerId};
+use hutong_protocol::security::names::TlsPeer;
 
 use crate::access::FIRST_LISTENER;
 use crate::events::Event;

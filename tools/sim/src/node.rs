@@ -3,22 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use hutong::journal::page::MemoryPage;
-use hutong::journal::source::GroupFiles;
-use hutong::limits::{MemorySizes, PRODUCER_EPOCH_MAX};
-use hutong::metadata::placement::replicas;
-use hutong::model::ids::{CATALOG_GROUP, GroupId, NodeId, ShardId, shard_of_group};
-use hutong::model::release::{Level, Release};
-use hutong::model::time::Now;
-use hutong::shard::boundary::access::AccessConfig;
-use hutong::shard::input::Input;
-use hutong::shard::message::ShardMessage;
-use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
-
-use crate::access;
 use crate::disk::Disk;
 use crate::plan::Plan;
-use crate::releases;
+use crate::{access, releases};
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::metadata::placement::replicas;
+use hutong_core::shard::boundary::access::AccessConfig;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
+use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX};
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::release::{Level, Release};
+use hutong_protocol::model::time::Now;
 
 /// A process, from its start to a crash or stop.
 pub struct Node {

@@ -1,7 +1,9 @@
 //! The circumstances of a run, which its seed decides: sizes, speeds, and the kinds and rates of
 //! faults.
 
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, COMPACTION_KEYS_DEFAULT, SEGMENT_BYTES_MIN};
+use hutong_protocol::limits::{
+    CHECKPOINT_JOURNAL_BYTES, COMPACTION_KEYS_DEFAULT, SEGMENT_BYTES_MIN,
+};
 
 use crate::random::Random;
 use crate::transactions::Load;

@@ -3,8 +3,8 @@
 //! newest level at a random time.
 
 use bytes::Bytes;
-use hutong::model::release::{Level, Release};
-use hutong::shard::peers::visit::{self, Visit};
+use hutong_core::shard::peers::visit::{self, Visit};
+use hutong_protocol::model::release::{Level, Release};
 
 use crate::connection::Reply;
 use crate::host::Place;

@@ -1,10 +1,6 @@
 //! Decodes the node's responses, checks them, and passes them on to the clients.
 
 use bytes::Bytes;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::ConnectionId;
-use hutong::model::qos::Qos;
-use hutong::shard::input::Input;
 use kafka_protocol::messages::{
     CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse, FetchResponse,
     IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse, MetadataResponse,
@@ -16,10 +12,13 @@ use crate::checkers::{FetchedPart, deadlines, name, responses};
 use crate::connection::{Asked, PartitionId, Reply, SentBatch, What};
 use crate::events::Event;
 use crate::host::Place;
-use crate::lie;
 use crate::plan::{MS, SECOND};
-use crate::wire;
 use crate::world::World;
+use crate::{lie, wire};
+use hutong_core::shard::input::Input;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::qos::Qos;
 
 /// How long records may still be refused after a disk was full, because the core must first ask for
 /// space again.

@@ -14,16 +14,16 @@ use std::collections::BTreeSet;
 use std::iter::empty;
 
 use bytes::Bytes;
-use hutong::journal::format::Entry;
-use hutong::journal::page::MemoryPage;
-use hutong::model::ids::{GroupId, NodeId, SegmentId, WriteId, shard_of_group};
-use hutong::model::position::{Position, Term};
-use hutong::shard::peers::repair_wire::{JournalPlace, NotHeld};
-use hutong::shard::repair::at_start::{
+use hutong_core::journal::format::Entry;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
+use hutong_core::shard::repair::at_start::{
     DamageAtStart, Mended, OtherNode, RunningNode, give_held, held,
 };
-use hutong::shard::repair::questions::{gives_snapshot, leads_since};
-use hutong::shard::start::open::damage_at_start;
+use hutong_core::shard::repair::questions::{gives_snapshot, leads_since};
+use hutong_core::shard::start::open::damage_at_start;
+use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId, WriteId, shard_of_group};
+use hutong_protocol::model::position::{Position, Term};
 
 use crate::checkers::consensus::is_clear;
 use crate::disk::Disk;

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use hutong::journal::format::{Entry, EntryHead};
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::limits::ENTRY_ALIGN_BYTES;
-use hutong::model::position::Position;
+use hutong_core::journal::format::{Entry, EntryHead};
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::position::Position;
 
 /// A segment file. Blocks that were never written are zeros.
 #[derive(Clone, Debug)]

@@ -1,12 +1,12 @@
 //! The driver's part for the disk: carries out what shards ask for, and reports the results.
 
-use hutong::journal::page::MemoryPage;
-use hutong::model::ids::{GroupId, SegmentId, WriteFor};
-use hutong::model::position::Position;
-use hutong::model::release::Level;
-use hutong::shard::input::Input;
-use hutong::shard::log::marker::is_marker;
-use hutong::shard::output::Output;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::log::marker::is_marker;
+use hutong_core::shard::output::Output;
+use hutong_protocol::model::ids::{GroupId, SegmentId, WriteFor};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
 
 use crate::dense::work::Work;
 use crate::disk::Done;

@@ -2,10 +2,11 @@
 //! that our own code isn't tested against itself.
 
 use bytes::{Buf, Bytes};
-use hutong::journal::format::checksum;
-use hutong::kafka::record_batch::{self, BatchHeader, Producer, build_batch};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, StrBytes};
+
+use hutong_core::journal::format::checksum;
+use hutong_protocol::kafka::record_batch::{self, BatchHeader, Producer, build_batch};
 
 /// Where a batch has its attributes. Its checksum is in front of them.
 const ATTRIBUTES_AT: usize = 21;

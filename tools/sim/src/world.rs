@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hutong::model::ids::{ConnectionId, GroupId, ShardId};
-use hutong::model::time::Now;
-use hutong::shard::input::Input;
-use hutong::shard::message::ShardMessage;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::message::ShardMessage;
+use hutong_protocol::model::ids::{ConnectionId, GroupId, ShardId};
+use hutong_protocol::model::time::Now;
 
 use crate::access::{self, FIRST_PASSWORD, FIRST_USER};
 use crate::checkers::access::Fact;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use hutong::cli::login::LoginArgs;
+use hutong_client::login::LoginArgs;
 
 use super::requests::Appetite;
 use crate::args::{ReportArgs, TargetArgs, any_time};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 
-use hutong::kafka::record_batch::{BatchHeader, CODEC_NONE, batches, crc_matches};
+use hutong_protocol::kafka::record_batch::{BatchHeader, CODEC_NONE, batches, crc_matches};
 
 use super::requests::{Part, Requests};
 use crate::e2e::{Drain, Journey, read_stamp};

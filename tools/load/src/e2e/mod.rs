@@ -7,7 +7,7 @@ mod stamp;
 use std::sync::Arc;
 
 use clap::Args;
-use hutong::cli::login::LoginArgs;
+use hutong_client::login::LoginArgs;
 
 use crate::args::{NewTopicArgs, ReportArgs, SendArgs, TargetArgs, UsageError, at_least_one};
 use crate::compress::Codec;

@@ -7,8 +7,8 @@
 //! 0 run u64    8 due u64: nanoseconds of the run's clock    16 the rest of the value
 //! ```
 
-use hutong::kafka::crc::crc32c;
-use hutong::kafka::record_batch::BATCH_HEADER_BYTES;
+use hutong_protocol::kafka::crc::crc32c;
+use hutong_protocol::kafka::record_batch::BATCH_HEADER_BYTES;
 
 /// How many bytes of the value a stamp takes.
 pub const STAMP_BYTES: usize = 16;
@@ -63,7 +63,7 @@ fn varint(bytes: &[u8], at: &mut usize) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong::kafka::record_batch::{Producer, build_batch, crc_matches};
+    use hutong_protocol::kafka::record_batch::{Producer, build_batch, crc_matches};
 
     #[test]
     fn a_stamp_is_read_back_and_leaves_the_batch_whole() {

@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use humantime::parse_duration;
-use hutong::cli::client::explained;
-use hutong::cli::login::LoginArgs;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -17,6 +15,8 @@ use super::wire::Links;
 use super::{Cpu, TOPIC, create_topic, groups, text};
 use crate::args::Bootstrap;
 use crate::net::frames::{CORRELATION_AT, answer, frame};
+use hutong_client::connection::explained;
+use hutong_client::login::LoginArgs;
 
 /// The version of the requests. Old brokers know it, too.
 const VERSION: i16 = 8;

@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use humantime::parse_duration;
-use hutong::cli::client::explained;
-use hutong::cli::login::LoginArgs;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, GroupId, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest,
@@ -19,6 +17,8 @@ use super::{Cpu, TOPIC, create_topic, groups, text};
 use crate::args::Bootstrap;
 use crate::net::frames::{answer, frame};
 use crate::report::histogram;
+use hutong_client::connection::explained;
+use hutong_client::login::LoginArgs;
 
 /// The last version in which a member can join with a single request. In later ones, it gets an id
 /// first.

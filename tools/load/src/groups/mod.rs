@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use hutong::cli::client::{Connection, Endpoint, explained};
-use hutong::cli::login::Login;
 use kafka_protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, GroupId};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::process::cpu_of;
 use crate::routes::{ANSWER_TIMEOUT, TopicWish, prepare};
+use hutong_client::connection::{Connection, Endpoint, explained};
+use hutong_client::login::Login;
 
 /// The topic that the groups subscribe to.
 const TOPIC: &str = "hutong-load-groups";

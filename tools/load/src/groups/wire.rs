@@ -4,8 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::Context;
-use hutong::cli::client::Endpoint;
-use hutong::cli::login::Login;
+use hutong_client::connection::Endpoint;
+use hutong_client::login::Login;
 
 use crate::login::{is_refusal, open};
 use crate::net::connection::Connection;

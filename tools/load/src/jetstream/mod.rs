@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use hutong::cli::client::Endpoint;
+use hutong_client::connection::Endpoint;
 
 use crate::args::{PlaceArgs, ReportArgs, UsageError, at_least_one, rate};
 use crate::pace::Spacing;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use hutong::cli::login::{Login, LoginArgs};
+use hutong_client::login::{Login, LoginArgs};
 
 use crate::args::{Acks, OutputArgs, PlaceArgs, SendArgs};
 use crate::compress::Codec;

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use hutong::config::text_file;
 use serde::{Deserialize, Serialize};
 
 use crate::args::UsageError;
 use crate::e2e::check_record_bytes;
+use hutong_node::config::text_file;
 
 /// Which keys producers give to records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

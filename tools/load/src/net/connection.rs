@@ -3,9 +3,9 @@
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
 
-use hutong::limits::FRAME_BYTES_MAX;
-use hutong::runtime::tls::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX};
-use hutong::runtime::tls::session::Session;
+use hutong_protocol::limits::FRAME_BYTES_MAX;
+use hutong_tls::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX};
+use hutong_tls::session::Session;
 
 use super::renewal::Renewal;
 

@@ -3,19 +3,18 @@
 //! No turn waits for a connection. Each one is made by a thread of its own, because that can
 //! hang for seconds if the broker's network is cut. Others must be served meanwhile.
 
-use std::io;
 use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use anyhow::{Context, ensure};
-use hutong::cli::client::Endpoint;
-use hutong::cli::login::Login;
 
 use crate::login::{is_refusal, open};
 use crate::net::connection::Connection;
 use crate::net::poller::{Poller, Ready};
+use hutong_client::connection::Endpoint;
+use hutong_client::login::Login;
 
 /// The pause after the first failure.
 const PAUSE_MIN: Duration = Duration::from_millis(20);

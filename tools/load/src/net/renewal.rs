@@ -7,12 +7,12 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, ensure};
-use hutong::cli::client::error_name;
-use hutong::cli::login::{Exchange, Login, renew_after};
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::frames::{answer, frame};
+use hutong_client::connection::error_name;
+use hutong_client::login::{Exchange, Login, renew_after};
 
 /// The version of both requests. Every broker that ends sessions knows it.
 const VERSION: i16 = 1;

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use hdrhistogram::Histogram;
-use hutong::cli::client::error_name;
+use hutong_client::connection::error_name;
 
 pub use collect::{Run, collect};
 pub use log::{IntervalLog, LogFile};

@@ -7,20 +7,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use hutong::kafka::api::{Request, decode_request, encode_response};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::frame::next_frame;
-use hutong::kafka::header::RequestHeader;
-use hutong::kafka::produce::{
-    PRODUCE_KEY, PartitionOutcome, ProduceRequest, ProduceResponseEncoder,
-};
-use hutong::model::ids::ConnectionId;
-use hutong::model::time::{Now, Time};
-use hutong::runtime::driver::Core;
-use hutong::runtime::journal_page::JournalPage;
-use hutong::runtime::solo::serve_alone;
-use hutong::shard::input::Input;
-use hutong::shard::output::{Output, Part};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::metadata_response::{
@@ -33,6 +19,20 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::args::SinkArgs;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::output::{Output, Part};
+use hutong_node::disk::journal_page::JournalPage;
+use hutong_node::driver::Core;
+use hutong_node::driver::solo::serve_alone;
+use hutong_protocol::kafka::api::{Request, decode_request, encode_response};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::frame::next_frame;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::{
+    PRODUCE_KEY, PartitionOutcome, ProduceRequest, ProduceResponseEncoder,
+};
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::time::{Now, Time};
 use records::Records;
 
 /// The APIs that it knows, each with its lowest and highest version.

@@ -2,16 +2,17 @@
 //! requested offset.
 
 use bytes::Bytes;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
-use hutong::kafka::header::RequestHeader;
-use hutong::kafka::record_batch::{Producer, build_batch};
-use hutong::runtime::journal_page::JournalPage;
-use hutong::shard::output::Part;
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
+
+use hutong_core::shard::output::Part;
+use hutong_node::disk::journal_page::JournalPage;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 /// The approximate size of the batch. Brokers send as much to a consumer that lags behind.
 const BATCH_BYTES: usize = 512 << 10;

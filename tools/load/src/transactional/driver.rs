@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hutong::cli::client::Endpoint;
+use hutong_client::connection::Endpoint;
 
 use super::producer::Need;
 use super::requests::Ask;

@@ -15,11 +15,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use clap::ValueEnum;
-use hutong::cli::client::{Endpoint, error_name};
-use hutong::cli::login::Login;
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::{ApiVersionsRequest, EndTxnRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+
+use hutong_client::connection::{Endpoint, error_name};
+use hutong_client::login::Login;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 use crate::login::Denied;
 use crate::routes::reach;

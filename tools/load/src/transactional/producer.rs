@@ -4,10 +4,6 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use hutong::cli::client::Endpoint;
-use hutong::kafka::crc::crc32c;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::BatchHeader;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TransactionalId;
 use kafka_protocol::protocol::StrBytes;
@@ -15,6 +11,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::requests::{Ask, Heard, Identity};
 use super::{Batch, Call, Failure, Settings, Version};
 use crate::report::{Interval, Trouble};
+use hutong_client::connection::Endpoint;
+use hutong_protocol::kafka::crc::crc32c;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::BatchHeader;
 
 /// Java's client waits no longer than this if its last transaction is still ending when it adds
 /// partitions. It also serves as the wait for a connection.

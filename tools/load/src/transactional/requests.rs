@@ -1,6 +1,5 @@
 //! The requests of a transactional producer, and what their responses say.
 
-use hutong::cli::client::Endpoint;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
@@ -10,6 +9,7 @@ use kafka_protocol::messages::{
 
 use super::{Batch, Settings, Version};
 use crate::net::frames::{answer, put_frame};
+use hutong_client::connection::Endpoint;
 
 /// The key type by which FindCoordinator asks about a transactional id.
 const TRANSACTION_KEY: i8 = 1;

@@ -1,7 +1,7 @@
 //! What a producer makes of responses.
 
-use hutong::cli::cluster::topic;
-use hutong::kafka::record_batch::{self, BatchHeader, build_batch, crc_matches};
+use hutong_client::cluster::topic;
+use hutong_protocol::kafka::record_batch::{self, BatchHeader, build_batch, crc_matches};
 
 use super::producer::Need;
 use super::requests::{Ask, Heard};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use hutong::cli::login::LoginArgs;
+use hutong_client::login::LoginArgs;
 
 use crate::args::{NewTopicArgs, PlaceArgs, ReportArgs, at_least_one, time};
 use crate::transactional::Version;

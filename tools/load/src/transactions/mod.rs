@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use anyhow::bail;
-use hutong::cli::cluster::topic;
-use hutong::limits::FRAME_BYTES_MAX;
+use hutong_client::cluster::topic;
+use hutong_protocol::limits::FRAME_BYTES_MAX;
 
 use crate::args::UsageError;
 use crate::clock::Clock;

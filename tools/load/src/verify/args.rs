@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use hutong::cli::login::LoginArgs;
+use hutong_client::login::LoginArgs;
 
 use super::record::RECORD_BYTES_MIN;
 use crate::args::{Acks, Bootstrap, UsageError, at_least_one, rate, time};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use hutong::kafka::record_batch::BatchHeader;
+use hutong_protocol::kafka::record_batch::BatchHeader;
 
 use super::evidence::Write;
 use super::record::{Stamp, is_abort_marker};

@@ -31,8 +31,8 @@ use clap::Parser;
 
 use args::VerifyArgs;
 pub use checker::{Anomaly, Example, Found};
-use hutong::cli::bootstrap;
-use hutong::cli::login::Login;
+use hutong_client::command_line::bootstrap;
+use hutong_client::login::Login;
 use hutong_hist::units::count;
 pub use report::{Report, Transactions};
 
@@ -150,7 +150,7 @@ pub(crate) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     // Ctrl-C must still end the process while it asks for a password.
     let login = args.login.login()?;
     let stop = Arc::new(AtomicBool::new(false));
-    hutong::cli::signals::stop_on_signal(stop.clone())?;
+    hutong_client::command_line::signals::stop_on_signal(stop.clone())?;
     let running = Running::begin(args.clone(), login, stop)?;
     show_progress(&running);
     let report = running.finish()?;

@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use hutong::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::Producer;
 
 use super::evidence::Told;
 use super::runs::Run;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hutong::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, batches, crc_matches};
+use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, batches, crc_matches};
 
 use super::evidence::View;
 use super::isolation::{Aborted, Undecided};
@@ -332,7 +332,7 @@ mod tests {
     use super::super::evidence::Write;
     use super::super::record::{Stamp, batch};
     use super::*;
-    use hutong::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
+    use hutong_protocol::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
 
     const RUN: u64 = 5;
 
@@ -360,7 +360,7 @@ mod tests {
             None => batch(first, 1, 50, 0, producer),
         };
         batch[22] = if marker.is_some() { 0x30 } else { 0x10 };
-        let crc = hutong::kafka::crc::crc32c(&batch[21..]);
+        let crc = hutong_protocol::kafka::crc::crc32c(&batch[21..]);
         batch[17..21].copy_from_slice(&crc.to_be_bytes());
         set_base_offset_and_epoch(&mut batch, offset, 0);
         batch
@@ -435,7 +435,7 @@ mod tests {
         let mut damaged = whole.clone();
         let at = whole.len() - 10;
         damaged[at] ^= 1;
-        hutong::kafka::record_batch::set_append_time(&mut damaged, 0);
+        hutong_protocol::kafka::record_batch::set_append_time(&mut damaged, 0);
         let mut view = View { from: 10, until: 10, ..View::default() };
         read(&mut view, &damaged);
         assert!(view.corrupt.iter().flatten().eq([14]));

@@ -6,8 +6,8 @@
 //! 20 partition u32   24 sequence u64                      32 length u32   36 filling
 //! ```
 
-use hutong::kafka::crc::crc32c;
-use hutong::kafka::record_batch::{BATCH_HEADER_BYTES, Producer, build_batch};
+use hutong_protocol::kafka::crc::crc32c;
+use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer, build_batch};
 
 const MAGIC: &[u8; 4] = b"htv1";
 /// The size of a record without filling.
@@ -127,7 +127,7 @@ fn varint(bytes: &mut &[u8]) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong::kafka::record_batch::crc_matches;
+    use hutong_protocol::kafka::record_batch::crc_matches;
 
     const FIRST: Stamp = Stamp { run: 99, producer: 3, partition: 7, sequence: 1000 };
 

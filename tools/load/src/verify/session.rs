@@ -7,9 +7,6 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
-use hutong::cli::client::{Connection, Endpoint, explained};
-use hutong::cli::cluster::topic;
-use hutong::cli::login::Login;
 use kafka_protocol::messages::InitProducerIdRequest;
 
 use super::Progress;
@@ -26,6 +23,9 @@ use super::transactor::Transactor;
 use crate::leaders::Leaders;
 use crate::routes::{TopicWish, patiently, prepare};
 use crate::transactional::{self, Driver, Settings, Version};
+use hutong_client::cluster::topic;
+use hutong_client::connection::{Connection, Endpoint, explained};
+use hutong_client::login::Login;
 
 /// How long to try to get a producer id.
 const ID_TIMEOUT: Duration = Duration::from_secs(10);

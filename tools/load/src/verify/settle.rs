@@ -6,13 +6,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use hutong::cli::client::{Endpoint, error_name};
-use hutong::cli::cluster::topic;
-use hutong::cli::login::Login;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::routes::{patiently, reach};
+use hutong_client::cluster::topic;
+use hutong_client::connection::{Endpoint, error_name};
+use hutong_client::login::Login;
 
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch;
 
 use super::Progress;
 use super::evidence::{Outcome, Transaction, Write};

@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
 use anyhow::Context;
-use hutong::cli::login::Login;
+use hutong_client::login::Login;
 
 use crate::clock::{Clock, thread_cpu_nanos};
 use crate::login::Denied;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use anyhow::Context;
-use hutong::cli::login::Login;
+use hutong_client::login::Login;
 
 use super::client::Client;
 use crate::login::open;
@@ -12,7 +12,7 @@ use crate::net::connection::Connection;
 use crate::net::poller::Poller;
 use crate::produce::UNSENT_BYTES_MAX;
 use crate::routes::{Routes, Share};
-use hutong::cli::client::Endpoint;
+use hutong_client::connection::Endpoint;
 
 /// A client before it is connected: what it does, and where it belongs.
 pub struct Job {

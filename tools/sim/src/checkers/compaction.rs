@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use hutong::model::ids::{GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
 
 use crate::checkers::FetchedPart;
 use crate::checkers::ledger::History;

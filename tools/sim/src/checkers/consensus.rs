@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use hutong::journal::format::{Entry, EntryHead};
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::journal::source::SegmentSource;
-use hutong::metadata::Layout;
-use hutong::model::ids::{GroupId, NodeId, SegmentId};
-use hutong::model::position::Position;
-use hutong::model::release::Level;
-use hutong::shard::Shard;
+use hutong_core::journal::format::{Entry, EntryHead};
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::source::SegmentSource;
+use hutong_core::metadata::Layout;
+use hutong_core::shard::Shard;
+use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
 
 use crate::checkers::ledger::Ledger;
 use crate::checkers::placement::Placement;

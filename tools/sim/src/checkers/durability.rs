@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use hutong::model::qos::Qos;
+use hutong_protocol::model::qos::Qos;
 
 use crate::checkers::name;
 use crate::connection::{PartitionId, SentBatch};

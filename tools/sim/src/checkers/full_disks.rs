@@ -4,10 +4,10 @@
 //! checkpoints and for one dense file. Each group that lacks a segment must then give back all
 //! segments but the one in use, and the dense files whose records have expired.
 
-use hutong::journal::page::MemoryPage;
-use hutong::model::ids::DenseId;
-use hutong::model::release::Level;
-use hutong::shard::replication::Group;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::replication::Group;
+use hutong_protocol::model::ids::DenseId;
+use hutong_protocol::model::release::Level;
 
 use crate::checkers::liveness::PATIENCE;
 use crate::plan::SECOND;

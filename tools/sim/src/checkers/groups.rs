@@ -11,8 +11,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::coordinator::modern::ModernState;
-use hutong::coordinator::{Store, StoredGroup};
+use hutong_core::coordinator::modern::ModernState;
+use hutong_core::coordinator::{Store, StoredGroup};
 
 use crate::checkers::name;
 use crate::connection::{PartitionId, Speaker};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use hutong::journal::format::{Entry, EntryHead, RunKind};
-use hutong::model::ids::{GroupId, PartitionKey};
-use hutong::model::position::Position;
+use hutong_core::journal::format::{Entry, EntryHead, RunKind};
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::position::Position;
 
 use crate::wire::{self, Record, Role};
 

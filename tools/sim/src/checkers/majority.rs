@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use hutong::journal::page::MemoryPage;
-use hutong::model::ids::GroupId;
-use hutong::replica::Members;
-use hutong::shard::Shard;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::replica::Members;
+use hutong_core::shard::Shard;
+use hutong_protocol::model::ids::GroupId;
 
 use crate::checkers::consensus::Consensus;
 

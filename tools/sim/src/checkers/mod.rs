@@ -30,9 +30,9 @@ pub mod shelves;
 pub mod transactions;
 pub mod visibility;
 
-use hutong::journal::page::MemoryPage;
-use hutong::model::ids::GroupId;
-use hutong::shard::Shard;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::Shard;
+use hutong_protocol::model::ids::GroupId;
 
 use crate::connection::PartitionId;
 use crate::host::Place;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use hutong::journal::format::{Entry, EntryHead, RunKind};
-use hutong::metadata::{Catalog, Command, Layout};
-use hutong::model::ids::{NodeId, PartitionKey};
-use hutong::model::position::Position;
-use hutong::model::release::Level;
+use hutong_core::journal::format::{Entry, EntryHead, RunKind};
+use hutong_core::metadata::{Catalog, Command, Layout};
+use hutong_protocol::model::ids::{NodeId, PartitionKey};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
 
 use crate::connection::PartitionId;
 

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use hutong::journal::page::MemoryPage;
-use hutong::model::ids::GroupId;
-use hutong::model::position::Position;
-use hutong::shard::Shard;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::Shard;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
 
 /// Each group's positions after its shard's last turn.
 #[derive(Debug, Default)]

@@ -1,10 +1,10 @@
 //! Checks that each queue keeps its bound.
 
-use hutong::journal::page::MemoryPage;
-use hutong::limits::{
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::Shard;
+use hutong_protocol::limits::{
     FRAME_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX, PENDING_RESPONSES_MAX, REQUEST_QUEUE_BYTES_MAX,
 };
-use hutong::shard::Shard;
 
 /// How many requests may exceed the bound, because entries stay in the cache until they are
 /// applied.

@@ -9,14 +9,14 @@
 
 use std::collections::BTreeSet;
 
-use hutong::dense::Block;
-use hutong::journal::page::MemoryPage;
-use hutong::model::ids::{GroupId, PartitionKey};
-use hutong::model::position::Offset;
-use hutong::model::release::Level;
-use hutong::partition::Partition;
-use hutong::shard::log::settled::Waits;
-use hutong::shard::replication::Group;
+use hutong_core::dense::Block;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::partition::Partition;
+use hutong_core::shard::log::settled::Waits;
+use hutong_core::shard::replication::Group;
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::release::Level;
 
 use crate::host::Place;
 use crate::membership::held;

@@ -1,9 +1,6 @@
 //! The requests that change and read passwords, rights and quotas, and what their responses mean.
 
 use bytes::Bytes;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::security::names::{EVERYONE, principal_of};
-use hutong::security::scram::ITERATIONS_MIN;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -23,6 +20,9 @@ use crate::connection::What;
 use crate::lie::Lie;
 use crate::wire;
 use crate::world::World;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::security::names::{EVERYONE, principal_of};
+use hutong_protocol::security::scram::ITERATIONS_MIN;
 
 /// The topic that rights are about. It doesn't exist, which only those with the right are told.
 const GUARDED: &str = "guarded";

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use hutong::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 use crate::clients::consumer::{fetch, list_offsets};
 use crate::clients::producer::produce;

@@ -3,12 +3,13 @@
 //! The partitions that a response leaves out are filled in with the offsets that were told last. So
 //! all checks of a full response also find news that the node has kept back.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::fetch::{FIRST_SESSION_EPOCH, NO_SESSION, next_session_epoch};
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 use uuid::Uuid;
+
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::fetch::{FIRST_SESSION_EPOCH, NO_SESSION, next_session_epoch};
 
 /// A consumer's view of its session, which outlasts lost connections and restarts of nodes.
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,6 @@
 //! leads them at the moment. Transactional producers write to these topics, too. The other clients
 //! leave them alone, as they allow no gaps.
 
-use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
-use hutong::model::release::Level;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -20,6 +18,8 @@ use crate::random::Random;
 use crate::topics::Keyed;
 use crate::wire::RecordId;
 use crate::world::{Phase, World};
+use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::model::release::Level;
 
 /// The resource type for the settings of a topic.
 const TOPIC: i8 = 2;

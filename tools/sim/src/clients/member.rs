@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 use crate::checkers::groups::View;
 use crate::clients::group_requests::{self, Beat, Identity};

@@ -15,9 +15,6 @@ pub mod producer;
 pub mod warden;
 
 use bytes::Bytes;
-use hutong::model::ids::{ConnectionId, ListenerId};
-use hutong::shard::boundary::access::TlsPeer;
-use hutong::shard::input::Input;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};
 
 use crate::access::{FIRST_LISTENER, LOAD_USER};
@@ -38,6 +35,9 @@ use crate::random::Random;
 use crate::transactions::producer::Transactor;
 use crate::wire;
 use crate::world::World;
+use hutong_core::shard::input::Input;
+use hutong_protocol::model::ids::{ConnectionId, ListenerId};
+use hutong_protocol::security::names::TlsPeer;
 
 /// A client. It has one connection at a time.
 #[derive(Debug)]

@@ -1,9 +1,9 @@
 //! An operator: adds and removes nodes and groups, and raises the cluster's level. Like `hutong
 //! cluster`, it sends each request of the peer protocol on a separate connection.
 
-use hutong::duplex::{Kind, Serial, put};
-use hutong::shard::boundary::access::TlsPeer;
-use hutong::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_protocol::duplex::{Kind, Serial, put};
+use hutong_protocol::security::names::TlsPeer;
 
 use crate::access::FIRST_LISTENER;
 use crate::connection::{Asked, What};

@@ -4,9 +4,6 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch;
-use hutong::limits::PRODUCER_BATCHES_REMEMBERED;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProducerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
@@ -19,6 +16,9 @@ use crate::plan::MS;
 use crate::random::Random;
 use crate::wire::{self, RecordId};
 use crate::world::World;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::PRODUCER_BATCHES_REMEMBERED;
 
 /// A producer.
 #[derive(Debug)]

@@ -2,9 +2,6 @@
 //! Each errand has a connection of its own. In an audit, it tries everything on every shard.
 
 use bytes::Bytes;
-use hutong::security::names::Mechanism;
-use hutong::security::scram::ScramClient;
-use hutong::shard::boundary::access::TlsPeer;
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
@@ -19,6 +16,8 @@ use crate::host::Place;
 use crate::plan::{MS, SECOND};
 use crate::wire;
 use crate::world::World;
+use hutong_protocol::security::names::{Mechanism, TlsPeer};
+use hutong_protocol::security::scram::ScramClient;
 
 /// How long an errand may take.
 const PATIENCE: u64 = 3 * SECOND;

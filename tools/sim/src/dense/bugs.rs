@@ -1,12 +1,12 @@
 //! Plants bugs in settling, compaction and pulls, by falsifying jobs, files and reports.
 
-use hutong::dense::jobs::{Done, Task};
-use hutong::dense::{Class, Directory, Job, Report};
-use hutong::journal::format::SegmentHeader;
-use hutong::kafka::record_batch;
-use hutong::model::ids::{GroupId, SegmentId};
-use hutong::model::position::Offset;
-use hutong::model::time::Wallclock;
+use hutong_core::dense::jobs::{Done, Task};
+use hutong_core::dense::{Class, Directory, Job, Report};
+use hutong_core::journal::format::SegmentHeader;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Wallclock;
 
 use crate::dense::files::Name;
 use crate::lie::Lie;

@@ -4,10 +4,10 @@
 //! files are only damaged while all its other members are intact. A single node has no other copy.
 //! It must report the damage, and never serve it.
 
-use hutong::dense::block::SEAL_BYTES;
-use hutong::dense::format::FOOTER_BYTES;
-use hutong::dense::gather::LINE_BYTES;
-use hutong::model::ids::GroupId;
+use hutong_core::dense::block::SEAL_BYTES;
+use hutong_core::dense::format::FOOTER_BYTES;
+use hutong_core::dense::gather::LINE_BYTES;
+use hutong_protocol::model::ids::GroupId;
 
 use crate::dense::files::Name;
 use crate::events::Event;

@@ -6,13 +6,13 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::dense::gather::read_blocks;
-use hutong::dense::{Block, Directory, Storage};
-use hutong::journal::format::SegmentHeader;
-use hutong::journal::source::SegmentSource;
-use hutong::limits::ENTRY_ALIGN_BYTES;
-use hutong::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
-use hutong::shard::input::IoFailure;
+use hutong_core::dense::gather::read_blocks;
+use hutong_core::dense::{Block, Directory, Storage};
+use hutong_core::journal::format::SegmentHeader;
+use hutong_core::journal::source::SegmentSource;
+use hutong_core::shard::input::IoFailure;
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
 
 use crate::disk::Disk;
 use crate::random::Random;

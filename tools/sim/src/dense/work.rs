@@ -1,12 +1,12 @@
 //! The driver's part for dense files: runs jobs step by step, and reads and removes files.
 
-use hutong::dense::jobs::{Done, Task};
-use hutong::dense::{Job, Lane, Report};
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::model::ids::{GroupId, SegmentId};
-use hutong::model::position::Position;
-use hutong::model::release::Level;
-use hutong::shard::input::{Input, IoFailure};
+use hutong_core::dense::jobs::{Done, Task};
+use hutong_core::dense::{Job, Lane, Report};
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::shard::input::{Input, IoFailure};
+use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
 
 use crate::dense::files::{JobDisk, Name};
 use crate::events::Event;

@@ -3,12 +3,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::limits::{ENTRY_ALIGN_BYTES, JOURNAL_WRITES_IN_FLIGHT_MAX, REPAIRS_IN_FLIGHT_MAX};
-use hutong::model::ids::{GroupId, ReadId, SegmentId, WriteFor, WriteId};
-use hutong::model::position::Position;
-use hutong::model::release::Level;
-use hutong::shard::NodeAddress;
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::shard::NodeAddress;
+use hutong_protocol::limits::{
+    ENTRY_ALIGN_BYTES, JOURNAL_WRITES_IN_FLIGHT_MAX, REPAIRS_IN_FLIGHT_MAX,
+};
+use hutong_protocol::model::ids::{GroupId, ReadId, SegmentId, WriteFor, WriteId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
 
 use crate::disk::{Disk, Journal, Operation};
 use crate::lie::Lie;

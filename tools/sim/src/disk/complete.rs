@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::limits::ENTRY_ALIGN_BYTES;
-use hutong::model::ids::{GroupId, SegmentId};
-use hutong::model::position::Position;
-use hutong::model::release::Level;
-use hutong::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
-use hutong::shard::input::{Input, IoFailure};
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
+use hutong_core::shard::input::{Input, IoFailure};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
 
 use crate::disk::{Disk, Done, Files, Journal, Operation};
 use crate::lie::Lie;

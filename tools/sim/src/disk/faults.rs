@@ -1,11 +1,11 @@
 //! What goes wrong on a disk: failed and torn writes, crashes, flipped bits, and broken promises.
 
-use hutong::journal::format::ENTRY_HEADER_BYTES;
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::limits::ENTRY_ALIGN_BYTES;
-use hutong::model::ids::GroupId;
-use hutong::model::position::Position;
-use hutong::shard::input::{Input, IoFailure};
+use hutong_core::journal::format::ENTRY_HEADER_BYTES;
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::shard::input::{Input, IoFailure};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
 
 use crate::dense::files::DenseFiles;
 use crate::disk::{Disk, Done, Journal, Operation};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hutong::model::ids::GroupId;
-use hutong::model::position::Position;
-use hutong::replica::vote::VoteFile;
+use hutong_core::replica::vote::VoteFile;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
 
 use crate::dense::files::Name;
 use crate::disk::{Disk, Files};

@@ -15,15 +15,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use hutong::journal::page::MemoryPage;
-use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::model::ids::{DenseId, GroupId, ReadId, SegmentId, WriteId};
-use hutong::model::position::Position;
-use hutong::model::release::Level;
-use hutong::shard::NodeAddress;
-use hutong::shard::input::Input;
-use hutong::shard::log::checkpoint;
-use hutong::shard::log::marker::is_marker;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::journal::source::{GroupFiles, SegmentSource};
+use hutong_core::shard::NodeAddress;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::log::checkpoint;
+use hutong_core::shard::log::marker::is_marker;
+use hutong_protocol::model::ids::{DenseId, GroupId, ReadId, SegmentId, WriteId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
 
 use crate::dense::files::DenseFiles;
 use crate::lie::Lie;

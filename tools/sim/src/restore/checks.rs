@@ -8,10 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
-use hutong::model::ids::PartitionKey;
-use hutong::model::position::Offset;
-use hutong::partition::Partition;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
@@ -25,6 +21,10 @@ use crate::clients::group_requests::text;
 use crate::random::Random;
 use crate::wire;
 use crate::world::World;
+use hutong_core::partition::Partition;
+use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
 
 /// A partition's topic, number and key.
 type Place = (TopicName, i32, PartitionKey);

@@ -3,20 +3,20 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::model::ids::{ConnectionId, ListenerId, ShardId};
-use hutong::model::release::Level;
-use hutong::model::time::{Now, Wallclock};
-use hutong::shard::Shard;
-use hutong::shard::input::Input;
-use hutong::shard::output::{Output, Part};
-use hutong::shard::start::last_node::LastNode;
 use kafka_protocol::protocol::Request;
 
 use crate::disk::Disk;
 use crate::node::config;
 use crate::plan::Plan;
 use crate::wire;
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::shard::Shard;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::start::last_node::LastNode;
+use hutong_protocol::model::ids::{ConnectionId, ListenerId, ShardId};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::time::{Now, Wallclock};
 
 const CLIENT: ConnectionId = ConnectionId(1);
 /// The time between two turns.

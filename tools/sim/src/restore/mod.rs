@@ -6,8 +6,8 @@
 mod checks;
 mod copy;
 
-use hutong::model::ids::GroupId;
-use hutong::model::time::Now;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::time::Now;
 
 use crate::Options;
 use crate::disk::Disk;

@@ -1,8 +1,8 @@
 //! The planted bugs of transactions. Each changes what reaches a shard or a client.
 
-use hutong::model::ids::GroupId;
-use hutong::shard::message::ShardMessage;
-use hutong::transactions::{Envelope, Message};
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::transactions::{Envelope, Message};
+use hutong_protocol::model::ids::GroupId;
 
 use crate::connection::What;
 use crate::lie::Lie;

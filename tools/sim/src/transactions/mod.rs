@@ -48,7 +48,7 @@ impl Load {
     pub fn new(random: &mut Random) -> Load {
         Load {
             ids: random.between(2, 4) as u32,
-            epoch_max: random.pick(&[4, 10, 10, hutong::limits::PRODUCER_EPOCH_MAX]),
+            epoch_max: random.pick(&[4, 10, 10, hutong_protocol::limits::PRODUCER_EPOCH_MAX]),
             think: random.pick(&[100, 200, 500]) * MS,
             late_percent: random.pick(&[0, 3, 15]),
             stray_percent: random.pick(&[0, 5, 20]),

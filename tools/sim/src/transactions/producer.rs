@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 
 use crate::clients::Kind;
 use crate::clients::group_requests::Identity;

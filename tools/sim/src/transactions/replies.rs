@@ -1,8 +1,6 @@
 //! Decodes the answers to transactional producers, and passes them to the checks.
 
 use bytes::Bytes;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::qos::Qos;
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, FindCoordinatorResponse,
     InitProducerIdResponse, OffsetFetchResponse, ProduceResponse, TxnOffsetCommitResponse,
@@ -15,6 +13,8 @@ use crate::host::Place;
 use crate::transactions::requests::{Batch, Grant, Question, Step};
 use crate::wire::response;
 use crate::world::World;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::qos::Qos;
 
 /// What an error code means for a producer, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

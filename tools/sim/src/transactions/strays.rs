@@ -1,10 +1,10 @@
 //! Loses, repeats and delays the messages between homes and participants. The network does that,
 //! too, but seldom at the moments that matter.
 
-use hutong::model::ids::ShardId;
-use hutong::shard::input::Input;
-use hutong::shard::message::ShardMessage;
-use hutong::transactions::Envelope;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::transactions::Envelope;
+use hutong_protocol::model::ids::ShardId;
 
 use crate::events::Event;
 use crate::host::Place;

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::model::release::Level;
+use hutong_protocol::model::release::Level;
 
 use crate::checkers::transactions::Transactions;
 use crate::plan::MS;

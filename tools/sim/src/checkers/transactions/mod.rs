@@ -13,7 +13,7 @@ mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::Producer;
 
 use crate::checkers::name;
 use crate::clients::group_requests::Identity;

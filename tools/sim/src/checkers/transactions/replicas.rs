@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use hutong::journal::format::checksum;
-use hutong::model::ids::{GroupId, PartitionKey};
-use hutong::partition::Partition;
+use hutong_core::journal::format::checksum;
+use hutong_core::partition::Partition;
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
 
 use crate::checkers::ledger::History;
 use crate::host::Place;

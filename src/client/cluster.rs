@@ -1,0 +1,242 @@
+//! A Kafka cluster as its clients see it: who its brokers are, and which of them to ask.
+//!
+//! Admin requests go to the controller, and requests for offsets go to the partitions' leaders.
+//! Both can move meanwhile. So when a broker says that it is the wrong one, the cluster is asked
+//! for its metadata again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use clap::Args;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::protocol::{Request, StrBytes};
+
+use super::login::{Login, LoginArgs};
+use crate::connection::{Connection, Endpoint, error_name};
+
+/// Kafka's error code of a broker that isn't the controller.
+pub const NOT_CONTROLLER: i16 = 41;
+
+/// How often the controller is looked for. It may just be moving.
+const CONTROLLER_TRIES: u32 = 6;
+
+/// The pause before the next try. It grows with each try.
+const CONTROLLER_PAUSE: Duration = Duration::from_millis(150);
+
+// The options that say how to reach a cluster. This is no doc comment, because clap would show it
+// instead of the command's own description.
+#[derive(Debug, Args)]
+pub struct ConnectArgs {
+    /// Brokers of the cluster, any of them; the first that answers is asked about the others
+    #[arg(
+        long,
+        global = true,
+        value_name = "HOST:PORT,...",
+        default_value = "127.0.0.1:9092",
+        value_delimiter = ','
+    )]
+    bootstrap: Vec<Endpoint>,
+    /// How long to wait for each answer
+    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 15,
+          value_parser = clap::value_parser!(u64).range(1..=3600))]
+    timeout: u64,
+    #[command(flatten)]
+    login: LoginArgs,
+}
+
+impl ConnectArgs {
+    /// Connects and logs in.
+    pub fn connect(&self) -> anyhow::Result<Cluster> {
+        Cluster::connect_as(
+            &self.bootstrap,
+            Duration::from_secs(self.timeout),
+            &self.login.login()?,
+        )
+    }
+}
+
+/// Connections to a cluster, made when first needed.
+pub struct Cluster {
+    timeout: Duration,
+    login: Login,
+    bootstrap: Vec<Endpoint>,
+    seed: Connection,
+    connections: BTreeMap<i32, Connection>,
+    brokers: BTreeMap<i32, Endpoint>,
+    /// Addresses that count instead of those in the metadata.
+    detours: BTreeMap<i32, Endpoint>,
+    controller: Option<i32>,
+}
+
+impl Cluster {
+    /// Connects to the first of these brokers that answers.
+    pub fn connect(bootstrap: &[Endpoint], timeout: Duration) -> anyhow::Result<Cluster> {
+        Cluster::connect_as(bootstrap, timeout, &Login::default())
+    }
+
+    /// Like [`connect`](Cluster::connect), with TLS and SASL as `login` has them.
+    pub fn connect_as(
+        bootstrap: &[Endpoint],
+        timeout: Duration,
+        login: &Login,
+    ) -> anyhow::Result<Cluster> {
+        let seed = Connection::open_first_as(bootstrap, timeout, login)?;
+        let (connections, brokers) = (BTreeMap::new(), BTreeMap::new());
+        let (login, bootstrap) = (login.clone(), bootstrap.to_vec());
+        Ok(Cluster {
+            timeout,
+            login,
+            bootstrap,
+            seed,
+            connections,
+            brokers,
+            detours: BTreeMap::new(),
+            controller: None,
+        })
+    }
+
+    /// Asks for these topics, or for all, and remembers the brokers that the answer names.
+    pub fn metadata(&mut self, topics: Option<&[String]>) -> anyhow::Result<MetadataResponse> {
+        // Looking at a topic must not create it.
+        self.ask_metadata(topics, false)
+    }
+
+    /// Like [`metadata`](Cluster::metadata). With `create`, the cluster may make missing topics.
+    pub fn ask_metadata(
+        &mut self,
+        topics: Option<&[String]>,
+        create: bool,
+    ) -> anyhow::Result<MetadataResponse> {
+        let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
+        let request = MetadataRequest::default()
+            .with_topics(topics.map(|names| names.iter().map(named).collect()))
+            .with_allow_auto_topic_creation(create);
+        self.replace_broken_seed()?;
+        let answer = self.seed.send(&request)?;
+        if answer.error_code != 0 {
+            bail!("the cluster can't tell its topics: {}", error_name(answer.error_code));
+        }
+        for broker in &answer.brokers {
+            let port = u16::try_from(broker.port)
+                .with_context(|| format!("broker {} has port {}", *broker.node_id, broker.port))?;
+            let endpoint = Endpoint { host: broker.host.to_string(), port };
+            let known = self.brokers.insert(*broker.node_id, endpoint.clone());
+            if known.is_some_and(|known| known != endpoint) {
+                self.connections.remove(&*broker.node_id);
+            }
+        }
+        self.controller = Some(*answer.controller_id).filter(|&id| id >= 0);
+        Ok(answer)
+    }
+
+    /// Turns to another broker if the one that tells the metadata has failed.
+    fn replace_broken_seed(&mut self) -> anyhow::Result<()> {
+        let Some(failed) = self.seed.broken_at() else { return Ok(()) };
+        let brokers = self.brokers.iter().map(|(id, at)| self.detours.get(id).unwrap_or(at));
+        let mut known: Vec<_> = brokers.chain(&self.bootstrap).cloned().collect();
+        known.sort_by_key(|at| (at.host == failed.host, at == failed));
+        self.seed = Connection::open_first_as(&known, self.timeout, &self.login)?;
+        Ok(())
+    }
+
+    /// The connection to a broker that the metadata named.
+    pub fn broker(&mut self, id: i32) -> anyhow::Result<&mut Connection> {
+        if !self.connections.contains_key(&id) {
+            let connection = self.dialer(id)?.open()?;
+            self.connections.insert(id, connection);
+        }
+        self.connections.get_mut(&id).ok_or_else(|| anyhow!("broker {id} is gone"))
+    }
+
+    /// Makes new connections to a broker go to this address, whichever it advertises.
+    pub fn reach_at(&mut self, broker: i32, at: Endpoint) {
+        self.detours.insert(broker, at);
+    }
+
+    /// What it takes to make further connections to a broker that the metadata named.
+    pub fn dialer(&self, id: i32) -> anyhow::Result<Dialer> {
+        let at = self.detours.get(&id).or(self.brokers.get(&id)).cloned();
+        let at = at.ok_or_else(|| anyhow!("the cluster names broker {id} but not its address"))?;
+        Ok(Dialer { id, at, timeout: self.timeout, login: self.login.clone() })
+    }
+
+    /// The connection to the controller that the cluster last named. If there is none, as during an
+    /// election, it waits for one.
+    pub fn controller(&mut self) -> anyhow::Result<&mut Connection> {
+        let id = self.controller_id()?;
+        self.broker(id)
+    }
+
+    /// The broker id of [that controller](Cluster::controller).
+    pub fn controller_id(&mut self) -> anyhow::Result<i32> {
+        for tried in 1..=CONTROLLER_TRIES {
+            if self.controller.is_none() {
+                self.metadata(Some(&[]))?;
+            }
+            if self.controller.is_some() {
+                break;
+            }
+            std::thread::sleep(CONTROLLER_PAUSE * tried);
+        }
+        self.controller.ok_or_else(|| anyhow!("the cluster has no controller now"))
+    }
+
+    /// Sends an admin request to the controller. If the broker responds that it isn't the
+    /// controller (any more), the request goes to the next one. `codes` takes the error codes out
+    /// of the response.
+    pub fn ask_controller<R: Request>(
+        &mut self,
+        request: &R,
+        codes: impl Fn(&R::Response) -> Vec<i16>,
+    ) -> anyhow::Result<R::Response> {
+        for tried in 1.. {
+            let answer = self.controller()?.send(request)?;
+            let codes = codes(&answer);
+            let wrong_broker = !codes.is_empty() && codes.iter().all(|&c| c == NOT_CONTROLLER);
+            if !wrong_broker || tried == CONTROLLER_TRIES {
+                return Ok(answer);
+            }
+            std::thread::sleep(CONTROLLER_PAUSE * tried);
+            self.controller = None;
+        }
+        Err(anyhow!("the controller moved too often"))
+    }
+
+    /// The timeout in the form that admin requests carry.
+    pub fn timeout_ms(&self) -> i32 {
+        i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
+    }
+
+    /// A connection to any broker.
+    pub fn any(&mut self) -> &mut Connection {
+        &mut self.seed
+    }
+}
+
+/// Connects to one broker, from any thread.
+pub struct Dialer {
+    id: i32,
+    at: Endpoint,
+    timeout: Duration,
+    login: Login,
+}
+
+impl Dialer {
+    /// Connects and logs in.
+    pub fn open(&self) -> anyhow::Result<Connection> {
+        Connection::open_as(&self.at, self.timeout, &self.login)
+            .with_context(|| format!("the cluster says that broker {} is at {}", self.id, self.at))
+    }
+}
+
+/// A topic's name in the type that the protocol uses.
+pub fn topic(name: &str) -> TopicName {
+    TopicName(text(name))
+}
+
+/// A text in the type that the protocol uses.
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

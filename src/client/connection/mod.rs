@@ -1,0 +1,400 @@
+//! One blocking connection to a Kafka broker. It sends a request and waits for the response.
+//!
+//! It is small on purpose. It sends each request in the highest version that both sides know. A
+//! response is limited by the frame's size only: `kafka-protocol` trusts the counts inside it. That
+//! is good enough for a tool whose user chooses the server.
+
+mod codes;
+mod secure;
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
+};
+use kafka_protocol::protocol::{
+    Decodable, Encodable, HeaderVersion, Message, Request, StrBytes, VersionRange,
+};
+
+pub use codes::{check, code_of, is_denial};
+pub use codes::{error_name, explained, server_error};
+
+use super::login::Login;
+use hutong_tls::client::{ClientStream, is_tls_record};
+
+/// The largest response that is accepted.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// Kafka's code for "I don't know this version", which `ApiVersions` gives in its oldest form.
+const UNSUPPORTED_VERSION: i16 = 35;
+
+/// How long a TCP connection may take. It is short, because more than one address may have to be
+/// tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long to wait before a broker that is still starting is asked again.
+const START_PAUSE: Duration = Duration::from_millis(200);
+
+/// Where a broker listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// A name or an address; an IPv6 address without its brackets.
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
+}
+
+impl FromStr for Endpoint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Endpoint, String> {
+        let wrong = || format!("'{text}' is not of the form HOST:PORT");
+        let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
+        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+        if host.is_empty() || (bare.is_none() && host.contains(':')) {
+            return Err(wrong());
+        }
+        let port = port.parse().map_err(|_| wrong())?;
+        Ok(Endpoint { host: bare.unwrap_or(host).to_owned(), port })
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// Why a request got no response. Each message names the broker, because a command may talk to
+/// several.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// No connection could be made.
+    #[error("can't reach {at}: {cause}")]
+    Unreachable { at: Endpoint, cause: io::Error },
+    /// The broker closed the connection before it said anything. A node does that while it doesn't
+    /// serve yet.
+    #[error(
+        "{at} closed the connection at once: it is starting, or reaches no majority of its cluster"
+    )]
+    Starting { at: Endpoint },
+    /// The connection broke.
+    #[error("{at} broke off while we asked for {what}: {cause}")]
+    Broken { at: Endpoint, what: &'static str, cause: io::Error },
+    /// No response came in time.
+    #[error("{at} did not answer {what} within {} seconds", .timeout.as_secs())]
+    TimedOut { at: Endpoint, what: &'static str, timeout: Duration },
+    /// The broker knows no version of the request that we know.
+    #[error("{at} doesn't know {what} in a version that we know")]
+    Unsupported { at: Endpoint, what: &'static str },
+    /// The response can't be decoded.
+    #[error("{at} sent an answer to {what} that can't be read: {cause}; is it a Kafka broker?")]
+    Unreadable { at: Endpoint, what: &'static str, cause: String },
+    /// The request can't be encoded in the version that the broker knows.
+    #[error("{at} is too old for this {what} request: {cause}")]
+    Unwritable { at: Endpoint, what: &'static str, cause: String },
+    /// The TLS handshake or the login failed, or was forgotten.
+    #[error("can't connect to {at}: {why}")]
+    Refused { at: Endpoint, why: String },
+}
+
+impl ClientError {
+    /// Whether the settings of TLS or of the login must change before another try.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self, ClientError::Refused { .. })
+    }
+}
+
+/// A connection, and the API versions that its broker knows.
+pub struct Connection {
+    at: Endpoint,
+    stream: ClientStream,
+    login: Login,
+    /// When the session began and how long it lasts, if the broker limits it.
+    session: Option<(Instant, Duration)>,
+    /// Whether the broker has answered a request that a SASL listener takes only after a login.
+    is_admitted: bool,
+    /// Whether a request has got no response. The stream is out of step then.
+    is_broken: bool,
+    timeout: Duration,
+    versions: Vec<ApiVersion>,
+    correlation_id: i32,
+}
+
+impl Connection {
+    /// Connects and asks for the API versions. Each later response must come within `timeout`.
+    pub fn open(at: &Endpoint, timeout: Duration) -> Result<Connection, ClientError> {
+        Connection::open_as(at, timeout, &Login::default())
+    }
+
+    /// Like [`open`](Connection::open), with TLS and SASL as `login` has them.
+    pub fn open_as(
+        at: &Endpoint,
+        timeout: Duration,
+        login: &Login,
+    ) -> Result<Connection, ClientError> {
+        let socket = dial(at, timeout.min(CONNECT_TIMEOUT))
+            .map_err(|cause| ClientError::Unreachable { at: at.clone(), cause })?;
+        let mut connection = Connection {
+            at: at.clone(),
+            stream: secure::stream(socket, at, login)?,
+            login: login.clone(),
+            session: None,
+            is_admitted: false,
+            is_broken: false,
+            timeout,
+            versions: Vec::new(),
+            correlation_id: 0,
+        };
+        connection.versions = connection.ask_versions().map_err(|error| match error {
+            ClientError::Broken { at, .. } => ClientError::Starting { at },
+            error => error,
+        })?;
+        connection.log_in()?;
+        Ok(connection)
+    }
+
+    /// Connects to the first of these brokers that answers. Waits for a broker that is still
+    /// starting. `brokers` must not be empty.
+    ///
+    /// # Errors
+    /// Why the last broker couldn't be reached.
+    pub fn open_first(brokers: &[Endpoint], timeout: Duration) -> Result<Connection, ClientError> {
+        Connection::open_first_as(brokers, timeout, &Login::default())
+    }
+
+    /// Like [`open_first`](Connection::open_first), with TLS and SASL as `login` has them.
+    ///
+    /// # Errors
+    /// The first refusal, or else why the last broker couldn't be reached.
+    pub fn open_first_as(
+        brokers: &[Endpoint],
+        timeout: Duration,
+        login: &Login,
+    ) -> Result<Connection, ClientError> {
+        let until = Instant::now() + timeout;
+        loop {
+            let (mut is_starting, mut problem) = (false, None);
+            for at in brokers {
+                match Connection::open_as(at, timeout, login) {
+                    Ok(connection) => return Ok(connection),
+                    Err(error) => {
+                        is_starting |= matches!(error, ClientError::Starting { .. });
+                        problem = problem.filter(ClientError::is_refusal).or(Some(error));
+                    }
+                }
+            }
+            let problem = problem.expect("a broker is named");
+            if !is_starting || problem.is_refusal() || Instant::now() >= until {
+                return Err(problem);
+            }
+            std::thread::sleep(START_PAUSE);
+        }
+    }
+
+    /// The lifetime of the session from its login on, if the broker limits it.
+    pub fn session(&self) -> Option<Duration> {
+        self.session.map(|(_, lifetime)| lifetime)
+    }
+
+    /// The broker's address, if the last request got no response. The next one connects anew.
+    pub fn broken_at(&self) -> Option<&Endpoint> {
+        self.is_broken.then_some(&self.at)
+    }
+
+    /// Gives later responses this much time.
+    pub fn with_timeout(self, timeout: Duration) -> Connection {
+        Connection { timeout, ..self }
+    }
+
+    /// The stream, for a caller that writes its own frames.
+    pub fn into_stream(self) -> ClientStream {
+        self.stream
+    }
+
+    /// The version in which a request will be sent.
+    pub fn version<R: Request>(&self) -> Result<i16, ClientError> {
+        let ours = <R as Message>::VERSIONS;
+        let theirs = self.versions.iter().find(|api| api.api_key == R::KEY);
+        theirs
+            .map(|api| VersionRange { min: api.min_version, max: api.max_version }.intersect(&ours))
+            .filter(|both| !both.is_empty())
+            .map(|both| both.max)
+            .ok_or_else(|| ClientError::Unsupported { at: self.at.clone(), what: name::<R>() })
+    }
+
+    /// Sends a request and waits for its response.
+    pub fn send<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+        self.send_up_to(request, i16::MAX)
+    }
+
+    /// Like [`send`](Connection::send), for a request whose fields change after `version_max`.
+    pub fn send_up_to<R: Request>(
+        &mut self,
+        request: &R,
+        version_max: i16,
+    ) -> Result<R::Response, ClientError> {
+        self.renew()?;
+        let version = self.version::<R>()?.min(version_max);
+        let answer = self.ask_in(request, version).map_err(|error| match error {
+            ClientError::Broken { .. } if !self.is_admitted => {
+                Connection::find_forgotten(&self.at, &self.login).unwrap_or(error)
+            }
+            error => error,
+        })?;
+        self.is_admitted = true;
+        Ok(answer)
+    }
+
+    fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+        self.ask_in(request, self.version::<R>()?)
+    }
+
+    fn ask_in<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, ClientError> {
+        let mut body = self.exchange(request, version)?;
+        R::Response::decode(&mut body, version).map_err(|cause| self.unreadable::<R>(cause))
+    }
+
+    fn ask_versions(&mut self) -> Result<Vec<ApiVersion>, ClientError> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str("hutong"))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let mut answer = self.ask_versions_in(&request, 3)?;
+        if answer.error_code == UNSUPPORTED_VERSION {
+            answer = self.ask_versions_in(&ApiVersionsRequest::default(), 0)?;
+        }
+        if answer.error_code != 0 {
+            let cause = format!("error code {}", answer.error_code);
+            return Err(self.unreadable::<ApiVersionsRequest>(cause));
+        }
+        Ok(answer.api_keys)
+    }
+
+    fn ask_versions_in(
+        &mut self,
+        request: &ApiVersionsRequest,
+        version: i16,
+    ) -> Result<ApiVersionsResponse, ClientError> {
+        let mut body = self.exchange(request, version)?;
+        // A broker that doesn't know the requested version always responds in version 0.
+        let refused = body.get(..2) == Some(&UNSUPPORTED_VERSION.to_be_bytes()[..]);
+        let version = if refused { 0 } else { version };
+        ApiVersionsResponse::decode(&mut body, version)
+            .map_err(|cause| self.unreadable::<ApiVersionsRequest>(cause))
+    }
+
+    /// Sends a request and returns the response without its header.
+    fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<Bytes, ClientError> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let frame = encode(request, version, self.correlation_id).map_err(|cause| {
+            let (at, what, cause) = (self.at.clone(), name::<R>(), cause.to_string());
+            ClientError::Unwritable { at, what, cause }
+        })?;
+        let deadline = Instant::now() + self.timeout;
+        self.is_broken = true;
+        let answer = self
+            .stream
+            .send(&frame)
+            .and_then(|()| read_frame(&mut self.stream, deadline))
+            .map_err(|cause| self.failed::<R>(cause))?;
+        let mut body = answer;
+        let header = ResponseHeader::decode(&mut body, R::Response::header_version(version))
+            .map_err(|cause| self.unreadable::<R>(cause))?;
+        if header.correlation_id != self.correlation_id {
+            let (got, sent) = (header.correlation_id, self.correlation_id);
+            return Err(self.unreadable::<R>(format!("it belongs to request {got}, not {sent}")));
+        }
+        self.is_broken = false;
+        Ok(body)
+    }
+
+    fn failed<R: Request>(&self, cause: io::Error) -> ClientError {
+        let (at, what, timeout) = (self.at.clone(), name::<R>(), self.timeout);
+        match cause.kind() {
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+                ClientError::TimedOut { at, what, timeout }
+            }
+            ErrorKind::FileTooLarge => self.unreadable::<R>(cause),
+            // This is the kind of all mistakes with TLS.
+            ErrorKind::InvalidData => self.refused(cause.to_string()),
+            ErrorKind::UnexpectedEof => {
+                let cause = io::Error::other("it closed the connection");
+                ClientError::Broken { at, what, cause }
+            }
+            _ => ClientError::Broken { at, what, cause },
+        }
+    }
+
+    fn unreadable<R: Request>(&self, cause: impl fmt::Display) -> ClientError {
+        let (at, what, cause) = (self.at.clone(), name::<R>(), cause.to_string());
+        ClientError::Unreadable { at, what, cause }
+    }
+}
+
+/// The request's name in the protocol.
+fn name<R: Request>() -> &'static str {
+    let full = std::any::type_name::<R>();
+    let last = full.rsplit("::").next().unwrap_or(full);
+    last.strip_suffix("Request").unwrap_or(last)
+}
+
+fn dial(at: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
+    let mut failure = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    for address in (at.host.as_str(), at.port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, timeout) {
+            Ok(stream) => {
+                stream.set_nodelay(true)?;
+                stream.set_read_timeout(Some(timeout))?;
+                stream.set_write_timeout(Some(timeout))?;
+                return Ok(stream);
+            }
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> anyhow::Result<BytesMut> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(correlation_id)
+        .with_client_id(Some(StrBytes::from_static_str("hutong")));
+    let mut frame = BytesMut::new();
+    frame.put_u32(0);
+    header.encode(&mut frame, R::header_version(version))?;
+    request.encode(&mut frame, version)?;
+    let length = u32::try_from(frame.len() - 4)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    Ok(frame)
+}
+
+fn read_frame(stream: &mut ClientStream, deadline: Instant) -> io::Result<Bytes> {
+    let mut prefix = [0; 4];
+    stream.read_until(&mut prefix, deadline)?;
+    if !stream.is_tls() && is_tls_record(&prefix) {
+        return Err(io::Error::new(ErrorKind::InvalidData, secure::TLS_FORGOTTEN));
+    }
+    let length = prefix.as_slice().get_u32() as usize;
+    if length > RESPONSE_BYTES_MAX {
+        let cause = format!("it has {length} bytes, and we take {RESPONSE_BYTES_MAX} at most");
+        return Err(io::Error::new(ErrorKind::FileTooLarge, cause));
+    }
+    let mut frame = vec![0; length];
+    stream.read_until(&mut frame, deadline)?;
+    Ok(Bytes::from(frame))
+}

@@ -1,0 +1,150 @@
+//! The TLS handshake and the login of a connection.
+//!
+//! A listener that expects another protocol just closes the connection. A second connection then
+//! finds out what the listener expects, so that the error can name the cure.
+
+use std::io::{self, ErrorKind};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::{
+    SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::{ClientError, Connection, Endpoint, server_error};
+use crate::login::{Login, renew_after};
+use hutong_protocol::model::text::printable;
+use hutong_protocol::security::names::Mechanism;
+use hutong_protocol::security::scram::Hash;
+use hutong_tls::client::ClientStream;
+
+const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
+/// Kafka's error code for a handshake on a listener without SASL.
+const ILLEGAL_SASL_STATE: i16 = 34;
+const SASL_AUTHENTICATION_FAILED: i16 = 58;
+
+/// How long the second connection may take. It only improves an error.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The four ways in which the protocols of a tool and a listener can differ.
+pub(super) const TLS_FORGOTTEN: &str = "the listener expects TLS; give --ssl-ca FILE, or set \
+                                        security.protocol in the file of --command-config";
+const TLS_UNWANTED: &str = "the listener has no TLS; use another port, or leave out --ssl-ca and \
+                            HUTONG_SSL_CA, or change security.protocol";
+const LOGIN_FORGOTTEN: &str = "the listener expects a login; give --user and --password-file, or \
+                               --command-config with a security.protocol that has SASL";
+const LOGIN_UNWANTED: &str = "the listener has no SASL; use another port, or leave out --user and \
+                              HUTONG_USER, or change security.protocol";
+
+/// Does the TLS handshake, if the login has TLS.
+pub(super) fn stream(
+    socket: TcpStream,
+    at: &Endpoint,
+    login: &Login,
+) -> Result<ClientStream, ClientError> {
+    let Some(tls) = login.tls() else { return Ok(ClientStream::plain(socket)) };
+    let timeout = socket.read_timeout().ok().flatten().unwrap_or_default();
+    ClientStream::secure(socket, &at.host, tls).map_err(|error| {
+        let (at, cause) = (at.clone(), error.downcast_ref::<io::Error>());
+        match cause.map(io::Error::kind) {
+            None | Some(ErrorKind::InvalidData) => {
+                ClientError::Refused { at, why: error.root_cause().to_string() }
+            }
+            Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                ClientError::TimedOut { at, what: "the TLS handshake", timeout }
+            }
+            _ if Connection::open(&at, PROBE_TIMEOUT).is_ok() => {
+                ClientError::Refused { at, why: TLS_UNWANTED.to_owned() }
+            }
+            _ => ClientError::Starting { at },
+        }
+    })
+}
+
+impl Connection {
+    /// Logs in, if the login has a mechanism.
+    pub(super) fn log_in(&mut self) -> Result<(), ClientError> {
+        let Some(mechanism) = self.login.mechanism() else { return Ok(()) };
+        self.choose(mechanism)?;
+        let (mut exchange, first) = self.login.begin().map_err(|why| self.refused(why))?;
+        let mut next = Some(first);
+        while let Some(message) = next {
+            let sent = Instant::now();
+            let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+            let answer = self.ask(&request)?;
+            if answer.error_code != 0 {
+                let why = failure(mechanism, answer.error_code, answer.error_message.as_ref());
+                return Err(self.refused(why));
+            }
+            next = exchange.step(&answer.auth_bytes).map_err(|why| self.refused(why))?;
+            let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+            self.session = lifetime.map(|ms| (sent, Duration::from_millis(ms)));
+        }
+        Ok(())
+    }
+
+    /// Connects anew if the connection broke or the session is nearly over. Unlike a second login
+    /// on the same connection, that also works after any pause.
+    pub(super) fn renew(&mut self) -> Result<(), ClientError> {
+        if self.is_broken
+            || self
+                .session
+                .is_some_and(|(began, lifetime)| began.elapsed() >= renew_after(lifetime))
+        {
+            *self = Connection::open_as(&self.at, self.timeout, &self.login)?;
+        }
+        Ok(())
+    }
+
+    /// The refusal of a listener that expects TLS or SASL, if `login` lacks it.
+    pub fn find_forgotten(at: &Endpoint, login: &Login) -> Option<ClientError> {
+        if login.mechanism().is_some() {
+            return None;
+        }
+        let mut probe = match Connection::open_as(at, PROBE_TIMEOUT, login) {
+            Ok(probe) => probe,
+            Err(error) => return Some(error).filter(ClientError::is_refusal),
+        };
+        let code = probe.handshake(Mechanism::Scram(Hash::Sha256)).ok()?.error_code;
+        matches!(code, 0 | UNSUPPORTED_SASL_MECHANISM).then(|| probe.refused(LOGIN_FORGOTTEN))
+    }
+
+    fn choose(&mut self, mechanism: Mechanism) -> Result<(), ClientError> {
+        if self.version::<SaslHandshakeRequest>().is_err() {
+            return Err(self.refused(LOGIN_UNWANTED));
+        }
+        let answer = self.handshake(mechanism)?;
+        let offered: Vec<String> = answer.mechanisms.iter().map(|name| printable(name)).collect();
+        match answer.error_code {
+            0 => Ok(()),
+            ILLEGAL_SASL_STATE => Err(self.refused(LOGIN_UNWANTED)),
+            UNSUPPORTED_SASL_MECHANISM => Err(self.refused(format!(
+                "the listener doesn't offer {}; set --sasl-mechanism to {}",
+                mechanism.name(),
+                offered.join(" or ")
+            ))),
+            code => Err(self.refused(server_error(code, None))),
+        }
+    }
+
+    fn handshake(&mut self, mechanism: Mechanism) -> Result<SaslHandshakeResponse, ClientError> {
+        let name = StrBytes::from_static_str(mechanism.name());
+        self.ask(&SaslHandshakeRequest::default().with_mechanism(name))
+    }
+
+    /// The error for a mistake that another try won't cure.
+    pub(super) fn refused(&self, why: impl Into<String>) -> ClientError {
+        ClientError::Refused { at: self.at.clone(), why: why.into() }
+    }
+}
+
+fn failure(mechanism: Mechanism, code: i16, message: Option<&StrBytes>) -> String {
+    let (said, name) = (server_error(code, message), mechanism.name());
+    let check = match mechanism {
+        _ if code != SASL_AUTHENTICATION_FAILED => return said,
+        Mechanism::OauthBearer => "the token's issuer, audience and expiry",
+        _ => "the user's name and password",
+    };
+    format!("the login with {name} is refused; check {check} ({said})")
+}

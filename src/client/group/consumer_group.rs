@@ -1,0 +1,144 @@
+//! A group and its members, whichever protocol it uses.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, bail};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, TopicName,
+    consumer_group_describe_response as modern, describe_groups_response as classic,
+};
+
+use super::super::cluster::Cluster;
+use super::coordinator::{Subject, group_id};
+use super::member_data::assigned;
+use crate::connection::check;
+
+/// The protocol type of consumers. Other clients may use any other word.
+const CONSUMER: &str = "consumer";
+const CLASSIC: &str = "classic";
+
+/// The state of a group that doesn't exist. Older brokers respond with it instead of an error.
+const DEAD: &str = "Dead";
+/// Kafka's error code for a group that doesn't exist, or isn't of the requested kind.
+const GROUP_ID_NOT_FOUND: i16 = 69;
+/// Kafka's error code for an empty group id, which a group of the consumer protocol can't have.
+const INVALID_GROUP_ID: i16 = 24;
+/// The MemberType of a member that speaks the classic protocol.
+const CLASSIC_MEMBER: i8 = 0;
+
+/// A consumer group, as its coordinator describes it.
+pub struct ConsumerGroup {
+    pub id: String,
+    pub state: String,
+    /// The protocol it uses: classic or consumer.
+    pub kind: &'static str,
+    pub protocol_type: String,
+    /// The assignor's name in the group's protocol.
+    pub assignor: String,
+    /// Only groups of the consumer protocol have one.
+    pub epoch: Option<i32>,
+    pub members: Vec<Member>,
+}
+
+/// A member of a group.
+pub struct Member {
+    pub id: String,
+    pub instance: Option<String>,
+    pub client: String,
+    pub host: String,
+    /// Only members of a group of the consumer protocol have one.
+    pub epoch: Option<i32>,
+    /// The protocol that the member speaks.
+    pub kind: &'static str,
+    /// The partitions that are assigned to it.
+    pub partitions: Vec<(TopicName, i32)>,
+}
+
+/// Which member owns each partition.
+pub type Owners<'a> = BTreeMap<(TopicName, i32), &'a Member>;
+
+impl ConsumerGroup {
+    /// Which member owns each partition.
+    pub fn owners(&self) -> Owners<'_> {
+        let each = self.members.iter().flat_map(|member| {
+            member.partitions.iter().map(move |partition| (partition.clone(), member))
+        });
+        each.collect()
+    }
+}
+
+/// Asks a group's coordinator to describe it. The request for groups of the consumer protocol comes
+/// first, if the broker knows it.
+pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
+    let broker = Subject::Group(id).coordinator(cluster)?;
+    if cluster.broker(broker)?.version::<ConsumerGroupDescribeRequest>().is_ok() {
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
+        let answer = Subject::Group(id).ask(cluster, &request, |answer| {
+            answer.groups.iter().map(|group| group.error_code).collect()
+        })?;
+        let group = answer.groups.into_iter().next().context("the answer names no group")?;
+        match group.error_code {
+            0 => return Ok(of_modern(group)),
+            // It may be a classic group. One with an empty id has no members, but may have offsets.
+            GROUP_ID_NOT_FOUND | INVALID_GROUP_ID => {}
+            code => check(code, None)?,
+        }
+    }
+    let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
+    let answer = Subject::Group(id).ask(cluster, &request, |answer| {
+        answer.groups.iter().map(|group| group.error_code).collect()
+    })?;
+    let group = answer.groups.into_iter().next().context("the answer names no group")?;
+    if group.group_state.as_str() == DEAD || group.error_code == GROUP_ID_NOT_FOUND {
+        bail!("there is no such group");
+    }
+    check(group.error_code, None)?;
+    Ok(of_classic(group))
+}
+
+fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {
+    let members = group.members.into_iter().map(|member| Member {
+        id: member.member_id.to_string(),
+        instance: member.instance_id.map(|instance| instance.to_string()),
+        client: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        epoch: Some(member.member_epoch),
+        kind: if member.member_type == CLASSIC_MEMBER { CLASSIC } else { CONSUMER },
+        partitions: {
+            let topics = member.assignment.topic_partitions.into_iter();
+            let named = topics.map(|topic| (topic.topic_name, topic.partitions));
+            named.flat_map(|(name, all)| all.into_iter().map(move |p| (name.clone(), p))).collect()
+        },
+    });
+    ConsumerGroup {
+        members: members.collect(),
+        id: group.group_id.to_string(),
+        state: group.group_state.to_string(),
+        kind: CONSUMER,
+        protocol_type: CONSUMER.to_owned(),
+        assignor: group.assignor_name.to_string(),
+        epoch: Some(group.group_epoch),
+    }
+}
+
+fn of_classic(group: classic::DescribedGroup) -> ConsumerGroup {
+    let consumers = group.protocol_type.as_str() == CONSUMER;
+    let members = group.members.into_iter().map(|member| Member {
+        id: member.member_id.to_string(),
+        instance: member.group_instance_id.map(|instance| instance.to_string()),
+        client: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        epoch: None,
+        kind: CLASSIC,
+        partitions: if consumers { assigned(&member.member_assignment) } else { Vec::new() },
+    });
+    ConsumerGroup {
+        members: members.collect(),
+        id: group.group_id.to_string(),
+        state: group.group_state.to_string(),
+        kind: CLASSIC,
+        protocol_type: group.protocol_type.to_string(),
+        assignor: group.protocol_data.to_string(),
+        epoch: None,
+    }
+}

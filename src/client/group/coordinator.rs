@@ -1,0 +1,160 @@
+//! Finds the coordinator of a group or a transactional id, and sends it requests.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Context;
+use kafka_protocol::messages::find_coordinator_response::Coordinator;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName,
+};
+use kafka_protocol::protocol::{Request, StrBytes};
+
+use super::super::cluster::{Cluster, text};
+use crate::connection::check;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::text::printable;
+
+/// The first version of FindCoordinator that names many groups. For OffsetFetch that is version 8.
+const MANY_KEYS_FROM: i16 = 4;
+const MANY_GROUPS_FROM: i16 = 8;
+/// The first version of OffsetFetch that can wait for transactions.
+const STABLE_FROM: i16 = 7;
+
+/// Kafka's error codes of a broker that isn't ready yet, or isn't the coordinator (any more).
+pub const LOADING: i16 = 14;
+const NOT_AVAILABLE: i16 = 15;
+const NOT_COORDINATOR: i16 = 16;
+
+/// How often such a broker is asked, and the first pause in between.
+const TRIES: u32 = 6;
+const PAUSE: Duration = Duration::from_millis(150);
+
+/// The committed offsets of a group, by partition.
+pub type Committed = BTreeMap<(TopicName, i32), i64>;
+
+/// A group's id in the type that the protocol uses.
+pub fn group_id(id: &str) -> GroupId {
+    GroupId(StrBytes::from_string(id.to_owned()))
+}
+
+/// Calls `ask` again, after longer and longer pauses, as long as `is_early` holds for the answer.
+/// Returns the last answer.
+pub fn patiently<T>(
+    mut ask: impl FnMut() -> anyhow::Result<T>,
+    is_early: impl Fn(&T) -> bool,
+) -> anyhow::Result<T> {
+    for tried in 1..TRIES {
+        let answer = ask()?;
+        if !is_early(&answer) {
+            return Ok(answer);
+        }
+        std::thread::sleep(PAUSE * tried);
+    }
+    ask()
+}
+
+/// The consumer group or transactional id that a coordinator is in charge of.
+#[derive(Clone, Copy)]
+pub enum Subject<'a> {
+    Group(&'a str),
+    Transaction(&'a str),
+}
+
+impl Subject<'_> {
+    /// Finds the coordinator's broker id.
+    pub fn coordinator(self, cluster: &mut Cluster) -> anyhow::Result<i32> {
+        let (key_type, noun, id) = match self {
+            Subject::Group(id) => (0, "group", id),
+            Subject::Transaction(id) => (1, "transaction", id),
+        };
+        // This gets the brokers' addresses.
+        cluster.metadata(Some(&[]))?;
+        let is_early = |it: &Coordinator| matches!(it.error_code, LOADING | NOT_AVAILABLE);
+        let found = patiently(|| find(cluster, key_type, id), is_early)?;
+        check(found.error_code, found.error_message.as_ref())
+            .with_context(|| format!("can't find the coordinator of {noun} {}", printable(id)))?;
+        Ok(*found.node_id)
+    }
+
+    /// Sends a request to the coordinator, and sends it again while the coordinator moves. `codes`
+    /// takes the error codes out of the response.
+    pub fn ask<R: Request>(
+        self,
+        cluster: &mut Cluster,
+        request: &R,
+        codes: impl Fn(&R::Response) -> Vec<i16>,
+    ) -> anyhow::Result<R::Response> {
+        let moves = |code: &i16| matches!(*code, LOADING | NOT_AVAILABLE | NOT_COORDINATOR);
+        let ask = || {
+            let broker = self.coordinator(cluster)?;
+            Ok(cluster.broker(broker)?.send(request)?)
+        };
+        patiently(ask, |answer| codes(answer).iter().any(moves))
+    }
+}
+
+fn find(cluster: &mut Cluster, key_type: i8, id: &str) -> anyhow::Result<Coordinator> {
+    let request = FindCoordinatorRequest::default().with_key_type(key_type);
+    let connection = cluster.any();
+    if connection.version::<FindCoordinatorRequest>()? < MANY_KEYS_FROM {
+        let answer = connection.send(&request.with_key(text(id)))?;
+        return Ok(Coordinator::default()
+            .with_node_id(answer.node_id)
+            .with_error_code(answer.error_code)
+            .with_error_message(answer.error_message));
+    }
+    let mut answer = connection.send(&request.with_coordinator_keys(vec![text(id)]))?;
+    answer.coordinators.pop().context("the answer names no coordinator")
+}
+
+/// All committed offsets of a group.
+pub fn committed(cluster: &mut Cluster, id: &str) -> anyhow::Result<Committed> {
+    Ok(fetch_offsets(cluster, id, false)?.0)
+}
+
+/// A group's committed offsets. With `stable`, a partition whose offset an open transaction may
+/// still change has none, and is named in the list instead.
+pub fn fetch_offsets(
+    cluster: &mut Cluster,
+    id: &str,
+    stable: bool,
+) -> anyhow::Result<(Committed, Vec<(TopicName, i32)>)> {
+    let broker = Subject::Group(id).coordinator(cluster)?;
+    let version = cluster.broker(broker)?.version::<OffsetFetchRequest>()?;
+    let request = if version >= MANY_GROUPS_FROM {
+        let group =
+            OffsetFetchRequestGroup::default().with_group_id(group_id(id)).with_topics(None);
+        OffsetFetchRequest::default().with_groups(vec![group]).with_topics(Some(Vec::new()))
+    } else {
+        OffsetFetchRequest::default().with_group_id(group_id(id)).with_topics(None)
+    };
+    let request = request.with_require_stable(stable && version >= STABLE_FROM);
+    let answer = Subject::Group(id).ask(cluster, &request, |answer| vec![code_of(answer)])?;
+    check(code_of(&answer), None)
+        .with_context(|| format!("can't read the offsets of group {}", printable(id)))?;
+    let (mut offsets, mut unstable) = (Committed::new(), Vec::new());
+    let mut take = |topic: &TopicName, partition, offset, code| {
+        if ErrorCode(code) == ErrorCode::UNSTABLE_OFFSET_COMMIT {
+            unstable.push((topic.clone(), partition));
+        } else if offset >= 0 {
+            offsets.insert((topic.clone(), partition), offset);
+        }
+    };
+    for topic in answer.topics {
+        for it in topic.partitions {
+            take(&topic.name, it.partition_index, it.committed_offset, it.error_code);
+        }
+    }
+    for topic in answer.groups.into_iter().flat_map(|group| group.topics) {
+        for it in topic.partitions {
+            take(&topic.name, it.partition_index, it.committed_offset, it.error_code);
+        }
+    }
+    Ok((offsets, unstable))
+}
+
+fn code_of(answer: &OffsetFetchResponse) -> i16 {
+    answer.groups.first().map_or(answer.error_code, |group| group.error_code)
+}

@@ -1,0 +1,20 @@
+//! The Kafka client of the commands, the page and `hutong-load`. It works with any Kafka broker.
+//!
+//! - `connection/`: one blocking connection to a broker
+//! - `cluster`: the brokers of a cluster, and which of them to ask
+//! - `login/`: TLS and SASL, from options or from Kafka's client properties
+//! - `records/`: fetches records, follows leaders, and retries
+//! - `topic/`, `group/`: questions about topics and consumer groups
+//! - `command_line/`: the options and errors that all tools share
+
+#![forbid(unsafe_code)]
+
+pub mod cluster;
+pub mod command_line;
+pub mod connection;
+pub mod group;
+pub mod login;
+pub mod records;
+#[cfg(test)]
+mod tests;
+pub mod topic;

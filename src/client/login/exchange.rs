@@ -1,0 +1,144 @@
+//! The client's messages of the SASL mechanisms. Nothing here knows a connection.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::random;
+use super::token::Tokens;
+use hutong_protocol::security::names::Mechanism;
+use hutong_protocol::security::scram::{Hash, ScramClient};
+use hutong_protocol::security::secret::Secret;
+
+/// A mechanism with what it needs.
+#[derive(Clone, Debug)]
+pub enum Credentials {
+    Scram(Arc<ScramUser>),
+    Plain { user: String, password: Secret },
+    Bearer(Arc<Tokens>),
+}
+
+impl Credentials {
+    /// The credentials of a SCRAM mechanism.
+    pub fn scram(hash: Hash, user: String, password: Secret) -> Credentials {
+        Credentials::Scram(Arc::new(ScramUser { hash, user, password, last: Mutex::default() }))
+    }
+
+    /// The mechanism to ask the broker for.
+    pub fn mechanism(&self) -> Mechanism {
+        match self {
+            Credentials::Scram(user) => Mechanism::Scram(user.hash),
+            Credentials::Plain { .. } => Mechanism::Plain,
+            Credentials::Bearer(_) => Mechanism::OauthBearer,
+        }
+    }
+
+    /// Begins an exchange, and returns its first message.
+    pub fn begin(&self) -> Result<(Exchange, Vec<u8>), String> {
+        let (awaited, message) = match self {
+            Credentials::Scram(user) => {
+                let (client, first) = ScramClient::begin(user.hash, &user.user, &random::<18>()?);
+                (Awaited::Salt(client, user.clone()), first.into_bytes())
+            }
+            Credentials::Plain { user, password } => {
+                (Awaited::Success, [b"\0", user.as_bytes(), b"\0", password.expose()].concat())
+            }
+            Credentials::Bearer(tokens) => {
+                (Awaited::Verdict, tokens.message().map_err(|why| format!("{why:#}"))?)
+            }
+        };
+        Ok((Exchange(awaited), message))
+    }
+}
+
+/// A user of SCRAM. It keeps its salted password, which takes milliseconds to compute.
+#[derive(Debug)]
+pub struct ScramUser {
+    hash: Hash,
+    user: String,
+    password: Secret,
+    /// The salt and the iterations of the last login, and their result.
+    last: Mutex<Option<(Vec<u8>, u32, Secret)>>,
+}
+
+impl ScramUser {
+    fn salted(&self, salt: &[u8], iterations: u32) -> Secret {
+        // The lock is held during the computation, so that other threads don't repeat it.
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(known, count, _)| known != salt || *count != iterations);
+        let (_, _, salted) = last.get_or_insert_with(|| {
+            (salt.to_vec(), iterations, self.hash.salted_password(&self.password, salt, iterations))
+        });
+        salted.clone()
+    }
+}
+
+/// A login that has begun.
+#[derive(Debug)]
+pub struct Exchange(Awaited);
+
+/// The server's next message.
+#[derive(Debug)]
+enum Awaited {
+    Salt(ScramClient, Arc<ScramUser>),
+    Signature(ScramClient),
+    /// Any response without an error code.
+    Success,
+    /// No bytes if the token is good.
+    Verdict,
+    /// The exchange can't succeed any more.
+    Nothing,
+}
+
+impl Exchange {
+    /// Takes the bytes of a response without an error code. Returns the next message to send, or
+    /// `None` if the client is logged in.
+    ///
+    /// # Errors
+    /// Why the server's message is refused.
+    pub fn step(&mut self, from_server: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        match std::mem::replace(&mut self.0, Awaited::Nothing) {
+            Awaited::Salt(mut client, user) => {
+                let proof = client.prove(from_server, |salt, count| user.salted(salt, count))?;
+                self.0 = Awaited::Signature(client);
+                Ok(Some(proof.into_bytes()))
+            }
+            Awaited::Signature(client) => Ok(client.finish(from_server).map(|()| None)?),
+            // The client confirms the refusal of its token, and then gets the error code.
+            Awaited::Verdict if !from_server.is_empty() => Ok(Some(vec![1])),
+            Awaited::Verdict | Awaited::Success => Ok(None),
+            Awaited::Nothing => Err("the server goes on with a login that has ended".to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_protocol::security::scram::{Credential, ScramServer};
+
+    #[test]
+    fn the_salted_password_is_computed_again_only_for_another_salt_or_count() {
+        let (hash, password, kept) = (Hash::Sha256, Secret::new("pw"), Secret::new("kept"));
+        let salted = |salt: &[u8], count| {
+            let last = Mutex::new(Some((b"a".to_vec(), 1, kept.clone())));
+            let user = ScramUser { hash, user: "ann".into(), password: password.clone(), last };
+            user.salted(salt, count)
+        };
+        assert_eq!(salted(b"a", 1), kept);
+        assert_eq!(salted(b"b", 1), hash.salted_password(&password, b"b", 1));
+        assert_eq!(salted(b"a", 2), hash.salted_password(&password, b"a", 2));
+    }
+
+    #[test]
+    fn scram_succeeds_only_with_the_signature_of_the_server() {
+        let (hash, password) = (Hash::Sha512, Secret::new("pw"));
+        let stored = Credential::from_password(hash, &password, b"salt".to_vec(), 4096);
+        let credentials = Credentials::scram(hash, "ann".into(), password);
+        for is_signed in [true, false] {
+            let (mut exchange, first) = credentials.begin().unwrap();
+            let (server, salt) = ScramServer::begin(&first, b"x", |_| stored.clone()).unwrap();
+            let proof = exchange.step(salt.as_bytes()).unwrap().unwrap();
+            let last = if is_signed { server.finish(&proof).unwrap() } else { String::new() };
+            assert_eq!(exchange.step(last.as_bytes()) == Ok(None), is_signed);
+        }
+    }
+}

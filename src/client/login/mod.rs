@@ -1,0 +1,144 @@
+//! How a tool secures its connections and logs in. `hutong` and `hutong-load` share it.
+//!
+//! Options and Kafka's client properties both become `Settings`. A [`Login`] is made from those,
+//! once for all connections of a process.
+
+mod exchange;
+mod file;
+mod jaas;
+mod options;
+mod properties;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod token;
+
+use std::time::Duration;
+
+pub use exchange::Exchange;
+pub use file::PropertiesFile;
+pub use options::LoginArgs;
+
+use crate::command_line::UsageError;
+use crate::connection::{ClientError, Connection, Endpoint};
+use exchange::Credentials;
+use hutong_protocol::security::names::{Mechanism, Protocol};
+use hutong_protocol::security::secret::Secret;
+use hutong_tls::client::{ClientStream, ClientTls};
+use hutong_tls::dialer::Dialer;
+use token::{Source, Tokens};
+
+/// The TLS settings and the credentials of a tool. The default is plain text without a login.
+/// Clones share the salted password and the token.
+#[derive(Clone, Debug, Default)]
+pub struct Login {
+    tls: Option<ClientTls>,
+    credentials: Option<Credentials>,
+}
+
+impl Login {
+    /// The login that the text of a file with Kafka's client properties describes.
+    ///
+    /// # Errors
+    /// Which property is wrong or missing.
+    pub fn from_properties(text: &str) -> Result<Login, UsageError> {
+        properties::read(text).and_then(settings::Settings::into_login).map_err(usage)
+    }
+
+    /// The same login, with another TLS client.
+    pub fn with_tls(self, tls: ClientTls) -> Login {
+        Login { tls: Some(tls), ..self }
+    }
+
+    /// A login in plain text. With OAUTHBEARER, `secret` is a token and `user` is ignored.
+    pub fn of(mechanism: Mechanism, user: &str, secret: Secret) -> Login {
+        let user = user.to_owned();
+        let credentials = match mechanism {
+            Mechanism::Scram(hash) => Credentials::scram(hash, user, secret),
+            Mechanism::Plain => Credentials::Plain { user, password: secret },
+            Mechanism::OauthBearer => {
+                let tokens = Tokens { source: Source::Given(secret), extensions: Vec::new() };
+                Credentials::Bearer(tokens.into())
+            }
+        };
+        Login { tls: None, credentials: Some(credentials) }
+    }
+
+    /// The TLS client, if connections use TLS.
+    pub fn tls(&self) -> Option<&ClientTls> {
+        self.tls.as_ref()
+    }
+
+    /// The SASL mechanism, if connections log in.
+    pub fn mechanism(&self) -> Option<Mechanism> {
+        self.credentials.as_ref().map(Credentials::mechanism)
+    }
+
+    /// The protocol that the listener must have.
+    pub fn protocol(&self) -> Protocol {
+        match (self.credentials.is_some(), self.tls.is_some()) {
+            (false, false) => Protocol::Plaintext,
+            (false, true) => Protocol::Ssl,
+            (true, false) => Protocol::SaslPlaintext,
+            (true, true) => Protocol::SaslSsl,
+        }
+    }
+
+    /// Begins a SASL exchange, and returns its first message. It may block to get a token.
+    ///
+    /// # Errors
+    /// There is no mechanism, or no token.
+    pub fn begin(&self) -> Result<(Exchange, Vec<u8>), String> {
+        self.credentials.as_ref().ok_or("no user and no token is given")?.begin()
+    }
+
+    /// Connects and logs in. Returns the blocking stream, and the lifetime of its session if the
+    /// broker limits it.
+    ///
+    /// # Errors
+    /// The broker can't be reached, or refuses the login.
+    pub fn connect(
+        &self,
+        at: &Endpoint,
+        timeout: Duration,
+    ) -> Result<(ClientStream, Option<Duration>), ClientError> {
+        let connection = Connection::open_as(at, timeout, self)?;
+        let session = connection.session();
+        Ok((connection.into_stream(), session))
+    }
+
+    /// Makes logged-in connections for the peer protocol.
+    pub fn dialer(&self) -> Dialer {
+        // A node that doesn't serve clients yet answers a hello, but no request of Kafka.
+        if self.protocol() == Protocol::Plaintext {
+            return Dialer::default();
+        }
+        let login = self.clone();
+        Dialer::new(move |host: &str, port: u16, patience: Duration| {
+            let (stream, _) = login.connect(&Endpoint { host: host.to_owned(), port }, patience)?;
+            stream.socket().set_read_timeout(Some(patience))?;
+            Ok(stream)
+        })
+    }
+
+    /// Replaces the error of a hello by its cause, if TLS or the login was forgotten.
+    pub fn explain(&self, at: &Endpoint, error: anyhow::Error) -> anyhow::Error {
+        Connection::find_forgotten(at, self).map_or(error, anyhow::Error::new)
+    }
+}
+
+/// When a session of this lifetime is renewed. The rest is for requests that are on their way.
+pub fn renew_after(lifetime: Duration) -> Duration {
+    lifetime / 4 * 3
+}
+
+/// Random bytes from the system, for nonces and salts.
+pub fn random<const N: usize>() -> Result<[u8; N], &'static str> {
+    let mut bytes = [0; N];
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| "the system gives no random bytes")?;
+    Ok(bytes)
+}
+
+fn usage(error: anyhow::Error) -> UsageError {
+    UsageError(format!("{error:#}"))
+}

@@ -1,0 +1,71 @@
+//! The partitions of one topic and the brokers that lead them.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cluster::Cluster;
+use crate::connection::{check, code_of};
+use hutong_protocol::kafka::error_code::ErrorCode;
+
+/// How long it may take until new partitions are noticed.
+pub const REFRESH: Duration = Duration::from_secs(5);
+
+/// What the cluster has said about a topic. It has at least one partition.
+#[derive(Debug)]
+pub struct Leaders {
+    brokers: Vec<i32>,
+    asked: Instant,
+}
+
+impl Leaders {
+    /// Asks the cluster. With `create`, it makes a missing topic if its settings allow that.
+    pub fn ask(cluster: &mut Cluster, topic: &str, create: bool) -> Result<Leaders> {
+        let answer = cluster.ask_metadata(Some(&[topic.to_owned()]), create)?;
+        let mut found = answer.topics.into_iter().next().context("the answer names no topic")?;
+        check(found.error_code, None).context(match ErrorCode(found.error_code) {
+            ErrorCode::INVALID_TOPIC_EXCEPTION => "a name has up to 249 of a-z A-Z 0-9 . _ -",
+            _ => "the topic isn't available",
+        })?;
+        ensure!(!found.partitions.is_empty(), "the topic has no partitions yet");
+        found.partitions.sort_by_key(|partition| partition.partition_index);
+        let brokers = found.partitions.iter().map(|partition| *partition.leader_id).collect();
+        Ok(Leaders { brokers, asked: Instant::now() })
+    }
+
+    /// Like [`ask`](Leaders::ask), but a missing topic is `None`.
+    pub fn find(cluster: &mut Cluster, topic: &str, create: bool) -> Result<Option<Leaders>> {
+        match Leaders::ask(cluster, topic, create) {
+            Err(error) if code_of(&error) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                Ok(None)
+            }
+            asked => asked.map(Some),
+        }
+    }
+
+    /// The number of partitions.
+    pub fn count(&self) -> i32 {
+        self.brokers.len() as i32
+    }
+
+    /// The broker that leads a partition.
+    pub fn of(&self, partition: i32) -> Result<i32> {
+        let broker = self.brokers.get(partition as usize).filter(|broker| **broker >= 0);
+        broker.copied().with_context(|| format!("partition {partition} has no leader"))
+    }
+
+    /// Fails if the topic lacks a partition that the user has named.
+    pub fn check_partition(&self, partition: i32) -> Result<()> {
+        let last = self.count() - 1;
+        ensure!(
+            (0..=last).contains(&partition),
+            "there is no partition {partition}: the topic's last partition is {last}"
+        );
+        Ok(())
+    }
+
+    /// Whether it is time to ask again.
+    pub fn is_old(&self) -> bool {
+        self.asked.elapsed() >= REFRESH
+    }
+}

@@ -1,0 +1,170 @@
+//! Fetches records from any Kafka broker, and hands out those that a consumer may see.
+//!
+//! The modules below have what `hutong produce` and `hutong consume` share.
+
+pub mod leaders;
+pub mod retry;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use anyhow::{anyhow, ensure};
+use bytes::Bytes;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+
+use super::cluster;
+use crate::connection::{Connection, check};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::{batches, has_old_format};
+pub use hutong_protocol::kafka::unpack::Record;
+use hutong_protocol::kafka::unpack::{UnpackError, Unpacked};
+
+/// The last version of Fetch that names topics. Later ones take their ids.
+const FETCH_BY_NAME: i16 = 12;
+
+/// How to fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchOptions {
+    /// How long the broker may wait for records. It must be less than the connection's timeout.
+    pub wait: Duration,
+    /// The size of the response. The first batch comes whole even if it is larger.
+    pub bytes: i32,
+    /// Whether to leave out the records of open and aborted transactions.
+    pub committed_only: bool,
+}
+
+/// What a broker has sent of one partition.
+#[derive(Debug)]
+pub struct Fetched {
+    pub partition: i32,
+    /// With an error, the other fields mean nothing.
+    pub code: ErrorCode,
+    /// The offset after the last one that can be read now.
+    pub end: i64,
+    /// The offset that was asked for. The first batch may begin before it.
+    pub from: i64,
+    batches: Bytes,
+    /// The first offset and the producer of each aborted transaction, by offset.
+    aborted: Vec<(i64, i64)>,
+}
+
+/// The present as the timestamp of a record.
+pub fn now_ms() -> i64 {
+    (time::OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000) as i64
+}
+
+/// Fetches from the leader of some partitions. `from` has the number and the offset of each.
+pub fn fetch(
+    leader: &mut Connection,
+    topic: &str,
+    from: &[(i32, i64)],
+    options: FetchOptions,
+) -> anyhow::Result<Vec<Fetched>> {
+    let partitions = from.iter().map(|&(partition, offset)| {
+        FetchPartition::default()
+            .with_partition(partition)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(options.bytes)
+    });
+    let topic = FetchTopic::default().with_topic(cluster::topic(topic));
+    let request = FetchRequest::default()
+        .with_max_wait_ms(i32::try_from(options.wait.as_millis())?)
+        .with_min_bytes(1)
+        .with_max_bytes(options.bytes)
+        .with_isolation_level(i8::from(options.committed_only))
+        .with_topics(vec![topic.with_partitions(partitions.collect())]);
+    let answer = leader.send_up_to(&request, FETCH_BY_NAME)?;
+    check(answer.error_code, None)?;
+    let fetched = |data: PartitionData| {
+        let (_, offset) = from.iter().find(|asked| asked.0 == data.partition_index)?;
+        Some(Fetched::new(data, *offset, options.committed_only))
+    };
+    Ok(answer.responses.into_iter().flat_map(|it| it.partitions).filter_map(fetched).collect())
+}
+
+impl Fetched {
+    fn new(data: PartitionData, from: i64, committed_only: bool) -> Fetched {
+        let aborted = data.aborted_transactions.iter().flatten();
+        let mut aborted: Vec<_> = aborted.map(|it| (it.first_offset, *it.producer_id)).collect();
+        aborted.sort_unstable();
+        let stable = Some(data.last_stable_offset).filter(|end| committed_only && *end >= 0);
+        Fetched {
+            partition: data.partition_index,
+            code: ErrorCode(data.error_code),
+            end: stable.unwrap_or(data.high_watermark),
+            from,
+            batches: data.records.unwrap_or_default(),
+            aborted,
+        }
+    }
+
+    /// Calls `each` with the records until it breaks, and returns the offset to fetch next. The
+    /// record at which it breaks counts as read. What is decompressed counts `bytes_left` down.
+    ///
+    /// # Errors
+    /// The first batch is damaged, or too large. Reading just ends before a later batch of that
+    /// kind, which is the first of the next fetch.
+    pub fn read(
+        &self,
+        bytes_left: &mut u64,
+        mut each: impl FnMut(&Record<'_>) -> ControlFlow<()>,
+    ) -> anyhow::Result<i64> {
+        let (partition, mut next) = (self.partition, self.from);
+        ensure!(
+            !has_old_format(&self.batches),
+            "offset {next} of partition {partition} has a format from before Kafka 0.11: begin at \
+             a later offset"
+        );
+        let mut aborted = self.aborted.iter().peekable();
+        let mut aborting = BTreeSet::new();
+        for (range, header) in batches(&self.batches) {
+            while let Some((_, producer)) = aborted.next_if(|it| it.0 <= header.last_offset()) {
+                aborting.insert(*producer);
+            }
+            let after = header.last_offset().saturating_add(1);
+            if header.is_control() {
+                // A producer has one transaction at a time, and this marker ends it.
+                aborting.remove(&header.producer_id);
+            } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
+                match read_batch(&self.batches[range], bytes_left, &mut next, &mut each) {
+                    Ok(ControlFlow::Continue(())) => {}
+                    Err(why) if next == self.from => {
+                        return Err(anyhow!(
+                            "the batch at offset {next} of partition {partition} {why}: the next \
+                             one begins at offset {after}"
+                        ));
+                    }
+                    Ok(ControlFlow::Break(())) | Err(_) => break,
+                }
+            }
+            // Compaction may have taken out the last records of the batch.
+            next = next.max(after);
+        }
+        Ok(next)
+    }
+}
+
+/// Hands out the records from `next` on, and moves `next` behind each.
+fn read_batch(
+    batch: &[u8],
+    bytes_left: &mut u64,
+    next: &mut i64,
+    each: &mut impl FnMut(&Record<'_>) -> ControlFlow<()>,
+) -> Result<ControlFlow<()>, UnpackError> {
+    let unpacked = Unpacked::new(batch, bytes_left)?;
+    for record in unpacked.records() {
+        let record = record?;
+        if record.offset >= *next {
+            *next = record.offset.saturating_add(1);
+            if each(&record).is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+    }
+    Ok(ControlFlow::Continue(()))
+}

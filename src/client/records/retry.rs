@@ -1,0 +1,100 @@
+//! Decides whether to try again when a cluster has failed a request, and for how long.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Error, Result};
+use clap::Args;
+use kafka_protocol::ResponseError;
+
+use crate::connection::{ClientError, code_of};
+
+/// The pause before another try grows from the first of these to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// Shorter trouble, such as an election, isn't worth a line.
+const SILENCE: Duration = Duration::from_secs(3);
+
+// This is no doc comment, because clap would show it instead of the command's own description.
+#[derive(Debug, Args)]
+pub struct RetryArgs {
+    /// How long to keep trying when a broker fails or a leader changes
+    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    retry_for: u32,
+}
+
+/// The user has asked to stop while the command was waiting.
+#[derive(Debug, thiserror::Error)]
+#[error("interrupted")]
+pub struct Interrupted;
+
+/// Measures how long something has been failing.
+#[derive(Clone, Debug)]
+pub struct Patience {
+    limit: Duration,
+    failing_since: Option<Instant>,
+    has_warned: bool,
+    stop: Arc<AtomicBool>,
+    warn: fn(&str),
+}
+
+impl Patience {
+    /// Waiting ends early once `stop` is set. `warn` gets a line about trouble that lasts.
+    pub fn new(args: &RetryArgs, stop: Arc<AtomicBool>, warn: fn(&str)) -> Patience {
+        let limit = Duration::from_secs(args.retry_for.into());
+        Patience { limit, failing_since: None, has_warned: false, stop, warn }
+    }
+
+    /// Fails with [`Interrupted`] if the user has asked to stop.
+    pub fn check_stop(&self) -> Result<()> {
+        if self.stop.load(Ordering::Relaxed) { Err(Interrupted.into()) } else { Ok(()) }
+    }
+
+    /// Notes that the trouble is over.
+    pub fn reset(&mut self) {
+        (self.failing_since, self.has_warned) = (None, false);
+    }
+
+    /// Pauses before the next try. Returns the error if it is final or has lasted too long.
+    pub fn bear(&mut self, error: Error) -> Result<()> {
+        if is_final(&error) {
+            return Err(error);
+        }
+        self.check_stop()?;
+        let lasted = self.failing_since.get_or_insert_with(Instant::now).elapsed();
+        let seconds = self.limit.as_secs();
+        if lasted >= self.limit {
+            return Err(error.context(format!("gave up after {seconds} s (--retry-for)")));
+        }
+        if lasted >= SILENCE && !std::mem::replace(&mut self.has_warned, true) {
+            (self.warn)(&format!("{error:#}; trying again for up to {seconds} s"));
+        }
+        std::thread::sleep((lasted / 2).clamp(PAUSE_MIN, PAUSE_MAX));
+        Ok(())
+    }
+
+    /// Calls `attempt` until it succeeds. Its failures are timed apart from any others.
+    pub fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        let mut patience = self.clone();
+        patience.reset();
+        loop {
+            match attempt() {
+                Ok(done) => return Ok(done),
+                Err(error) => patience.bear(error)?,
+            }
+        }
+    }
+}
+
+/// Whether another try would certainly fail as well.
+pub fn is_final(error: &Error) -> bool {
+    use ClientError::{Refused, Unreadable, Unsupported, Unwritable};
+    let refusal = code_of(error).and_then(|code| ResponseError::try_from_code(code.0));
+    refusal.is_some_and(|refusal| !refusal.is_retriable())
+        || matches!(
+            error.downcast_ref(),
+            Some(Refused { .. } | Unreadable { .. } | Unsupported { .. } | Unwritable { .. })
+        )
+}

@@ -1,0 +1,131 @@
+//! The protocol of groups whose members assign the partitions, on the leader of their Raft group.
+//!
+//! Members join, one of them assigns, and all ask for their assignments. After that only heartbeats
+//! arrive until a member joins or leaves. States and errors are exactly those of Kafka, since its
+//! clients know them.
+//!
+//! The groups are in the coordinator's registry, and [`Classic`] borrows what this protocol
+//! changes.
+//!
+//! - `group`: the state of one consumer group
+//! - `join`, `rebalance`, `sync`: the steps from a new member to new assignments
+//! - `heartbeat`: heartbeats, members that leave, and which members may commit offsets
+//! - `timers`: what happens when time passes
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use super::outbox::{Outbox, Then};
+use super::record::{ClassicState, Record};
+use super::registry::{LiveGroup, Registry};
+use super::store::{Store, StoredGroup};
+use hutong_protocol::model::time::Now;
+
+pub mod group;
+mod heartbeat;
+mod join;
+mod rebalance;
+mod sync;
+mod timers;
+mod words;
+
+#[cfg(test)]
+mod tests;
+
+pub use group::{ClassicGroup, Member, State};
+pub use words::{
+    Answer, Caller, Fault, GroupSettings, Join, Joined, JoinedMember, MemberRef, Sync, Synced,
+};
+
+/// The time, the settings and the state that an event is judged by.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    pub now: Now,
+    pub settings: &'a GroupSettings,
+    pub store: &'a Store,
+    /// [`Coordinator::held_bytes`](crate::coordinator::Coordinator::held_bytes) before the event.
+    pub held_bytes: usize,
+}
+
+/// What the classic protocol changes: live groups, answers and records.
+pub struct Classic<'a> {
+    pub(super) groups: &'a mut Registry,
+    pub(super) outbox: &'a mut Outbox,
+    /// The last ids that were given to clients that must join with them, and their groups.
+    pub(super) given: &'a mut VecDeque<(Rc<str>, String)>,
+}
+
+impl Classic<'_> {
+    /// Takes over a group of the new protocol and asks its members to join. They keep what they
+    /// were assigned there. `then` is done once all that is recorded.
+    pub fn adopt(&mut self, context: Context<'_>, id: &str, group: ClassicGroup, then: Then) {
+        // Without a recorded leader, the next coordinator also asks the members to join. Partitions
+        // of the departed members aren't assigned to anyone yet.
+        let state = ClassicState { leader: None, ..group.to_stored() };
+        let id = self.groups.put(id, LiveGroup::Classic(group));
+        self.record(&id, state, then);
+        self.prepare_rebalance(context, &id);
+        self.groups.settle(&id);
+    }
+
+    /// The group is about to continue with the new protocol. Members with a waiting request must
+    /// join again.
+    pub fn let_go(&mut self, id: &str) {
+        let Some(LiveGroup::Classic(group)) = self.groups.get_mut(id) else { return };
+        for (member_id, member) in group.members_mut() {
+            let fault = Fault::RebalanceInProgress;
+            if let Some(caller) = member.joining.take() {
+                let refused = Joined::refused(fault, member_id.clone());
+                self.outbox.answer(caller, Answer::Join(refused));
+            }
+            if let Some(caller) = member.syncing.take() {
+                self.outbox.answer(caller, Answer::Sync(Err(fault)));
+            }
+        }
+    }
+
+    /// A group that is here, with the shared copy of its id.
+    fn find(&self, id: &str) -> Result<(Rc<str>, &ClassicGroup), Fault> {
+        let id = self.groups.id(id).ok_or(Fault::UnknownMember)?;
+        let group = self.groups.classic(&id).ok_or(Fault::UnknownMember)?;
+        Ok((id, group))
+    }
+
+    /// The group to join. If it isn't here, it is made from what is left of it, or new.
+    fn find_or_make(&mut self, context: Context<'_>, id: &str) -> Result<Rc<str>, Fault> {
+        let stored = context.store.group(id);
+        let (classic, modern) = match self.groups.get(id) {
+            Some(LiveGroup::Classic(_)) => return self.find(id).map(|(id, _)| id),
+            Some(LiveGroup::Modern(group)) => (None, Some(group.state())),
+            None => (stored.and_then(StoredGroup::classic), stored.and_then(StoredGroup::modern)),
+        };
+        if stored.is_none() && self.groups.is_full(context.store) {
+            return Err(Fault::TooManyGroups);
+        }
+        let mut group = ClassicGroup::empty(classic);
+        group.past = modern.cloned().map(Box::new);
+        Ok(self.groups.put(id, LiveGroup::Classic(group)))
+    }
+
+    /// A group that was just looked up.
+    fn at(&mut self, id: &str) -> &mut ClassicGroup {
+        match self.groups.get_mut(id) {
+            Some(LiveGroup::Classic(group)) => group,
+            _ => panic!("{id} was just looked up"),
+        }
+    }
+
+    /// Appends the state of a group.
+    fn record(&mut self, id: &Rc<str>, state: ClassicState, then: Then) {
+        self.at(id).past = None;
+        let record = Record::Classic { group: id.to_string(), state };
+        let number = self.outbox.propose(record, then);
+        self.groups.recorded(id, number);
+    }
+
+    fn answer(&mut self, caller: Option<Caller>, answer: impl FnOnce() -> Answer) {
+        if let Some(caller) = caller {
+            self.outbox.answer(caller, answer());
+        }
+    }
+}

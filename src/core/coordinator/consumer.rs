@@ -1,0 +1,155 @@
+//! What members of the new protocol request, and what happens to them when they are silent.
+
+use super::classic::{Answer, Caller, Context};
+use super::live::Coordinator;
+use super::modern::{
+    ConsumerGroup, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, ModernRecord, Outcome,
+};
+use super::outbox::Then;
+use super::record::Record;
+use super::registry::LiveGroup;
+use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
+use hutong_protocol::model::time::Time;
+
+/// The epoch that a new member sends to join.
+const JOIN_EPOCH: i32 = 0;
+
+impl Coordinator {
+    /// A member of the new protocol joins, stays, or leaves. The answer waits until the resulting
+    /// records are applied, and all earlier ones of the group.
+    pub fn consumer_heartbeat(
+        &mut self,
+        context: Context<'_>,
+        env: &Env<'_>,
+        caller: Caller,
+        group: &str,
+        request: &Heartbeat<'_>,
+    ) {
+        let beaten = match self.check_heartbeat(context, group, request) {
+            Ok(()) => self.beat(context, env, group, request),
+            Err(error) => Err(error),
+        };
+        let Outcome { records, answer } = match beaten {
+            Ok(outcome) => outcome,
+            Err(error) => return self.outbox.answer(caller, Answer::Heartbeat(Err(error))),
+        };
+        let answer = Answer::Heartbeat(answer);
+        let went = records.iter().any(|r| matches!(r, ModernRecord::MemberGone { .. }));
+        if !(went && self.downgrade(context, env, group, Some((caller, answer.clone())))) {
+            self.carry(group, records, caller, answer);
+        }
+    }
+
+    /// Asks the group. The outer error is that of a group that doesn't use the new protocol.
+    fn beat(
+        &mut self,
+        context: Context<'_>,
+        env: &Env<'_>,
+        id: &str,
+        request: &Heartbeat<'_>,
+    ) -> Result<Outcome<Result<HeartbeatAnswer, GroupError>>, GroupError> {
+        let joins = request.member_epoch == JOIN_EPOCH;
+        let Outcome { records, answer } = match self.groups.get_mut(id) {
+            Some(LiveGroup::Modern(group)) if joins || group.state().epoch() > 0 => {
+                return Ok(group.ask(id, env, |group| group.heartbeat(request, env)));
+            }
+            Some(LiveGroup::Modern(_)) => return Err(not_found(id, "not found")),
+            Some(LiveGroup::Classic(_)) if !joins => {
+                return Err(not_found(id, "is not a consumer group"));
+            }
+            Some(LiveGroup::Classic(group)) if !group.members().is_empty() => {
+                self.upgrade(context, env, id, request)?
+            }
+            Some(LiveGroup::Classic(_)) | None => self.begin(context, env, id, request)?,
+        };
+        Ok(Outcome { records, answer: Ok(answer) })
+    }
+
+    /// A member joins a group that has no members, and has none of the new protocol here.
+    ///
+    /// # Errors
+    /// If the member can't join. Then nothing has changed.
+    fn begin(
+        &mut self,
+        context: Context<'_>,
+        env: &Env<'_>,
+        id: &str,
+        request: &Heartbeat<'_>,
+    ) -> Result<Outcome<HeartbeatAnswer>, GroupError> {
+        let stored = context.store.group(id);
+        let past = match self.groups.classic(id) {
+            Some(classic) => classic.past.as_deref(),
+            None => stored.and_then(|stored| stored.modern()),
+        };
+        if past.is_none() && request.member_epoch != JOIN_EPOCH {
+            return Err(not_found(id, "not found"));
+        }
+        if stored.is_none() && self.groups.is_full(context.store) {
+            let message = format!(
+                "{CONSUMER_GROUPS_MAX} groups are kept beside this one already, and no more may be."
+            );
+            return Err(GroupError::new(ErrorKind::PolicyViolation, message));
+        }
+        let past = past.cloned().unwrap_or_default();
+        let mut group = ConsumerGroup::take_over(past, env);
+        let Outcome { records, answer } = group.ask(id, env, |group| group.heartbeat(request, env));
+        let answer = answer?;
+        self.groups.put(id, LiveGroup::Modern(group));
+        Ok(Outcome { records, answer })
+    }
+
+    /// Appends the records of a request. The answer waits until they are applied or, if there are
+    /// none, until the group's earlier ones are.
+    pub(super) fn carry(
+        &mut self,
+        id: &str,
+        records: Vec<ModernRecord>,
+        caller: Caller,
+        answer: Answer,
+    ) {
+        if !records.is_empty() {
+            return self.append(id, records, Then::Answer(caller, answer));
+        }
+        if self.groups.is_applied(id) {
+            self.outbox.answer(caller, answer);
+        } else {
+            self.outbox.answer_after_last(caller, answer);
+        }
+        self.groups.settle(id);
+    }
+
+    fn append(&mut self, id: &str, records: Vec<ModernRecord>, then: Then) {
+        let record = Record::Modern { group: id.to_owned(), records };
+        let number = self.outbox.propose(record, then);
+        self.groups.recorded(id, number);
+        self.groups.settle(id);
+    }
+
+    /// Does everything that is due.
+    pub fn expire(&mut self, context: Context<'_>, env: &Env<'_>) {
+        while let Some(id) = self.groups.next_due(env.now) {
+            let Some(LiveGroup::Modern(group)) = self.groups.get_mut(&id) else {
+                self.classic().expire(context, &id);
+                continue;
+            };
+            let Outcome { records, answer: gone } = group.expire(env);
+            if !gone.is_empty() && self.downgrade(context, env, &id, None) {
+                continue;
+            }
+            if records.is_empty() {
+                self.groups.settle(&id);
+            } else {
+                self.append(&id, records, Then::Nothing);
+            }
+        }
+    }
+
+    /// When something will be due next. It may be too early, but never too late.
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.groups.next_deadline()
+    }
+}
+
+pub(super) fn not_found(id: &str, what: &str) -> GroupError {
+    GroupError::new(ErrorKind::GroupIdNotFound, format!("Group {id} {what}."))
+}

@@ -1,0 +1,188 @@
+//! Coordinates the consumer groups of one Raft group, on the shard that leads it.
+//!
+//! Decisions become records, and these are handed out in numbered batches to be appended to the
+//! journal. When a batch is applied, the requests that waited for it are answered. The coordinator
+//! is made from the store when this shard becomes the leader, and dropped when it no longer leads.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use super::classic::{Answer, Caller, Classic, ClassicGroup, Context, Fault};
+use super::modern::{ConsumerGroup, Env};
+use super::outbox::{Outbox, Then};
+use super::record::{CommittedOffset, Record};
+use super::registry::{LiveGroup, Registry};
+use super::store::{Members, Store};
+use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
+use hutong_protocol::model::ids::PartitionKey;
+
+/// The state that only the leader has.
+#[derive(Debug, Default)]
+pub struct Coordinator {
+    pub(super) groups: Registry,
+    pub(super) outbox: Outbox,
+    /// The last ids that were given to clients of the classic protocol, which must join with them,
+    /// and their groups.
+    given: VecDeque<(Rc<str>, String)>,
+}
+
+impl Coordinator {
+    /// Continues with the state that the last leader recorded.
+    pub fn recover(store: &Store, env: &Env<'_>) -> Coordinator {
+        let mut coordinator = Coordinator::default();
+        for (id, stored) in store.groups().filter(|(_, stored)| stored.member_count() > 0) {
+            let group = match &stored.members {
+                Members::None => continue,
+                Members::Classic(state) => {
+                    LiveGroup::Classic(ClassicGroup::recovered(state, env.now))
+                }
+                Members::Modern(state) => {
+                    LiveGroup::Modern(ConsumerGroup::take_over(state.clone(), env))
+                }
+            };
+            coordinator.groups.put(id, group);
+            coordinator.groups.settle(id);
+        }
+        coordinator
+    }
+
+    /// The group with this id, if it has members. `None` if only its stored state counts. A classic
+    /// group also counts if it is just becoming empty, or if a client has only asked for a member
+    /// id.
+    pub fn group(&self, id: &str) -> Option<&LiveGroup> {
+        let group = self.groups.get(id)?;
+        (matches!(group, LiveGroup::Classic(_)) || !group.is_empty()).then_some(group)
+    }
+
+    /// The live groups of the classic protocol, sorted by id.
+    pub fn classic_groups(&self) -> impl Iterator<Item = (&str, &ClassicGroup)> {
+        self.groups.iter().filter_map(|(id, group)| match group {
+            LiveGroup::Classic(group) => Some((id, group)),
+            LiveGroup::Modern(_) => None,
+        })
+    }
+
+    /// The part that the classic protocol changes.
+    pub(super) fn classic(&mut self) -> Classic<'_> {
+        Classic { groups: &mut self.groups, outbox: &mut self.outbox, given: &mut self.given }
+    }
+
+    /// Commits offsets. The caller is answered once they are recorded. It must have asked
+    /// `may_commit` before.
+    ///
+    /// # Errors
+    /// If the group is new and there are too many groups already.
+    pub fn commit(
+        &mut self,
+        context: Context<'_>,
+        caller: Caller,
+        group: String,
+        offsets: Vec<(PartitionKey, CommittedOffset)>,
+    ) -> Result<(), Fault> {
+        self.check_count(context, &group)?;
+        self.propose(Record::OffsetsCommitted { group, offsets }, caller);
+        Ok(())
+    }
+
+    /// Refuses a new group if there are too many already.
+    pub(super) fn check_count(&self, context: Context<'_>, group: &str) -> Result<(), Fault> {
+        if self.groups.get(group).is_none()
+            && context.store.group(group).is_none()
+            && context.store.len() >= CONSUMER_GROUPS_MAX
+        {
+            return Err(Fault::TooManyGroups);
+        }
+        Ok(())
+    }
+
+    /// Deletes offsets. The caller is answered once that is recorded.
+    pub fn delete_offsets(&mut self, caller: Caller, group: String, keys: Vec<PartitionKey>) {
+        self.propose(Record::OffsetsDeleted { group, partitions: keys }, caller);
+    }
+
+    /// Deletes a group without members. The caller is answered once that is recorded.
+    ///
+    /// # Errors
+    /// If the group has members or staged offsets, or doesn't exist.
+    pub fn delete_group(
+        &mut self,
+        context: Context<'_>,
+        caller: Caller,
+        group: String,
+    ) -> Result<(), Fault> {
+        if context.store.group(&group).is_some_and(|stored| !stored.staged.is_empty()) {
+            return Err(Fault::NotEmpty);
+        }
+        match self.groups.get(&group) {
+            // Ids that were given to clients but never used don't count.
+            Some(LiveGroup::Classic(live)) if live.members().is_empty() => {}
+            Some(live) if !live.is_empty() => return Err(Fault::NotEmpty),
+            None if context.store.group(&group).is_none() => return Err(Fault::NoSuchGroup),
+            _ => {}
+        }
+        let number = self.propose(Record::GroupDeleted { group: group.clone() }, caller);
+        self.groups.delete(&group, number);
+        Ok(())
+    }
+
+    /// Records that offsets of a group are too old. If nothing else is left of the group, it goes,
+    /// too.
+    pub fn expire_offsets(&mut self, record: Record) {
+        // Whether this deletes a group without members turns out only when it is applied. A live
+        // group can't be right in both cases, so a later check does this, when the group's last
+        // record is applied. If a member joins in between, it continues with the stored state. That
+        // is right in both cases, since the records of a first member describe the whole group.
+        if self.groups.get(record.group()).is_none_or(|live| !live.is_empty()) {
+            self.outbox.propose(record, Then::Nothing);
+        }
+    }
+
+    fn propose(&mut self, record: Record, caller: Caller) -> u64 {
+        self.outbox.propose(record, Then::Answer(caller, Answer::Done))
+    }
+
+    /// The answers that were produced since the last call.
+    pub fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
+        self.outbox.take_answers()
+    }
+
+    /// Whether there are records to append.
+    pub fn has_decided(&self) -> bool {
+        self.outbox.has_records()
+    }
+
+    /// The next batch of records to append, with its number. Batches must be appended in this
+    /// order. `applied` must be called with the number once the batch is applied.
+    pub fn take_batch(&mut self) -> Option<(u64, Vec<u8>)> {
+        self.outbox.take_batch()
+    }
+
+    /// This batch and all earlier ones were applied.
+    pub fn applied(&mut self, context: Context<'_>, batch: u64) {
+        while let Some(applied) = self.outbox.next_applied(batch) {
+            self.groups.applied(applied.last_record);
+            for then in applied.then {
+                match then {
+                    Then::Nothing => {}
+                    Then::Answer(caller, answer) => self.outbox.answer(caller, answer),
+                    Then::Synced { group } => self.classic().assigned(context, &group),
+                }
+            }
+        }
+    }
+
+    /// The size of the records that were taken but aren't applied yet.
+    pub fn unapplied_bytes(&self) -> usize {
+        self.outbox.unapplied_bytes()
+    }
+
+    /// Whether all decisions so far are applied.
+    pub fn is_settled(&self) -> bool {
+        self.outbox.is_settled()
+    }
+
+    /// Answers the caller once all decisions so far are applied.
+    pub fn answer_when_settled(&mut self, caller: Caller) {
+        self.outbox.answer_after_last(caller, Answer::Done);
+    }
+}

@@ -1,0 +1,45 @@
+//! Consumer groups: their members, who reads which partition, and the committed offsets.
+//!
+//! There are two kinds of state. The [`Store`] is the result of all records in a Raft group's
+//! journal. Every replica has it, only applied entries change it, and a new leader starts from
+//! it. The live state belongs to the leader alone. It says who waits for what, and until when.
+//!
+//! - `record`: the records about consumer groups in a journal
+//! - `store`: the result of all records that were applied
+//! - `live`: the leader's coordinator
+//! - `registry`: all live groups, each in the form of its protocol. Its comment explains how the
+//!   leader works ahead of the store
+//! - `outbox`: the answers and records that were decided
+//! - `classic/`: the classic protocol, in which the members assign the partitions
+//! - `modern/`: the protocol of KIP-848, in which the coordinator assigns the partitions
+//! - `consumer`: the requests of members that use the new protocol
+//! - `either`: the requests of members that use the classic protocol, for groups of either protocol
+//! - `switch`: moves a group with its members from one protocol to the other
+//! - `staging`, `store/staged`: who may send offsets within a transaction, and the offsets that
+//!   wait for its end
+//! - `room`: limits how much memory all consumer groups may take
+//!
+//! These modules take events and the time. Callers are plain numbers to them. They hand out
+//! [`Record`]s to be appended. An answer that depends on a record is given once the record is
+//! applied.
+//!
+//! Nothing here does I/O, reads a clock, draws a random number or iterates over a hash map.
+
+pub mod classic;
+mod consumer;
+mod either;
+pub mod live;
+pub mod modern;
+mod outbox;
+pub mod record;
+mod registry;
+mod room;
+mod staging;
+pub mod store;
+mod switch;
+
+pub use hutong_protocol::model::codec::DecodeError;
+pub use live::Coordinator;
+pub use record::{ClassicMember, ClassicState, CommittedOffset, Record};
+pub use registry::LiveGroup;
+pub use store::{Members, Store, StoredGroup};

@@ -1,0 +1,370 @@
+//! The records about consumer groups in a journal entry.
+//!
+//! Numbers are little-endian. A string or byte string is a length u32 and its bytes. A list is a
+//! count u32 and its items. `?` marks an optional value: a byte that is 1 if the value follows, and
+//! else 0. A run holds one or more records:
+//!
+//! ```text
+//! record    length u32 of what follows | format version u8 | kind u8 | consumer group string | ...
+//! 1 offsets committed  list of: partition key u32 | offset
+//! 2 offsets deleted    list of: partition key u32
+//! 3 classic state      state
+//! 4 group deleted
+//! 5 offsets expired    list of: partition key u32 | committed at i64
+//! 6 members changed    a batch, as `modern/record` draws it
+//! 7 offsets staged     producer id i64 | number u64 | list of: partition key u32 | offset
+//! offset    offset i64 | leader epoch i32 | metadata string | committed at i64 | ? expires at i64
+//! state     generation i32 | protocol type string | ? protocol string | ? leader string |
+//!           changed at i64 | list of members
+//! member    id string | ? instance id string | client id string | client host string |
+//!           session time-out i32 | rebalance time-out i32 | subscription bytes | assignment bytes
+//! ```
+//!
+//! Times are milliseconds since 1970, and timeouts are milliseconds. Later versions may add kinds
+//! of records, but must still read those drawn here.
+
+use bytes::Bytes;
+
+use super::modern::record::{ModernRecord, decode_batch, encode_batch};
+use hutong_protocol::model::codec::{
+    DecodeError, Reader, put_bytes, put_count, put_option, put_text,
+};
+use hutong_protocol::model::ids::PartitionKey;
+
+const FORMAT_VERSION: u8 = 1;
+
+/// One change of the committed state of a consumer group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// The group has committed offsets.
+    OffsetsCommitted {
+        /// The consumer group.
+        group: String,
+        /// The partitions, in any order. If one appears twice, the last item counts.
+        offsets: Vec<(PartitionKey, CommittedOffset)>,
+    },
+    /// A producer has sent offsets within a transaction. The log drops the record unless that
+    /// transaction is open when the record is applied.
+    OffsetsStaged {
+        /// The consumer group.
+        group: String,
+        /// The producer.
+        producer_id: i64,
+        /// Which transaction of the producer it is.
+        number: u64,
+        /// The partitions, in any order. If one appears twice, the last item counts.
+        offsets: Vec<(PartitionKey, CommittedOffset)>,
+    },
+    /// The group's offsets for these partitions are deleted.
+    OffsetsDeleted {
+        /// The consumer group.
+        group: String,
+        /// The partitions.
+        partitions: Vec<PartitionKey>,
+    },
+    /// These offsets are too old, and go unless they were committed again meanwhile. If nothing is
+    /// left of the group then, it goes, too.
+    OffsetsExpired {
+        /// The consumer group.
+        group: String,
+        /// The partitions, and when each outdated offset was committed.
+        offsets: Vec<(PartitionKey, i64)>,
+    },
+    /// The members of a group that uses the classic protocol, with their assignments.
+    Classic {
+        /// The consumer group.
+        group: String,
+        /// The whole state, which replaces the one before.
+        state: ClassicState,
+    },
+    /// The group is deleted, with its offsets.
+    GroupDeleted {
+        /// The consumer group.
+        group: String,
+    },
+    /// Changes in a group of the new protocol. If it was a classic group before, it no longer is.
+    Modern {
+        /// The consumer group.
+        group: String,
+        /// All changes that one request has caused.
+        records: Vec<ModernRecord>,
+    },
+}
+
+/// How far a consumer group has read a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommittedOffset {
+    /// The offset of the next record to read.
+    pub offset: i64,
+    /// The leader epoch of the last record read, or -1 if the consumer didn't say.
+    pub leader_epoch: i32,
+    /// Text that the consumer stores with the offset.
+    pub metadata: String,
+    /// When it was committed, in milliseconds since 1970.
+    pub committed_at: i64,
+    /// When the offset expires, if the consumer has set that, in milliseconds since 1970.
+    pub expires_at: Option<i64>,
+}
+
+/// The state of a classic group when its last generation was synced, or when it became empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClassicState {
+    /// Counts rebalances.
+    pub generation: i32,
+    /// The kind of its members: `consumer`, `connect`, ...
+    pub protocol_type: String,
+    /// The assignor that the members agreed on. `None` without members.
+    pub protocol: Option<String>,
+    /// The member that assigns. `None` without members, or if they must join again first.
+    pub leader: Option<String>,
+    /// When the group entered this state, in milliseconds since 1970.
+    pub changed_at: i64,
+    /// Sorted by id.
+    pub members: Vec<ClassicMember>,
+}
+
+/// A member of a classic group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClassicMember {
+    /// The id that the coordinator gave it.
+    pub id: String,
+    /// The id that the user gave it, if it is a static member.
+    pub instance_id: Option<String>,
+    /// The client's name for itself.
+    pub client_id: String,
+    /// The address it connects from.
+    pub client_host: String,
+    /// After how many milliseconds without a heartbeat it counts as dead.
+    pub session_timeout_ms: i32,
+    /// How many milliseconds it has to join again in a rebalance.
+    pub rebalance_timeout_ms: i32,
+    /// Its metadata for the chosen protocol.
+    pub subscription: Bytes,
+    /// The assignment that the leader gave it.
+    pub assignment: Bytes,
+}
+
+impl Record {
+    /// The consumer group of this record.
+    pub fn group(&self) -> &str {
+        match self {
+            Record::OffsetsCommitted { group, .. }
+            | Record::OffsetsStaged { group, .. }
+            | Record::OffsetsDeleted { group, .. }
+            | Record::OffsetsExpired { group, .. }
+            | Record::Classic { group, .. }
+            | Record::GroupDeleted { group }
+            | Record::Modern { group, .. } => group,
+        }
+    }
+
+    /// A readable name for the kind of record.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Record::OffsetsCommitted { .. } => "offsets committed",
+            Record::OffsetsStaged { .. } => "offsets staged",
+            Record::OffsetsDeleted { .. } => "offsets deleted",
+            Record::OffsetsExpired { .. } => "offsets expired",
+            Record::Classic { .. } => "classic state",
+            Record::GroupDeleted { .. } => "group deleted",
+            Record::Modern { .. } => "members changed",
+        }
+    }
+
+    fn kind(&self) -> u8 {
+        match self {
+            Record::OffsetsCommitted { .. } => 1,
+            Record::OffsetsDeleted { .. } => 2,
+            Record::Classic { .. } => 3,
+            Record::GroupDeleted { .. } => 4,
+            Record::OffsetsExpired { .. } => 5,
+            Record::Modern { .. } => 6,
+            Record::OffsetsStaged { .. } => 7,
+        }
+    }
+
+    /// Appends the encoded record.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let at = out.len();
+        out.extend([0; 4]);
+        out.extend([FORMAT_VERSION, self.kind()]);
+        put_bytes(out, self.group().as_bytes());
+        match self {
+            Record::OffsetsCommitted { offsets, .. } => put_offsets(out, offsets),
+            Record::OffsetsStaged { producer_id, number, offsets, .. } => {
+                out.extend(producer_id.to_le_bytes());
+                out.extend(number.to_le_bytes());
+                put_offsets(out, offsets);
+            }
+            Record::OffsetsDeleted { partitions, .. } => {
+                put_count(out, partitions.len());
+                partitions.iter().for_each(|partition| out.extend(partition.0.to_le_bytes()));
+            }
+            Record::OffsetsExpired { offsets, .. } => {
+                put_count(out, offsets.len());
+                for (partition, committed_at) in offsets {
+                    out.extend(partition.0.to_le_bytes());
+                    out.extend(committed_at.to_le_bytes());
+                }
+            }
+            Record::Classic { state, .. } => state.encode(out),
+            Record::GroupDeleted { .. } => {}
+            Record::Modern { records, .. } => encode_batch(records, out),
+        }
+        let length = u32::try_from(out.len() - at - 4).expect("limits keep records small");
+        out[at..at + 4].copy_from_slice(&length.to_le_bytes());
+    }
+
+    /// The records in `bytes`, in order. It ends after the first one that can't be read, since
+    /// nothing behind that can be trusted.
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> + use<'_> {
+        let mut reader = Reader::new(bytes);
+        std::iter::from_fn(move || {
+            if reader.rest.is_empty() {
+                return None;
+            }
+            let record = Record::decode_next(&mut reader);
+            if record.is_err() {
+                reader = Reader::new(&[]);
+            }
+            Some(record)
+        })
+    }
+
+    fn decode_next(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
+        let length = reader.u32()? as usize;
+        let mut reader = Reader::new(reader.take(length)?);
+        match reader.u8()? {
+            FORMAT_VERSION => {}
+            version => return Err(DecodeError::UnknownVersion(version)),
+        }
+        let kind = reader.u8()?;
+        let group = string(&mut reader)?;
+        let record = match kind {
+            1 => Record::OffsetsCommitted { group, offsets: read_offsets(&mut reader)? },
+            2 => {
+                let count = reader.count("items", usize::MAX)?;
+                let partitions = (0..count).map(|_| reader.u32().map(PartitionKey));
+                Record::OffsetsDeleted { group, partitions: partitions.collect::<Result<_, _>>()? }
+            }
+            3 => Record::Classic { group, state: ClassicState::decode(&mut reader)? },
+            4 => Record::GroupDeleted { group },
+            5 => {
+                let mut offsets = Vec::new();
+                for _ in 0..reader.count("items", usize::MAX)? {
+                    offsets.push((PartitionKey(reader.u32()?), reader.i64()?));
+                }
+                Record::OffsetsExpired { group, offsets }
+            }
+            6 => {
+                let records = decode_batch(std::mem::take(&mut reader.rest))?;
+                Record::Modern { group, records }
+            }
+            7 => Record::OffsetsStaged {
+                group,
+                producer_id: reader.i64()?,
+                number: reader.u64()?,
+                offsets: read_offsets(&mut reader)?,
+            },
+            tag => return Err(DecodeError::UnknownTag { what: "record", tag }),
+        };
+        reader.end()?;
+        Ok(record)
+    }
+}
+
+fn put_offsets(out: &mut Vec<u8>, offsets: &[(PartitionKey, CommittedOffset)]) {
+    put_count(out, offsets.len());
+    for (partition, offset) in offsets {
+        out.extend(partition.0.to_le_bytes());
+        offset.encode(out);
+    }
+}
+
+fn read_offsets(
+    reader: &mut Reader<'_>,
+) -> Result<Vec<(PartitionKey, CommittedOffset)>, DecodeError> {
+    let mut offsets = Vec::new();
+    for _ in 0..reader.count("items", usize::MAX)? {
+        offsets.push((PartitionKey(reader.u32()?), CommittedOffset::decode(reader)?));
+    }
+    Ok(offsets)
+}
+
+/// Reads a string. Its limit was checked when the record was made.
+fn string(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
+    reader.text(usize::MAX).map(str::to_owned)
+}
+
+/// Reads what members say to each other.
+fn bytes(reader: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
+    reader.bytes(usize::MAX).map(Bytes::copy_from_slice)
+}
+
+impl CommittedOffset {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.offset.to_le_bytes());
+        out.extend(self.leader_epoch.to_le_bytes());
+        put_bytes(out, self.metadata.as_bytes());
+        out.extend(self.committed_at.to_le_bytes());
+        put_option(out, self.expires_at, |out, at| out.extend(at.to_le_bytes()));
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<CommittedOffset, DecodeError> {
+        Ok(CommittedOffset {
+            offset: reader.i64()?,
+            leader_epoch: reader.i32()?,
+            metadata: string(reader)?,
+            committed_at: reader.i64()?,
+            expires_at: reader.option(Reader::i64)?,
+        })
+    }
+}
+
+impl ClassicState {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.generation.to_le_bytes());
+        put_text(out, &self.protocol_type);
+        put_option(out, self.protocol.as_deref(), put_text);
+        put_option(out, self.leader.as_deref(), put_text);
+        out.extend(self.changed_at.to_le_bytes());
+        put_count(out, self.members.len());
+        for member in &self.members {
+            put_text(out, &member.id);
+            put_option(out, member.instance_id.as_deref(), put_text);
+            put_text(out, &member.client_id);
+            put_text(out, &member.client_host);
+            out.extend(member.session_timeout_ms.to_le_bytes());
+            out.extend(member.rebalance_timeout_ms.to_le_bytes());
+            put_bytes(out, &member.subscription);
+            put_bytes(out, &member.assignment);
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ClassicState, DecodeError> {
+        let mut state = ClassicState {
+            generation: reader.i32()?,
+            protocol_type: string(reader)?,
+            protocol: reader.option(string)?,
+            leader: reader.option(string)?,
+            changed_at: reader.i64()?,
+            members: Vec::new(),
+        };
+        for _ in 0..reader.count("items", usize::MAX)? {
+            state.members.push(ClassicMember {
+                id: string(reader)?,
+                instance_id: reader.option(string)?,
+                client_id: string(reader)?,
+                client_host: string(reader)?,
+                session_timeout_ms: reader.i32()?,
+                rebalance_timeout_ms: reader.i32()?,
+                subscription: bytes(reader)?,
+                assignment: bytes(reader)?,
+            });
+        }
+        Ok(state)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,480 @@
+//! Tests that the leader always has the state that the store will have once all records are
+//! applied, whatever members of both protocols do to a group, and that it forgets groups without
+//! members.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::*;
+use crate::coordinator::classic::{
+    Answer, Caller, Context, Fault, GroupSettings, Join, MemberRef, Sync,
+};
+use crate::coordinator::live::Coordinator;
+use crate::coordinator::modern::{
+    Env, ErrorKind, Heartbeat, ModernState, Partitions, Settings, Topics,
+};
+use crate::coordinator::record::Record;
+use hutong_protocol::limits::MemorySizes;
+use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::time::{Now, Wallclock};
+
+const GROUP: &str = "g";
+
+/// A subscription to topic "a", as a consumer of the classic protocol states it.
+const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b'a'];
+
+const SETTINGS: GroupSettings = GroupSettings {
+    initial_rebalance_delay: Duration::ZERO,
+    session_timeout_min: Duration::ZERO,
+    session_timeout_max: Duration::from_secs(60),
+    members_max: 100,
+    held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
+    staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
+};
+
+/// A catalog with one topic, "a", which has four partitions.
+struct OneTopic;
+
+impl Topics for OneTopic {
+    fn version(&self) -> u64 {
+        1
+    }
+
+    fn partitions(&self) -> usize {
+        4
+    }
+
+    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        (name == "a").then_some((TopicId([1; 16]), 4))
+    }
+
+    fn name(&self, id: &TopicId) -> Option<String> {
+        (*id == TopicId([1; 16])).then(|| "a".to_owned())
+    }
+
+    fn each_name(&self, see: &mut dyn FnMut(&str)) {
+        see("a");
+    }
+}
+
+/// A member, as it knows itself. Its epoch is the generation if it uses the classic protocol.
+#[derive(Clone, Debug, Default)]
+struct Member {
+    id: String,
+    epoch: i32,
+}
+
+/// A coordinator with one group. Records wait until [`Rig::apply`] is called.
+#[derive(Default)]
+struct Rig {
+    coordinator: Coordinator,
+    store: Store,
+    unapplied: Vec<(u64, Vec<u8>)>,
+    now: Time,
+    members: BTreeMap<&'static str, Member>,
+    callers: BTreeMap<Caller, &'static str>,
+    next_caller: u64,
+    /// The last errors, by member.
+    refused: BTreeMap<&'static str, String>,
+}
+
+impl Rig {
+    fn ask(
+        &mut self,
+        name: &'static str,
+        ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>, Caller),
+    ) {
+        self.next_caller += 1;
+        let caller = Caller(self.next_caller);
+        self.callers.insert(caller, name);
+        self.refused.remove(name);
+        self.with(|coordinator, context, env| ask(coordinator, context, env, caller));
+        self.take();
+    }
+
+    fn with(&mut self, ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>)) {
+        let now = Now { time: self.now, wallclock: Wallclock(self.now.0 as i64 / 1_000_000) };
+        let held_bytes = self.coordinator.held_bytes();
+        let context = Context { now, settings: &SETTINGS, store: &self.store, held_bytes };
+        let env = Env { now: now.time, topics: &OneTopic, settings: &Settings::default() };
+        ask(&mut self.coordinator, context, &env);
+    }
+
+    fn take(&mut self) {
+        while let Some(batch) = self.coordinator.take_batch() {
+            self.unapplied.push(batch);
+        }
+        for (caller, answer) in self.coordinator.take_answers() {
+            let name = self.callers.remove(&caller).expect("nobody is answered twice");
+            self.told(name, answer);
+        }
+    }
+
+    fn told(&mut self, name: &'static str, answer: Answer) {
+        let member = self.members.entry(name).or_default();
+        let refused = match answer {
+            Answer::Join(joined) => {
+                (member.id, member.epoch) = (joined.member_id, joined.generation);
+                joined.fault.filter(|fault| *fault != Fault::MemberIdRequired).map(debug)
+            }
+            Answer::Heartbeat(Ok(beaten)) => {
+                member.epoch = beaten.member_epoch.max(0);
+                None
+            }
+            Answer::Heartbeat(Err(error)) => Some(debug(error.kind)),
+            Answer::Sync(synced) => synced.err().map(debug),
+            Answer::Left(left) => left.into_iter().find_map(Result::err).map(debug),
+            Answer::Done => None,
+        };
+        if let Some(refused) = refused {
+            *member = Member::default();
+            self.refused.insert(name, refused);
+        }
+    }
+
+    /// Applies this many of the batches that wait.
+    fn apply(&mut self, batches: usize) {
+        let count = batches.min(self.unapplied.len());
+        for (batch, data) in self.unapplied.drain(..count).collect::<Vec<_>>() {
+            apply(&mut self.store, &data);
+            self.with(|coordinator, context, _| coordinator.applied(context, batch));
+            self.take();
+        }
+    }
+
+    fn apply_all(&mut self) {
+        while !self.unapplied.is_empty() {
+            self.apply(1);
+        }
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.now = self.now + Duration::from_secs(seconds);
+        self.with(|coordinator, context, env| coordinator.expire(context, env));
+        self.take();
+    }
+
+    /// A member of the new protocol joins, stays, or leaves.
+    fn beat(&mut self, name: &'static str, epoch: i32) {
+        let request = Heartbeat {
+            member_id: name,
+            member_epoch: epoch,
+            rebalance_timeout_ms: Some(60_000),
+            subscribed_topic_names: Some(vec!["a"]),
+            owned: Some(Partitions::EMPTY),
+            ..Heartbeat::default()
+        };
+        self.send(name, &request);
+    }
+
+    fn send(&mut self, name: &'static str, request: &Heartbeat<'_>) {
+        self.ask(name, |coordinator, context, env, caller| {
+            coordinator.consumer_heartbeat(context, env, caller, GROUP, request);
+        });
+    }
+
+    /// A member of the classic protocol joins. If it has no id, it may have to ask for one first.
+    fn join(&mut self, name: &'static str, takes_id_first: bool) {
+        let member_id = self.members.entry(name).or_default().id.clone();
+        let new_member_id = format!("{name}-{}", self.next_caller);
+        self.ask(name, |coordinator, context, env, caller| {
+            let join = Join {
+                caller,
+                group: GROUP.to_owned(),
+                member_id,
+                instance_id: None,
+                client_id: String::new(),
+                client_host: String::new(),
+                session_timeout: Duration::from_secs(10),
+                rebalance_timeout: Duration::from_secs(20),
+                protocol_type: "consumer".to_owned(),
+                protocols: vec![("range".to_owned(), Bytes::from_static(SUBSCRIPTION))],
+                takes_id_first,
+                skips_assignment: false,
+                new_member_id,
+            };
+            coordinator.join(context, env, join);
+        });
+    }
+
+    fn sync(&mut self, name: &'static str) {
+        let member = self.members.entry(name).or_default().clone();
+        let member = MemberRef {
+            group: GROUP.to_owned(),
+            generation: member.epoch,
+            member_id: member.id,
+            instance_id: None,
+        };
+        self.ask(name, |coordinator, context, env, caller| {
+            let (protocol_type, protocol, assignments) = (None, None, Vec::new());
+            let sync = Sync { caller, member, protocol_type, protocol, assignments };
+            coordinator.sync(context, env, sync);
+        });
+    }
+
+    fn leave(&mut self, name: &'static str) {
+        let id = self.members.remove(name).unwrap_or_default().id;
+        self.ask(name, |coordinator, context, env, caller| {
+            coordinator.leave(context, env, caller, GROUP, &[(&id, None)]);
+        });
+    }
+
+    /// Deletes the group, unless it has members or doesn't exist.
+    fn delete(&mut self) {
+        self.ask("nobody", |coordinator, context, _, caller| {
+            let _ = coordinator.delete_group(context, caller, GROUP.to_owned());
+        });
+    }
+
+    fn live(&self) -> Option<&LiveGroup> {
+        self.coordinator.groups.get(GROUP)
+    }
+
+    fn modern(&self) -> &ModernState {
+        self.coordinator.groups.modern(GROUP).expect("it uses the new protocol").state()
+    }
+
+    /// The store, once all records so far are applied.
+    fn future(&self) -> Store {
+        let mut store = self.store.clone();
+        self.unapplied.iter().for_each(|(_, data)| apply(&mut store, data));
+        store
+    }
+
+    /// Checks that the leader has the state that the store will have.
+    fn check(&self) {
+        let future = self.future();
+        let future = future.group(GROUP);
+        let modern = future.and_then(|group| group.modern()).cloned().unwrap_or_default();
+        match self.live() {
+            Some(LiveGroup::Modern(group)) => assert_eq!(*group.state(), modern),
+            Some(LiveGroup::Classic(group)) => {
+                assert_eq!(group.past.as_deref().cloned().unwrap_or_default(), modern);
+                let classic = future.and_then(|group| group.classic());
+                if group.state == crate::coordinator::classic::State::Empty {
+                    let generation = classic.map_or(0, |state| state.generation);
+                    assert_eq!(group.generation, generation);
+                    assert!(classic.is_none_or(|state| state.members.is_empty()));
+                }
+            }
+            None => {
+                let now = self.store.group(GROUP).map(|group| &group.members);
+                assert_eq!(now, future.map(|group| &group.members), "nothing is on its way");
+            }
+        }
+    }
+
+    fn assert_forgotten(&self) {
+        let groups = &self.coordinator.groups;
+        assert!(self.live().is_none(), "{groups:?}");
+        assert!(groups.groups.is_empty() && groups.ids.is_empty(), "{groups:?}");
+        assert!(groups.timers.is_empty() && groups.emptied.is_empty(), "{groups:?}");
+        assert_eq!(groups.held_bytes(), 0);
+    }
+}
+
+fn debug(what: impl std::fmt::Debug) -> String {
+    format!("{what:?}")
+}
+
+fn apply(store: &mut Store, data: &[u8]) {
+    for record in Record::decode_all(data) {
+        store.apply(record.expect("we have just encoded it"));
+    }
+}
+
+/// A group whose only member of the new protocol has left in epoch 2. That is applied.
+fn left() -> Rig {
+    let mut rig = Rig::default();
+    rig.beat("new", 0);
+    rig.beat("new", -1);
+    rig.apply_all();
+    rig.assert_forgotten();
+    assert_eq!(rig.store.group(GROUP).and_then(|g| g.modern()).map(ModernState::epoch), Some(2));
+    rig
+}
+
+#[test]
+fn a_group_continues_with_the_epoch_that_it_had() {
+    let mut rig = left();
+    rig.beat("new", 0);
+    assert_eq!(rig.modern().epoch(), 3);
+    rig.check();
+}
+
+#[test]
+fn after_a_classic_group_the_epochs_begin_anew() {
+    let mut rig = left();
+    rig.join("old", false);
+    rig.sync("old");
+    rig.apply_all();
+    rig.leave("old");
+    rig.apply_all();
+    rig.assert_forgotten();
+    rig.beat("new", 0);
+    assert_eq!(rig.modern().epoch(), 1);
+    rig.check();
+}
+
+#[test]
+fn members_that_have_left_both_protocols_do_not_return() {
+    let mut rig = Rig::default();
+    rig.beat("new", 0);
+    rig.join("old", false);
+    rig.apply_all();
+    assert_eq!(rig.modern().members().len(), 2);
+    // The group becomes a classic one, and then an empty one. The store knows neither yet.
+    rig.beat("new", -1);
+    rig.leave("old");
+    rig.beat("another", 0);
+    let members: Vec<&str> = rig.modern().members().keys().map(|id| &**id).collect();
+    assert_eq!((members, rig.modern().epoch()), (vec!["another"], 1));
+    rig.check();
+}
+
+#[test]
+fn a_deleted_group_begins_anew_at_once() {
+    let mut rig = left();
+    rig.delete();
+    rig.beat("new", 5);
+    assert_eq!(rig.refused["new"], debug(ErrorKind::GroupIdNotFound));
+    rig.beat("new", 0);
+    assert_eq!(rig.modern().epoch(), 1);
+    rig.check();
+
+    let mut rig = left();
+    rig.delete();
+    rig.apply_all();
+    rig.assert_forgotten();
+    assert!(rig.store.is_empty());
+}
+
+#[test]
+fn who_only_asks_for_a_classic_id_changes_nothing() {
+    for applied in [0, 1, 2] {
+        let mut rig = Rig::default();
+        rig.beat("new", 0);
+        rig.beat("new", -1);
+        rig.apply(applied);
+        rig.join("old", true);
+        assert!(matches!(rig.live(), Some(LiveGroup::Classic(_))));
+        rig.check();
+        rig.beat("new", 0);
+        assert_eq!(rig.modern().epoch(), 3);
+        rig.check();
+
+        rig.beat("new", -1);
+        rig.join("old", true);
+        rig.wait(10);
+        rig.check();
+        rig.apply_all();
+        rig.assert_forgotten();
+    }
+}
+
+#[test]
+fn a_member_that_is_refused_changes_nothing() {
+    let mut rig = Rig::default();
+    rig.join("old", false);
+    rig.leave("old");
+    let regex = Some("(");
+    let wrong = Heartbeat {
+        member_id: "new",
+        rebalance_timeout_ms: Some(1000),
+        subscribed_topic_regex: regex,
+        owned: Some(Partitions::EMPTY),
+        ..Heartbeat::default()
+    };
+    rig.send("new", &wrong);
+    assert_eq!(rig.refused["new"], debug(ErrorKind::InvalidRegularExpression));
+    rig.check();
+    rig.join("old", false);
+    assert_eq!(rig.members["old"].epoch, 3, "generation 2 was the empty one");
+    rig.leave("old");
+    rig.apply_all();
+    rig.send("new", &wrong);
+    rig.assert_forgotten();
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Beat(&'static str),
+    Depart(&'static str),
+    Join(&'static str, bool),
+    Sync(&'static str),
+    Leave(&'static str),
+    Delete,
+    Expire,
+    Wait(u64),
+    Apply(usize),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let new = || prop::sample::select(vec!["new 1", "new 2"]);
+    let old = || prop::sample::select(vec!["old 1", "old 2"]);
+    prop_oneof![
+        4 => new().prop_map(Step::Beat),
+        3 => new().prop_map(Step::Depart),
+        4 => (old(), any::<bool>()).prop_map(|(name, asks)| Step::Join(name, asks)),
+        3 => old().prop_map(Step::Sync),
+        3 => old().prop_map(Step::Leave),
+        2 => Just(Step::Delete),
+        1 => Just(Step::Expire),
+        1 => (0..30u64).prop_map(Step::Wait),
+        3 => (1..4usize).prop_map(Step::Apply),
+    ]
+}
+
+impl Rig {
+    fn step(&mut self, step: Step) {
+        match step {
+            Step::Beat(name) => {
+                let epoch = self.members.get(name).map_or(0, |member| member.epoch);
+                self.beat(name, epoch);
+            }
+            Step::Depart(name) => {
+                self.members.remove(name);
+                self.beat(name, -1);
+            }
+            Step::Join(name, takes_id_first) => self.join(name, takes_id_first),
+            Step::Sync(name) => self.sync(name),
+            Step::Leave(name) => self.leave(name),
+            Step::Delete => self.delete(),
+            Step::Expire => {
+                let is_unused = self.store.group(GROUP).is_some_and(|group| group.is_unused());
+                if is_unused && self.coordinator.group(GROUP).is_none() {
+                    let record =
+                        Record::OffsetsExpired { group: GROUP.to_owned(), offsets: Vec::new() };
+                    self.coordinator.expire_offsets(record);
+                    self.take();
+                    // Until this is applied, a group without members may have its old state.
+                    self.apply_all();
+                }
+            }
+            Step::Wait(seconds) => self.wait(seconds),
+            Step::Apply(batches) => self.apply(batches),
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(1024))]
+    #[test]
+    fn the_leader_has_what_the_store_will_have(steps in prop::collection::vec(step(), 1..60)) {
+        let mut rig = Rig::default();
+        for step in steps {
+            rig.step(step);
+            rig.check();
+        }
+        // All members fall silent.
+        for _ in 0..20 {
+            rig.wait(60);
+            rig.apply_all();
+            rig.check();
+        }
+        rig.assert_forgotten();
+    }
+}

@@ -1,0 +1,282 @@
+//! The committed state of all consumer groups of one Raft group: the result of all records applied
+//! so far.
+//!
+//! Every replica of the Raft group has it, in memory and in its checkpoint. Only [`Store::apply`]
+//! and [`Store::end_transaction`] change it. So equal journals produce equal stores, byte for byte.
+//!
+//! This is the encoded form, with the notation of `record`:
+//!
+//! ```text
+//! format version u8 | groups u32, in the order of their ids, each:
+//!     id string | list of, by ascending key: partition key u32 | offset
+//!     kind of its members u8: 0 none, 1 classic, followed by a classic state, 2 new protocol,
+//!     followed by a list of byte strings: batches of records, as `modern/record` draws them
+//!     in format version 2: its staged offsets, as `staged` draws them
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::modern::ModernState;
+use super::modern::record::{decode_batch, encode_batch};
+use super::record::{ClassicState, CommittedOffset, Record};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count};
+use hutong_protocol::model::ids::PartitionKey;
+
+mod staged;
+#[cfg(test)]
+mod tests;
+
+pub use staged::Staged;
+
+/// The format of a store without staged offsets. Releases without transactions know no other.
+const PLAIN: u8 = 1;
+const WITH_STAGED: u8 = 2;
+
+/// The consumer groups of one Raft group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Store {
+    groups: BTreeMap<String, StoredGroup>,
+    index: staged::Index,
+}
+
+/// One consumer group: its offsets and, if it has or had any, its members.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredGroup {
+    /// The committed offset of each partition.
+    pub offsets: BTreeMap<PartitionKey, CommittedOffset>,
+    /// The offsets that wait for the end of a transaction.
+    pub staged: Staged,
+    /// Its members, in the form of the protocol it uses.
+    pub members: Members,
+}
+
+/// The members of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Members {
+    /// The group never had members.
+    #[default]
+    None,
+    /// The group uses the classic protocol.
+    Classic(ClassicState),
+    /// The group uses the new protocol.
+    Modern(ModernState),
+}
+
+impl StoredGroup {
+    fn is_empty(&self) -> bool {
+        self.offsets.is_empty() && self.staged.is_empty() && self.members == Members::None
+    }
+
+    /// Whether the group has no members, and neither committed nor staged offsets.
+    pub fn is_unused(&self) -> bool {
+        self.offsets.is_empty() && self.staged.is_empty() && self.member_count() == 0
+    }
+
+    /// How many members it has.
+    pub fn member_count(&self) -> usize {
+        match &self.members {
+            Members::None => 0,
+            Members::Classic(state) => state.members.len(),
+            Members::Modern(state) => state.members().len(),
+        }
+    }
+
+    /// The members' state, if the group uses the classic protocol.
+    pub fn classic(&self) -> Option<&ClassicState> {
+        match &self.members {
+            Members::Classic(state) => Some(state),
+            _ => None,
+        }
+    }
+
+    /// The members' state, if the group uses the new protocol.
+    pub fn modern(&self) -> Option<&ModernState> {
+        match &self.members {
+            Members::Modern(state) => Some(state),
+            _ => None,
+        }
+    }
+}
+
+impl Store {
+    /// Applies the change that a record describes.
+    pub fn apply(&mut self, record: Record) {
+        match record {
+            Record::OffsetsCommitted { group, offsets } => {
+                self.unstage(&group, offsets.iter().map(|(key, _)| *key));
+                self.groups.entry(group).or_default().offsets.extend(offsets);
+            }
+            Record::OffsetsStaged { group, producer_id, offsets, .. } => {
+                self.stage(&group, producer_id, offsets);
+            }
+            Record::OffsetsDeleted { group, partitions } => {
+                self.unstage(&group, partitions.iter().copied());
+                let Some(stored) = self.groups.get_mut(&group) else { return };
+                for partition in partitions {
+                    stored.offsets.remove(&partition);
+                }
+                if stored.is_empty() {
+                    self.groups.remove(&group);
+                }
+            }
+            Record::OffsetsExpired { group, offsets } => {
+                let Some(stored) = self.groups.get_mut(&group) else { return };
+                for (partition, committed_at) in offsets {
+                    let known = stored.offsets.get(&partition);
+                    if known.is_some_and(|offset| offset.committed_at == committed_at)
+                        && !stored.staged.contains_key(&partition)
+                    {
+                        stored.offsets.remove(&partition);
+                    }
+                }
+                if stored.is_unused() {
+                    self.groups.remove(&group);
+                }
+            }
+            Record::Classic { group, state } => {
+                self.groups.entry(group).or_default().members = Members::Classic(state);
+            }
+            Record::Modern { group, records } => {
+                let members = &mut self.groups.entry(group).or_default().members;
+                if !matches!(members, Members::Modern(_)) {
+                    *members = Members::Modern(ModernState::default());
+                }
+                if let Members::Modern(state) = members {
+                    records.iter().for_each(|record| state.apply(record));
+                }
+            }
+            Record::GroupDeleted { group } => {
+                let Some(StoredGroup { staged, .. }) = self.groups.remove(&group) else { return };
+                // These offsets were on their way when the deletion was decided. They count as sent
+                // after it, so their transaction stays whole.
+                if !staged.is_empty() {
+                    self.groups.insert(group, StoredGroup { staged, ..StoredGroup::default() });
+                }
+            }
+        }
+    }
+
+    /// The group with this id.
+    pub fn group(&self, id: &str) -> Option<&StoredGroup> {
+        self.groups.get(id)
+    }
+
+    /// All groups, sorted by id.
+    pub fn groups(&self) -> impl Iterator<Item = (&str, &StoredGroup)> {
+        self.groups.iter().map(|(id, group)| (id.as_str(), group))
+    }
+
+    /// The groups from this id on, sorted by id.
+    pub fn groups_from(&self, first: &str) -> impl Iterator<Item = (&str, &StoredGroup)> {
+        let from = (Bound::Included(first), Bound::Unbounded);
+        self.groups.range::<str, _>(from).map(|(id, group)| (id.as_str(), group))
+    }
+
+    /// How many groups there are.
+    pub fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Whether there are no groups.
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// Appends the encoded store.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let has_staged = self.staged_bytes() > 0;
+        out.push(if has_staged { WITH_STAGED } else { PLAIN });
+        put_count(out, self.groups.len());
+        for (id, group) in &self.groups {
+            put_bytes(out, id.as_bytes());
+            put_count(out, group.offsets.len());
+            for (partition, offset) in &group.offsets {
+                out.extend(partition.0.to_le_bytes());
+                offset.encode(out);
+            }
+            match &group.members {
+                Members::None => out.push(0),
+                Members::Classic(state) => {
+                    out.push(1);
+                    state.encode(out);
+                }
+                Members::Modern(state) => {
+                    out.push(2);
+                    encode_modern(state, out);
+                }
+            }
+            if has_staged {
+                staged::encode(group, out);
+            }
+        }
+    }
+
+    /// Reads the store in `bytes`, which must contain nothing else.
+    ///
+    /// # Errors
+    /// What is wrong with the bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let has_staged = match reader.u8()? {
+            PLAIN => false,
+            WITH_STAGED => true,
+            version => return Err(DecodeError::UnknownVersion(version)),
+        };
+        let mut store = Store::default();
+        for _ in 0..reader.u32()? {
+            let id = reader.text(usize::MAX)?.to_owned();
+            let mut group = decode_group(&mut reader)?;
+            if has_staged {
+                group.staged = store.index.decode(&id, &mut reader)?;
+            }
+            if store.groups.last_key_value().is_some_and(|(last, _)| *last >= id) {
+                return Err(DecodeError::OutOfOrder("consumer groups"));
+            }
+            store.groups.insert(id, group);
+        }
+        reader.end()?;
+        // Equal stores must have equal bytes.
+        if has_staged && store.staged_bytes() == 0 {
+            return Err(DecodeError::Inconsistent("the staged offsets are missing".to_owned()));
+        }
+        Ok(store)
+    }
+}
+
+fn decode_group(reader: &mut Reader<'_>) -> Result<StoredGroup, DecodeError> {
+    let mut group = StoredGroup::default();
+    for _ in 0..reader.u32()? {
+        let partition = PartitionKey(reader.u32()?);
+        if group.offsets.last_key_value().is_some_and(|(last, _)| *last >= partition) {
+            return Err(DecodeError::OutOfOrder("offsets"));
+        }
+        group.offsets.insert(partition, CommittedOffset::decode(reader)?);
+    }
+    group.members = match reader.u8()? {
+        0 => Members::None,
+        1 => Members::Classic(ClassicState::decode(reader)?),
+        2 => Members::Modern(decode_modern(reader)?),
+        tag => return Err(DecodeError::UnknownTag { what: "kind of group", tag }),
+    };
+    Ok(group)
+}
+
+fn encode_modern(state: &ModernState, out: &mut Vec<u8>) {
+    let batches = state.snapshot();
+    put_count(out, batches.len());
+    for batch in batches {
+        let mut bytes = Vec::new();
+        encode_batch(&batch, &mut bytes);
+        put_bytes(out, &bytes);
+    }
+}
+
+fn decode_modern(reader: &mut Reader<'_>) -> Result<ModernState, DecodeError> {
+    let mut state = ModernState::default();
+    for _ in 0..reader.u32()? {
+        let length = reader.u32()? as usize;
+        decode_batch(reader.take(length)?)?.iter().for_each(|record| state.apply(record));
+    }
+    Ok(state)
+}

@@ -1,0 +1,165 @@
+//! The offsets that open transactions have staged. They count once their transaction commits.
+//!
+//! Of two offsets for a partition, the one that was sent later wins, whichever is committed first.
+//! So an offset that is committed removes all that were staged before it.
+//!
+//! ```text
+//! staged    list of, by ascending key: partition key u32 |
+//!               list of, oldest first: producer id i64 | offset
+//! ```
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Store, StoredGroup};
+use crate::coordinator::record::CommittedOffset;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
+use hutong_protocol::model::ids::PartitionKey;
+
+/// About how much memory a staged offset takes without its metadata.
+const OFFSET_BYTES: usize = 160;
+
+/// The staged offsets of a group, each with its producer id, oldest first. No list is empty.
+pub type Staged = BTreeMap<PartitionKey, Vec<(i64, CommittedOffset)>>;
+
+/// Where each producer has staged offsets, so that the end of a transaction searches nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Index {
+    /// The partitions, by producer id and consumer group. No set is empty.
+    places: BTreeMap<(i64, String), BTreeSet<PartitionKey>>,
+    bytes: usize,
+}
+
+impl CommittedOffset {
+    /// About how much memory the offset takes while it is staged.
+    fn staged_bytes(&self) -> usize {
+        OFFSET_BYTES + self.metadata.len()
+    }
+}
+
+impl Index {
+    /// Returns whether the producer had no offset for this partition yet.
+    fn add(&mut self, id: &str, key: PartitionKey, staged: &(i64, CommittedOffset)) -> bool {
+        let keys = self.places.entry((staged.0, id.to_owned())).or_default();
+        self.bytes += staged.1.staged_bytes() + if keys.is_empty() { id.len() } else { 0 };
+        keys.insert(key)
+    }
+
+    fn remove(&mut self, id: &str, key: PartitionKey, staged: &(i64, CommittedOffset)) {
+        let Entry::Occupied(mut keys) = self.places.entry((staged.0, id.to_owned())) else {
+            return;
+        };
+        self.bytes -= staged.1.staged_bytes();
+        keys.get_mut().remove(&key);
+        if keys.get().is_empty() {
+            keys.remove();
+            self.bytes -= id.len();
+        }
+    }
+
+    /// Reads the staged offsets of a group, and adds them to the index.
+    pub(super) fn decode(
+        &mut self,
+        id: &str,
+        reader: &mut Reader<'_>,
+    ) -> Result<Staged, DecodeError> {
+        let disorder = || Err(DecodeError::OutOfOrder("staged offsets"));
+        let mut all = Staged::new();
+        for _ in 0..reader.u32()? {
+            let key = PartitionKey(reader.u32()?);
+            let mut list = Vec::new();
+            for _ in 0..reader.u32()? {
+                let staged = (reader.i64()?, CommittedOffset::decode(reader)?);
+                if !self.add(id, key, &staged) {
+                    return disorder();
+                }
+                list.push(staged);
+            }
+            if list.is_empty() || all.last_key_value().is_some_and(|(last, _)| *last >= key) {
+                return disorder();
+            }
+            all.insert(key, list);
+        }
+        Ok(all)
+    }
+}
+
+/// Appends the staged offsets of a group.
+pub(super) fn encode(group: &StoredGroup, out: &mut Vec<u8>) {
+    put_count(out, group.staged.len());
+    for (key, list) in &group.staged {
+        out.extend(key.0.to_le_bytes());
+        put_count(out, list.len());
+        for (producer_id, offset) in list {
+            out.extend(producer_id.to_le_bytes());
+            offset.encode(out);
+        }
+    }
+}
+
+impl Store {
+    /// About how much memory all staged offsets take. It is 0 only if there are none.
+    pub fn staged_bytes(&self) -> usize {
+        self.index.bytes
+    }
+
+    /// Commits or drops the offsets that a producer has staged, in all groups.
+    pub fn end_transaction(&mut self, producer_id: i64, commit: bool) {
+        let from = self.index.places.range((producer_id, String::new())..);
+        let own = from.take_while(|(place, _)| place.0 == producer_id);
+        let own: Vec<_> = own.map(|(place, keys)| (place.1.clone(), keys.clone())).collect();
+        for (id, keys) in own {
+            let Some(group) = self.groups.get_mut(&id) else { continue };
+            for key in keys {
+                let Some(list) = group.staged.get_mut(&key) else { continue };
+                let Some(at) = list.iter().position(|it| it.0 == producer_id) else { continue };
+                let first = if commit { 0 } else { at };
+                for staged in list.drain(first..=at) {
+                    self.index.remove(&id, key, &staged);
+                    if commit && staged.0 == producer_id {
+                        group.offsets.insert(key, staged.1);
+                    }
+                }
+                if list.is_empty() {
+                    group.staged.remove(&key);
+                }
+            }
+            if group.is_empty() {
+                self.groups.remove(&id);
+            }
+        }
+    }
+
+    pub(super) fn stage(
+        &mut self,
+        id: &str,
+        producer_id: i64,
+        offsets: Vec<(PartitionKey, CommittedOffset)>,
+    ) {
+        let group = self.groups.entry(id.to_owned()).or_default();
+        for (key, offset) in offsets {
+            // Nearly always, only one producer has an offset for a partition.
+            let list = group.staged.entry(key).or_insert_with(|| Vec::with_capacity(1));
+            if let Some(at) = list.iter().position(|it| it.0 == producer_id) {
+                self.index.remove(id, key, &list.remove(at));
+            }
+            let staged = (producer_id, offset);
+            self.index.add(id, key, &staged);
+            list.push(staged);
+        }
+    }
+
+    /// Drops what any producer has staged for these partitions of a group.
+    pub(super) fn unstage(&mut self, id: &str, keys: impl Iterator<Item = PartitionKey>) {
+        // Plain commits come this way, and shouldn't pay for a second search of their group.
+        if self.index.places.is_empty() {
+            return;
+        }
+        let Some(group) = self.groups.get_mut(id) else { return };
+        for key in keys {
+            for staged in group.staged.remove(&key).unwrap_or_default() {
+                self.index.remove(id, key, &staged);
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! A block: consecutive batches of one partition, followed by their checksum.
+//!
+//! In a kept segment a block is *scattered*: its batches lie where the journal has written them. A
+//! list of these places stands in for them, and `gather` reads them.
+
+use std::ops::Range;
+
+use crate::dense::gather::LINE_BYTES;
+use crate::journal::format::checksum;
+use crate::journal::page::align_up;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SMALL_RUN_BYTES};
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+/// The size of the checksum behind a block's batches.
+pub const SEAL_BYTES: usize = 4;
+/// The low bits of [`Block::at`] that count bytes. They are enough for a file of 16 TiB.
+const BYTE_BITS: u32 = 44;
+
+/// The place of a block, and the offsets that it covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Block {
+    /// The block counts for the batches whose last offset is in `first..next`. It may have more, if
+    /// a newer block has replaced a part of it.
+    pub first: Offset,
+    pub next: Offset,
+    /// The largest timestamp of its records, or `i64::MIN` if it has none.
+    pub max_timestamp: i64,
+    /// Its first byte in the file. A scattered block has the number of its runs in the high bits.
+    pub at: u64,
+    /// The size of its batches.
+    pub bytes: u32,
+    pub file: DenseId,
+}
+
+// All blocks are listed in memory, about a million for each terabyte.
+const _: () = assert!(size_of::<Block>() == 40);
+
+impl Block {
+    /// Identifies the block within its group.
+    pub fn place(&self) -> (DenseId, u64) {
+        (self.file, self.at)
+    }
+
+    /// The `at` of a scattered block whose list begins at this byte.
+    pub fn list_at(first_byte: u64, runs: u32) -> u64 {
+        first_byte | u64::from(runs) << BYTE_BITS
+    }
+
+    /// Where its batches begin in the file, or their list.
+    pub fn first_byte(&self) -> u64 {
+        self.at % (1 << BYTE_BITS)
+    }
+
+    /// The number of its runs if it is scattered, or else 0.
+    pub fn runs(&self) -> u32 {
+        (self.at >> BYTE_BITS) as u32
+    }
+
+    /// Whether it lies in a kept segment.
+    pub fn is_scattered(&self) -> bool {
+        self.runs() > 0
+    }
+
+    /// Whether a read of it costs far more than its bytes.
+    pub fn has_small_runs(&self) -> bool {
+        (self.bytes as usize) < self.runs() as usize * SMALL_RUN_BYTES
+    }
+
+    /// The aligned part of the file that has the block or its list: its first byte and its length.
+    pub fn extent(&self) -> (u64, usize) {
+        let stored = self.stored();
+        (self.first_byte() - stored.start as u64, align_up(stored.end + SEAL_BYTES))
+    }
+
+    /// Where its batches lie in its extent, or their list.
+    pub fn stored(&self) -> Range<usize> {
+        let skip = (self.at % ENTRY_ALIGN_BYTES as u64) as usize;
+        match self.runs() {
+            0 => skip..skip + self.bytes as usize,
+            runs => skip..skip + runs as usize * LINE_BYTES,
+        }
+    }
+
+    /// The memory that it takes once it is read.
+    pub fn read_bytes(&self) -> usize {
+        if self.is_scattered() { align_up(self.bytes as usize) } else { self.extent().1 }
+    }
+
+    /// The checksum. It includes the block's place, so that a block in a wrong place is noticed.
+    pub fn seal(&self, key: PartitionKey, batches: &[u8]) -> [u8; SEAL_BYTES] {
+        let place = u128::from(key.0) | u128::from(self.file.0) << 32 | u128::from(self.at) << 64;
+        (checksum(batches) ^ checksum(&place.to_le_bytes())).to_le_bytes()
+    }
+
+    /// Whether the bytes from [`Block::extent`] are as they were written.
+    pub fn is_intact(&self, key: PartitionKey, extent: &[u8]) -> bool {
+        let stored = self.stored();
+        let seal = extent.get(stored.end..stored.end + SEAL_BYTES);
+        seal.is_some_and(|seal| seal == self.seal(key, &extent[stored]))
+    }
+
+    /// Where the batches that count lie in an intact `extent`, or in a block that was gathered.
+    pub fn batches(&self, extent: &[u8]) -> Range<usize> {
+        let skip = if self.is_scattered() { 0 } else { self.stored().start };
+        let mut found = skip..skip;
+        for (range, batch) in record_batch::batches(&extent[skip..skip + self.bytes as usize]) {
+            if batch.last_offset() >= self.next.0 {
+                break;
+            }
+            found.end = skip + range.end;
+            if batch.last_offset() < self.first.0 {
+                found.start = found.end;
+            }
+        }
+        found
+    }
+
+    /// The part of the block that covers these offsets.
+    pub fn within(self, offsets: Range<Offset>) -> Block {
+        Block { first: self.first.max(offsets.start), next: self.next.min(offsets.end), ..self }
+    }
+}
+
+/// The size of the batches in these blocks.
+pub fn bytes_of<'a>(blocks: impl IntoIterator<Item = &'a Block>) -> u64 {
+    blocks.into_iter().map(|block| u64::from(block.bytes)).sum()
+}

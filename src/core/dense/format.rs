@@ -1,0 +1,194 @@
+//! The end of a dense file: its directory and its footer. `docs/dev/journal-format.md` has the
+//! drawing.
+//!
+//! Both are written twice, because one flipped bit there would otherwise cost the whole file.
+
+use crate::dense::block::{Block, SEAL_BYTES};
+use crate::dense::cleaned::Cleaned;
+use crate::journal::format::checksum;
+use crate::journal::page::align_up;
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
+use hutong_protocol::model::codec::{DecodeError, Reader};
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+const MAGIC: [u8; 4] = *b"HTDF";
+const VERSION: u8 = 1;
+
+/// The size of one footer.
+pub const FOOTER_BYTES: usize = ENTRY_ALIGN_BYTES;
+
+/// How long records are likely to stay. Each class has its own files, so that most files are
+/// deleted as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Class {
+    Passing = 1,
+    Lasting = 2,
+    Compacted = 3,
+    /// A kept segment, which has records of any class.
+    Segment = 4,
+    /// A kept segment with values that compaction removes, so it is rewritten in spare time.
+    SegmentWithCompacted = 5,
+}
+
+impl Class {
+    const ALL: [Class; 5] = [
+        Class::Passing,
+        Class::Lasting,
+        Class::Compacted,
+        Class::Segment,
+        Class::SegmentWithCompacted,
+    ];
+
+    /// Whether the file is a kept segment, whose blocks are scattered.
+    pub fn is_kept(self) -> bool {
+        self >= Class::Segment
+    }
+}
+
+/// What a dense file holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Directory {
+    pub file: DenseId,
+    pub class: Class,
+    /// The file's length.
+    pub file_bytes: u64,
+    /// In the order in which they lie in the file.
+    pub blocks: Vec<(PartitionKey, Block)>,
+    pub cleaned: Vec<(PartitionKey, Cleaned)>,
+    /// Whether one copy of the directory or of the footer is damaged.
+    pub is_frail: bool,
+}
+
+/// Fills a buffer from a byte of a file. Both are aligned.
+pub type ReadAt<'a> = &'a mut dyn FnMut(u64, &mut [u8]) -> Result<(), String>;
+
+#[derive(Clone, Copy)]
+struct Footer {
+    class: Class,
+    directory_crc: u32,
+    directory_bytes: u64,
+}
+
+impl Directory {
+    /// The bytes that follow the blocks, from an aligned place on.
+    pub fn encode(&self, group: GroupId) -> Vec<u8> {
+        let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());
+        if is_kept {
+            lines.extend(self.blocks.first().map_or(0, |it| it.1.first_byte()).to_le_bytes());
+        }
+        lines.extend((self.blocks.len() as u32).to_le_bytes());
+        for (key, block) in &self.blocks {
+            lines.extend(key.0.to_le_bytes());
+            lines.extend(block.bytes.to_le_bytes());
+            lines.extend(block.first.0.to_le_bytes());
+            lines.extend(block.next.0.to_le_bytes());
+            lines.extend(block.max_timestamp.to_le_bytes());
+            if is_kept {
+                lines.extend(block.runs().to_le_bytes());
+            }
+        }
+        lines.extend((self.cleaned.len() as u32).to_le_bytes());
+        for (key, cleaned) in &self.cleaned {
+            lines.extend(key.0.to_le_bytes());
+            cleaned.encode(&mut lines);
+        }
+        lines.resize(align_up(lines.len()), 0);
+        let mut footer = [MAGIC, [0; 4], [VERSION, self.class as u8, 0, 0]].concat();
+        footer.extend(group.0.to_le_bytes());
+        footer.extend(self.file.0.to_le_bytes());
+        footer.extend(checksum(&lines).to_le_bytes());
+        footer.extend((lines.len() as u64).to_le_bytes());
+        footer.resize(FOOTER_BYTES, 0);
+        let crc = checksum(&footer[8..]);
+        footer[4..8].copy_from_slice(&crc.to_le_bytes());
+        [&lines[..], &lines, &footer, &footer].concat()
+    }
+
+    /// Reads the directory of a file of this length.
+    ///
+    /// # Errors
+    /// What is wrong with the file, as the end of a sentence.
+    pub fn read(
+        group: GroupId,
+        file: DenseId,
+        file_bytes: u64,
+        read: ReadAt<'_>,
+    ) -> Result<Directory, String> {
+        let page = FOOTER_BYTES as u64;
+        let (footer, is_frail) = either_copy(file_bytes, page, read, |bytes| {
+            Footer::decode(bytes, group, file).map_err(|why| format!("its footer is wrong: {why}"))
+        })?;
+        let end = file_bytes - 2 * page;
+        let (lines, is_damaged) = either_copy(end, footer.directory_bytes, read, |bytes| {
+            let is_intact = checksum(bytes) == footer.directory_crc;
+            is_intact.then(|| bytes.to_vec()).ok_or("its directory is damaged".into())
+        })?;
+        let (class, is_frail) = (footer.class, is_frail || is_damaged);
+        let mut directory =
+            Directory { file, class, file_bytes, blocks: vec![], cleaned: vec![], is_frail };
+        directory
+            .decode(&mut Reader::new(&lines), end - 2 * footer.directory_bytes)
+            .map_err(|why| format!("its directory is wrong: {why}"))?;
+        Ok(directory)
+    }
+
+    fn decode(&mut self, reader: &mut Reader<'_>, blocks_end: u64) -> Result<(), DecodeError> {
+        let (file, is_kept) = (self.file, self.class.is_kept());
+        let mut end = if is_kept { reader.u64()?.min(blocks_end) } else { 0 };
+        for _ in 0..reader.u32()? {
+            let (key, bytes) = (PartitionKey(reader.u32()?), reader.u32()?);
+            let (first, next) = (Offset(reader.i64()?), Offset(reader.i64()?));
+            let max_timestamp = reader.i64()?;
+            let at = Block::list_at(end, if is_kept { reader.u32()? } else { 0 });
+            let block = Block { first, next, max_timestamp, at, bytes, file };
+            self.blocks.push((key, block));
+            end += (block.stored().len() + SEAL_BYTES) as u64;
+            let is_sound = first < next && block.is_scattered() == is_kept;
+            if !is_sound || end > blocks_end || bytes as usize > ENTRY_BYTES_MAX {
+                return Err(DecodeError::Inconsistent("it names a block that can't be".into()));
+            }
+        }
+        for _ in 0..reader.u32()? {
+            self.cleaned.push((PartitionKey(reader.u32()?), Cleaned::decode(reader)?));
+        }
+        Ok(())
+    }
+}
+
+/// Decodes one of the two copies that lie before `end`. Also returns whether the other is damaged.
+fn either_copy<T>(
+    end: u64,
+    bytes: u64,
+    read: ReadAt<'_>,
+    decode: impl Fn(&[u8]) -> Result<T, String>,
+) -> Result<(T, bool), String> {
+    if bytes == 0 || bytes > end / 2 || !(end | bytes).is_multiple_of(ENTRY_ALIGN_BYTES as u64) {
+        return Err("its length is wrong".into());
+    }
+    let mut buffer = vec![0; bytes as usize];
+    // Two reads, because a disk that can't read one copy fails the whole read.
+    let mut copy = |at| read(at, &mut buffer).and_then(|()| decode(&buffer));
+    let (first, second) = (copy(end - 2 * bytes), copy(end - bytes));
+    let is_frail = first.is_err() || second.is_err();
+    Ok((first.or(second)?, is_frail))
+}
+
+impl Footer {
+    fn decode(bytes: &[u8], group: GroupId, file: DenseId) -> Result<Footer, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        if reader.array()? != MAGIC || reader.u32()? != checksum(reader.rest) {
+            return Err(DecodeError::Inconsistent("its checksum doesn't match".into()));
+        }
+        let [version, tag, _, _] = reader.array()?;
+        if version != VERSION {
+            return Err(DecodeError::UnknownVersion(version));
+        }
+        let class = Class::ALL.into_iter().find(|class| *class as u8 == tag);
+        let class = class.ok_or(DecodeError::UnknownTag { what: "class", tag })?;
+        if (reader.u32()?, reader.u32()?) != (group.0, file.0) {
+            return Err(DecodeError::Inconsistent("it belongs to another file".into()));
+        }
+        Ok(Footer { class, directory_crc: reader.u32()?, directory_bytes: reader.u64()? })
+    }
+}

@@ -1,0 +1,224 @@
+//! Puts the blocks of a kept segment together from their runs, and checks them.
+//!
+//! Such a block is stored as a list of its runs. No checksum of its batches was computed for it.
+//! Each batch has its own, and the list has a [`mark`] for the bytes that this one leaves out.
+
+use std::ops::Range;
+
+use crate::dense::Block;
+use crate::dense::format::ReadAt;
+use crate::journal::page::{Page, align_up};
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::{DENSE_CACHE_BYTES, ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
+use hutong_protocol::model::ids::PartitionKey;
+
+/// The size of a run's line in a list: its first byte, its size and its mark.
+pub const LINE_BYTES: usize = 12;
+/// Runs that are at most this far apart are read together. A rented disk counts its reads, too.
+const GAP_BYTES_MAX: u64 = 16 << 10;
+/// The base offset, the length, the leader epoch and the checksum lie in these bytes of a batch.
+const MARKED_BYTES: usize = 24;
+
+/// A number that changes with any bit in the head of a run's first batch.
+pub fn mark(batches: &[u8]) -> u32 {
+    let words = batches.first_chunk::<MARKED_BYTES>().map_or(&[][..], |head| head.as_chunks().0);
+    words.iter().fold(0, |mark, word| mark ^ u32::from_le_bytes(*word))
+}
+
+/// The memory in which a block is put together.
+pub trait Memory {
+    /// Memory that has at least this many bytes.
+    fn with_bytes(bytes: usize) -> Self;
+
+    fn all(&mut self) -> &mut [u8];
+}
+
+impl Memory for Vec<u8> {
+    fn with_bytes(bytes: usize) -> Self {
+        vec![0; bytes]
+    }
+
+    fn all(&mut self) -> &mut [u8] {
+        self
+    }
+}
+
+/// Consumers get their batches from the same page, without another copy.
+impl<P: Page> Memory for P {
+    fn with_bytes(bytes: usize) -> Self {
+        P::build(align_up(bytes), |into| into[bytes..].fill(0))
+    }
+
+    fn all(&mut self) -> &mut [u8] {
+        self.bytes_mut()
+    }
+}
+
+/// Reads several blocks of one file in one sweep, so that neighbouring runs share their reads.
+#[derive(Debug)]
+pub struct Gather<M = Vec<u8>> {
+    blocks: Vec<Gathered<M>>,
+    /// Once a read was given out, they are in the order of the file.
+    pieces: Vec<Piece>,
+    /// How many pieces have their reads.
+    asked: usize,
+}
+
+#[derive(Debug)]
+struct Gathered<M> {
+    key: PartitionKey,
+    block: Block,
+    /// The size and the mark of each run.
+    runs: Vec<(u32, u32)>,
+    batches: M,
+    /// How many of its bytes were read. The others may be anything.
+    filled: u32,
+}
+
+/// A run, and where it goes.
+#[derive(Clone, Copy, Debug)]
+struct Piece {
+    at: u32,
+    bytes: u32,
+    block: u32,
+    to: u32,
+}
+
+/// An aligned read that a sweep needs.
+#[derive(Clone, Debug)]
+pub struct Read {
+    pub at: u64,
+    pub bytes: usize,
+    pieces: Range<usize>,
+}
+
+impl<M> Default for Gather<M> {
+    fn default() -> Self {
+        Gather { blocks: Vec::new(), pieces: Vec::new(), asked: 0 }
+    }
+}
+
+impl<M: Memory> Gather<M> {
+    /// Adds a block, before the first read. `extent` has its list, which must be intact.
+    pub fn add(&mut self, key: PartitionKey, block: Block, extent: &[u8]) {
+        let (mut runs, mut to) = (Vec::new(), 0);
+        for line in extent[block.stored()].as_chunks::<LINE_BYTES>().0 {
+            let [at, bytes, mark] =
+                [0, 1, 2].map(|nth| u32::from_le_bytes(line.as_chunks().0[nth]));
+            let bytes = bytes.min(block.bytes - to);
+            self.pieces.push(Piece { at, bytes, block: self.blocks.len() as u32, to });
+            runs.push((bytes, mark));
+            to += bytes;
+        }
+        let batches = M::with_bytes(block.bytes as usize);
+        self.blocks.push(Gathered { key, block, runs, batches, filled: 0 });
+    }
+
+    /// The next read, if there is one. Several may be under way.
+    pub fn next_read(&mut self) -> Option<Read> {
+        if self.asked == 0 {
+            self.pieces.sort_unstable_by_key(|piece| piece.at);
+        }
+        let extent = |Piece { at, bytes, .. }: &Piece| {
+            let (at, end) = (*at as usize, *at as usize + (*bytes as usize).max(1));
+            ((at - at % ENTRY_ALIGN_BYTES) as u64, align_up(end) as u64)
+        };
+        let first = self.asked;
+        let (at, mut end) = extent(self.pieces.get(first)?);
+        self.asked += 1;
+        while let Some((from, until)) = self.pieces.get(self.asked).map(extent)
+            && from <= end + GAP_BYTES_MAX
+            && until <= end.max(at + READ_CHUNK_BYTES as u64)
+        {
+            (end, self.asked) = (end.max(until), self.asked + 1);
+        }
+        Some(Read { at, bytes: (end - at) as usize, pieces: first..self.asked })
+    }
+
+    /// Takes the bytes of a read. A read that has failed is left out, and spoils its blocks.
+    pub fn fill(&mut self, read: &Read, bytes: &[u8]) {
+        for piece in &self.pieces[read.pieces.clone()] {
+            let run = &bytes[(u64::from(piece.at) - read.at) as usize..][..piece.bytes as usize];
+            let block = &mut self.blocks[piece.block as usize];
+            block.batches.all()[piece.to as usize..][..run.len()].copy_from_slice(run);
+            block.filled += piece.bytes;
+        }
+    }
+
+    /// The blocks in the order in which they were added, each with its batches if they are intact.
+    pub fn finish(self) -> impl Iterator<Item = (PartitionKey, Block, Option<M>)> {
+        self.blocks
+            .into_iter()
+            .map(|mut it| (it.key, it.block, it.is_intact().then_some(it.batches)))
+    }
+}
+
+impl<M: Memory> Gathered<M> {
+    /// The offsets of a block follow each other, and the batches of a run have one leader epoch.
+    fn is_intact(&mut self) -> bool {
+        if self.filled != self.block.bytes {
+            return false;
+        }
+        let (mut rest, mut next) = (&self.batches.all()[..self.filled as usize], None);
+        for &(bytes, expected) in &self.runs {
+            let (run, mut epoch, mut end) = (&rest[..bytes as usize], None, 0);
+            for (range, batch) in record_batch::batches(run) {
+                let follows = next.is_none_or(|next| next == batch.base_offset)
+                    && *epoch.get_or_insert(batch.leader_epoch) == batch.leader_epoch;
+                end = range.end;
+                if !follows || !batch.has_crc_of(&run[range]) {
+                    return false;
+                }
+                next = Some(batch.base_offset.wrapping_add(i64::from(batch.last_offset_delta) + 1));
+            }
+            if end != run.len() || mark(run) != expected {
+                return false;
+            }
+            rest = &rest[end..];
+        }
+        rest.is_empty()
+    }
+}
+
+/// A block that a tool has read: the bytes in which [`Block::batches`] finds its batches, or what
+/// is wrong with it, as the end of a sentence.
+pub type Found = Result<Vec<u8>, String>;
+
+/// Reads blocks of one file for a tool, and shows them to `visit` in their order.
+pub fn read_blocks(
+    mut blocks: &[(PartitionKey, Block)],
+    read: ReadAt<'_>,
+    mut visit: impl FnMut(PartitionKey, Block, Found),
+) {
+    let wrong = || "its checksum is wrong".to_owned();
+    while !blocks.is_empty() {
+        let (mut gather, mut extents, mut bytes) = (<Gather>::default(), Vec::new(), 0);
+        while bytes < DENSE_CACHE_BYTES
+            && let Some(&(key, block)) = blocks.split_off_first()
+        {
+            let (at, length) = block.extent();
+            let mut extent = vec![0; length];
+            let found = read(at, &mut extent)
+                .and_then(|()| block.is_intact(key, &extent).then_some(extent).ok_or_else(wrong));
+            if let Some(list) = found.as_ref().ok().filter(|_| block.is_scattered()) {
+                gather.add(key, block, list);
+            }
+            extents.push((key, block, found));
+            bytes += block.read_bytes();
+        }
+        let (mut buffer, mut why) = (Vec::new(), wrong());
+        while let Some(next) = gather.next_read() {
+            buffer.resize(next.bytes, 0);
+            match read(next.at, &mut buffer) {
+                Ok(()) => gather.fill(&next, &buffer),
+                Err(failure) => why = failure,
+            }
+        }
+        let mut gathered =
+            gather.finish().map(|(_, _, batches)| batches.ok_or_else(|| why.clone()));
+        for (key, block, found) in extents {
+            let whole = (block.is_scattered() && found.is_ok()).then(|| gathered.next()).flatten();
+            visit(key, block, whole.unwrap_or(found));
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The scrub of a dense file: reads its blocks, and both copies of its directory and footer.
+
+use crate::dense::jobs::{Desk, Done, Progress};
+use crate::dense::{Block, Directory, Storage};
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
+
+/// The task.
+#[derive(Debug)]
+pub struct Check {
+    file: DenseId,
+    file_bytes: u64,
+    blocks: std::vec::IntoIter<(PartitionKey, Block)>,
+    rotten: Vec<(PartitionKey, Block)>,
+}
+
+/// What is damaged in a file.
+#[derive(Debug)]
+pub struct Checked {
+    pub file: DenseId,
+    pub rotten: Vec<(PartitionKey, Block)>,
+    /// Whether a directory or a footer is damaged.
+    pub is_frail: bool,
+}
+
+impl Check {
+    /// A task that checks these blocks of a file of this length.
+    pub fn new(file: DenseId, file_bytes: u64, blocks: Vec<(PartitionKey, Block)>) -> Check {
+        Check { file, file_bytes, blocks: blocks.into_iter(), rotten: Vec::new() }
+    }
+
+    pub(super) fn advance(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Progress {
+        let (group, file) = (desk.group, self.file);
+        if let Some(progress) = desk.prepare(storage, self.blocks.as_slice().iter().copied()) {
+            return progress;
+        }
+        if let Some(block) = self.blocks.next() {
+            if desk.reader.read(storage, group, block).is_err() {
+                self.rotten.push(block);
+            }
+            return Progress::Bytes(block.1.bytes as usize);
+        }
+        let directory = Directory::read(group, file, self.file_bytes, &mut |at, into| {
+            storage.read(group, file, at, into).map_err(|failure| failure.to_string())
+        });
+        let is_frail = !directory.is_ok_and(|directory| !directory.is_frail);
+        let rotten = std::mem::take(&mut self.rotten);
+        Progress::Done(Done::Checked(Checked { file, rotten, is_frail }))
+    }
+}

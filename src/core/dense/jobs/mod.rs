@@ -1,0 +1,205 @@
+//! The work on dense files. A shard describes a job, and another thread does it in small steps.
+
+pub mod check;
+pub mod copy;
+pub mod keep;
+pub mod key_map;
+pub mod outcomes;
+pub mod rewrite;
+pub mod settle;
+
+use std::collections::BTreeSet;
+
+use crate::dense::reader::BlockReader;
+use crate::dense::writer::Writer;
+use crate::dense::{Block, Class, Cleaned, Directory, Storage};
+use hutong_protocol::limits::READ_CHUNK_BYTES;
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::time::Wallclock;
+
+/// A step ends once it has gone through this many bytes.
+const STEP_BYTES: usize = READ_CHUNK_BYTES / 2;
+/// Each block or run counts as at least this many bytes of a step.
+const ITEM_BYTES_MIN: usize = 256;
+
+/// Jobs of different lanes run side by side, so that a long merge doesn't hold up the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    Settle,
+    Rewrite,
+    Answer,
+}
+
+/// A job on the files of one group.
+#[derive(Debug)]
+pub struct Job {
+    pub group: GroupId,
+    /// Whether it should run at full speed, even if producers notice.
+    pub is_urgent: bool,
+    pub task: Task,
+    desk: Desk,
+}
+
+/// The kinds of jobs.
+#[derive(Debug)]
+pub enum Task {
+    Settle(settle::Settle),
+    Keep(keep::Keep),
+    Rewrite(rewrite::Rewrite),
+    Check(check::Check),
+    Give(copy::Give),
+    Store(copy::Store),
+}
+
+/// The result of a job, or of one of its pieces.
+#[derive(Debug)]
+pub struct Report {
+    pub group: GroupId,
+    pub lane: Lane,
+    /// The new files. They are on disk, even if the job has failed afterwards.
+    pub files: Vec<Directory>,
+    pub outcome: Result<Done, Stop>,
+}
+
+impl Report {
+    /// Whether the job is over. Otherwise its next step begins the next piece.
+    pub fn is_last(&self) -> bool {
+        !matches!(&self.outcome, Ok(Done::Compacted { still_reads, .. }) if !still_reads.is_empty())
+    }
+}
+
+/// The findings of a finished job.
+#[derive(Debug)]
+pub enum Done {
+    Settled(settle::Pass),
+    /// The segment must be copied. There is a failure if the disk was the reason.
+    Unkept(Option<IoFailure>),
+    Merged,
+    /// A piece of a round.
+    Compacted {
+        /// The size of its blocks before.
+        read_bytes: u64,
+        /// The files from which the next pieces are made.
+        still_reads: BTreeSet<DenseId>,
+    },
+    Checked(check::Checked),
+    Given(copy::Given),
+    Stored,
+}
+
+/// Why a job has failed.
+#[derive(Debug)]
+pub enum Stop {
+    Io(IoFailure),
+    /// A block can't be read, or its checksum is wrong.
+    Rotten(PartitionKey, Block),
+}
+
+impl From<IoFailure> for Stop {
+    fn from(failure: IoFailure) -> Stop {
+        Stop::Io(failure)
+    }
+}
+
+/// The files that a job has open, and those that it has finished.
+#[derive(Debug)]
+struct Desk {
+    group: GroupId,
+    reader: BlockReader,
+    writer: Option<Writer>,
+    files: Vec<Directory>,
+}
+
+/// How a task has moved on.
+enum Progress {
+    /// It has gone through this many bytes.
+    Bytes(usize),
+    Done(Done),
+}
+
+impl Job {
+    /// A job that hasn't begun. It gathers scattered blocks in `memory_bytes`.
+    pub fn new(group: GroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
+        let reader = BlockReader::new(memory_bytes);
+        Job {
+            group,
+            is_urgent,
+            task,
+            desk: Desk { group, reader, writer: None, files: Vec::new() },
+        }
+    }
+
+    /// The lane in which it waits for other jobs.
+    pub fn lane(&self) -> Lane {
+        match self.task {
+            Task::Settle(_) | Task::Keep(_) => Lane::Settle,
+            Task::Rewrite(_) | Task::Check(_) | Task::Store(_) => Lane::Rewrite,
+            Task::Give(_) => Lane::Answer,
+        }
+    }
+
+    /// Reads or writes about a megabyte. Returns a report once the job or a piece of it is over.
+    pub fn step(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
+        let (desk, mut bytes) = (&mut self.desk, 0);
+        let outcome = loop {
+            storage.give_way();
+            let progress = match &mut self.task {
+                Task::Settle(task) => task.advance(desk, storage),
+                Task::Keep(task) => task.advance(desk, storage),
+                Task::Rewrite(task) => task.advance(desk, storage, now),
+                Task::Check(task) => Ok(task.advance(desk, storage)),
+                Task::Give(task) => Ok(task.advance(desk, storage)),
+                Task::Store(task) => task.advance(desk, storage),
+            };
+            match progress {
+                Ok(Progress::Bytes(more)) => bytes += more.max(ITEM_BYTES_MIN),
+                Ok(Progress::Done(done)) => break Ok(done),
+                Err(stop) => break Err(stop),
+            }
+            if bytes >= STEP_BYTES {
+                return None;
+            }
+        };
+        if let Some(writer) = desk.writer.take() {
+            storage.discard(self.group, writer.file());
+        }
+        let files = std::mem::take(&mut desk.files);
+        Some(Report { group: self.group, lane: self.lane(), files, outcome })
+    }
+}
+
+impl Desk {
+    /// Moves on with the blocks that come next, if the first of them must be gathered.
+    fn prepare(
+        &mut self,
+        storage: &mut dyn Storage,
+        next: impl Iterator<Item = (PartitionKey, Block)>,
+    ) -> Option<Progress> {
+        self.reader.prepare(storage, self.group, next).map(Progress::Bytes)
+    }
+
+    fn create(
+        &mut self,
+        storage: &mut dyn Storage,
+        (file, class): (DenseId, Class),
+        bytes: u64,
+        frees_space: bool,
+    ) -> Result<Progress, Stop> {
+        self.writer = Some(Writer::new(self.group, file, class));
+        storage.create(self.group, file, bytes, frees_space)?;
+        Ok(Progress::Bytes(0))
+    }
+
+    fn finish(
+        &mut self,
+        storage: &mut dyn Storage,
+        cleaned: Vec<(PartitionKey, Cleaned)>,
+    ) -> Result<(), Stop> {
+        if let Some(writer) = &mut self.writer {
+            self.files.push(writer.finish(storage, cleaned)?);
+        }
+        self.writer = None;
+        Ok(())
+    }
+}

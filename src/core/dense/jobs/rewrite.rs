@@ -1,0 +1,310 @@
+//! Copies blocks into one new file, and joins neighbours. That is a merge. Compaction is a merge
+//! that drops records. A round of compaction writes its files as *pieces*, and reports each one at
+//! once. So old files go while it runs, and the disk needs no room for a second copy.
+
+use std::collections::BTreeSet;
+
+use crate::dense::block::bytes_of;
+use crate::dense::jobs::key_map::KeyMap;
+use crate::dense::jobs::outcomes::Outcomes;
+use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::{Block, Class, Cleaned, Storage};
+use hutong_protocol::kafka::compact::{self, Keyed};
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Wallclock;
+
+/// The blocks of one partition that are rewritten.
+#[derive(Debug)]
+pub struct Source {
+    pub key: PartitionKey,
+    pub blocks: Vec<Block>,
+    /// A block expires as a whole. So only blocks of the same period are joined, up to a size.
+    pub period_ms: i64,
+    pub joined_bytes_max: u64,
+    pub cleaned: Option<Cleaned>,
+    /// Set for compaction. Then the blocks begin at the log start, and have no gaps between them.
+    pub round: Option<Round>,
+    /// Only a round needs them.
+    pub outcomes: Outcomes,
+}
+
+/// One round of compaction.
+#[derive(Clone, Copy, Debug)]
+pub struct Round {
+    /// Where the round ends. It ends earlier if the keys don't fit into the map.
+    pub until: Offset,
+    /// Tombstones before this offset are dropped, and so are markers that have no batches left.
+    pub tombstones_before: Offset,
+    /// The last record before the stable offset. It stays, so that every fetch finds a record.
+    pub last: Offset,
+    pub delete_retention_ms: i64,
+}
+
+/// How a round of compaction is divided into files.
+#[derive(Clone, Copy, Debug)]
+pub struct Pieces {
+    /// A piece ends once it has this size.
+    pub bytes: u64,
+    /// The number of the last piece that may be begun.
+    pub last: DenseId,
+    /// The free space without which no piece is begun, besides that for the first one.
+    pub room: u64,
+}
+
+/// The task.
+#[derive(Debug)]
+pub struct Rewrite {
+    pub sources: Vec<Source>,
+    output: (DenseId, Class),
+    frees_space: bool,
+    /// The free space that the next file asks for, at most.
+    room: u64,
+    pieces: Option<Pieces>,
+    keys: KeyMap,
+    /// The first source of the file that is being written.
+    first_source: usize,
+    /// The current source, and how many of its blocks were searched for keys and were copied.
+    source: usize,
+    mapped: usize,
+    copied: usize,
+    /// The size of the blocks that are still to be copied, and of those in the current file.
+    left_bytes: u64,
+    read_bytes: u64,
+    scratch: Vec<u8>,
+    kept: Vec<u8>,
+}
+
+impl Rewrite {
+    /// A task that writes these sources to one file.
+    pub fn new(
+        output: (DenseId, Class),
+        sources: Vec<Source>,
+        keys: KeyMap,
+        frees_space: bool,
+    ) -> Rewrite {
+        Rewrite {
+            left_bytes: bytes_of(sources.iter().flat_map(|source| &source.blocks)),
+            sources,
+            output,
+            frees_space,
+            room: u64::MAX,
+            pieces: None,
+            keys,
+            first_source: 0,
+            source: 0,
+            mapped: 0,
+            copied: 0,
+            read_bytes: 0,
+            scratch: Vec::new(),
+            kept: Vec::new(),
+        }
+    }
+
+    /// The same task in pieces. The first one is only begun if the disk has this much `room`.
+    pub fn in_pieces(self, pieces: Pieces, room: u64) -> Rewrite {
+        Rewrite { pieces: Some(pieces), room, ..self }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        desk: &mut Desk,
+        storage: &mut dyn Storage,
+        now: Wallclock,
+    ) -> Result<Progress, Stop> {
+        if let Some(progress) = desk.prepare(storage, self.next_blocks()) {
+            return Ok(progress);
+        }
+        let Some(writer) = &mut desk.writer else {
+            let bytes = self.left_bytes.min(self.room);
+            return desk.create(storage, self.output, bytes, self.frees_space);
+        };
+        let Some(source) = self.sources.get_mut(self.source) else {
+            return self.finish(desk, storage, now);
+        };
+        if source.round.is_some() && self.mapped < source.blocks.len() {
+            return self.map_block(desk, storage);
+        }
+        let Some(&block) = source.blocks.get(self.copied) else {
+            (self.source, self.mapped, self.copied) = (self.source + 1, 0, 0);
+            return Ok(Progress::Bytes(0));
+        };
+        if let Some(pieces) = self.pieces
+            && writer.bytes() >= pieces.bytes
+            && self.output.0 < pieces.last
+        {
+            (self.output.0, self.room) = (DenseId(self.output.0.0 + 1), pieces.room);
+            return self.finish(desk, storage, now);
+        }
+        self.copied += 1;
+        self.left_bytes -= u64::from(block.bytes);
+        self.read_bytes += u64::from(block.bytes);
+        let mut batches = desk.reader.read(storage, desk.group, (source.key, block))?;
+        if let Some(round) = source.round {
+            self.kept.clear();
+            source.sift(&round, batches, &self.keys, &mut self.scratch, &mut self.kept, storage);
+            batches = &self.kept;
+        }
+        // A block that was partly clean would count as dirty.
+        let turns_dirty = source.round.is_none()
+            && source.cleaned.as_ref().is_some_and(|it| it.until() == block.first);
+        let period = |timestamp: i64| timestamp / source.period_ms.max(1);
+        let stays_apart = |open: Block| {
+            period(open.max_timestamp) < period(block.max_timestamp)
+                || u64::from(open.bytes) + batches.len() as u64 > source.joined_bytes_max
+        };
+        if turns_dirty || (!batches.is_empty() && writer.open_block().is_some_and(stays_apart)) {
+            writer.cut(storage)?;
+        }
+        writer.add(storage, (source.key, block.first..block.next), batches, block.max_timestamp)?;
+        Ok(Progress::Bytes(block.read_bytes()))
+    }
+
+    /// The blocks that are read next, in their order.
+    fn next_blocks(&self) -> impl Iterator<Item = (PartitionKey, Block)> {
+        self.sources[self.source..].iter().enumerate().flat_map(|(nth, source)| {
+            let done = match nth {
+                0 if source.round.is_some() && self.mapped < source.blocks.len() => self.mapped,
+                0 => self.copied,
+                _ => 0,
+            };
+            source.blocks[done..].iter().map(|block| (source.key, *block))
+        })
+    }
+
+    /// Notes the keys of the next block, as far as it is dirty.
+    fn map_block(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Result<Progress, Stop> {
+        let source = &mut self.sources[self.source];
+        let round = source.round.as_mut().expect("only a round needs keys");
+        let cleaned = source.cleaned.get_or_insert_default();
+        let (block, dirty) = (source.blocks[self.mapped], cleaned.until());
+        if self.mapped == 0 {
+            cleaned.tombstone = None;
+            source.outcomes.begin();
+            self.keys.begin((round.until.0 - dirty.max(block.first).0).max(0) as usize);
+        }
+        self.mapped += 1;
+        if block.next <= dirty {
+            return Ok(Progress::Bytes(0));
+        }
+        let batches = desk.reader.read(storage, desk.group, (source.key, block))?;
+        let all = record_batch::batches(batches);
+        for (range, _) in all.filter(|(_, header)| !source.outcomes.is_aborted(header)) {
+            storage.give_way();
+            compact::keys(&batches[range], &mut self.scratch, |Keyed { offset, key, .. }| {
+                if (dirty.0..round.until.0).contains(&offset)
+                    && key.is_some_and(|key| !self.keys.insert(key, offset))
+                {
+                    round.until = Offset(offset);
+                }
+            });
+        }
+        if round.until < block.next {
+            self.left_bytes -= bytes_of(&source.blocks.split_off(self.mapped));
+        }
+        Ok(Progress::Bytes(block.read_bytes()))
+    }
+
+    /// Ends the file. A piece states the whole round, and the shelf finds out how far it has come.
+    fn finish(
+        &mut self,
+        desk: &mut Desk,
+        storage: &mut dyn Storage,
+        now: Wallclock,
+    ) -> Result<Progress, Stop> {
+        let (mut states, mut is_round) = (Vec::new(), false);
+        let until = self.source + usize::from(self.copied > 0);
+        for (nth, source) in self.sources.iter().enumerate().take(until).skip(self.first_source) {
+            let Some(mut cleaned) = source.cleaned.clone() else { continue };
+            if let Some(round) = source.round {
+                cleaned.add_round(round.until, now, round.delete_retention_ms);
+                is_round = true;
+            }
+            if nth == self.source {
+                // The blocks that follow may have some.
+                cleaned.tombstone.get_or_insert(source.blocks[self.copied].first);
+            }
+            states.push((source.key, cleaned));
+        }
+        desk.finish(storage, states)?;
+        self.first_source = self.source;
+        let still_reads: BTreeSet<_> = self.next_blocks().map(|(_, block)| block.file).collect();
+        let read_bytes = std::mem::take(&mut self.read_bytes);
+        let done =
+            if is_round { Done::Compacted { read_bytes, still_reads } } else { Done::Merged };
+        Ok(Progress::Done(done))
+    }
+}
+
+impl Source {
+    /// Appends what stays of the next batches to `kept`.
+    fn sift(
+        &mut self,
+        round: &Round,
+        batches: &[u8],
+        keys: &KeyMap,
+        scratch: &mut Vec<u8>,
+        kept: &mut Vec<u8>,
+        storage: &mut dyn Storage,
+    ) {
+        let cleaned = self.cleaned.get_or_insert_default();
+        for (range, header) in record_batch::batches(batches) {
+            storage.give_way();
+            let (batch, offset) = (&batches[range], Offset(header.base_offset));
+            if offset >= round.until {
+                kept.extend_from_slice(batch);
+            } else if header.is_control() {
+                if self.outcomes.end(&header) || round.keeps_lone_marker(offset, cleaned) {
+                    kept.extend_from_slice(batch);
+                }
+            } else if !self.outcomes.is_aborted(&header) {
+                let (start, mut keeps_all) = (kept.len(), true);
+                compact::retain(batch, scratch, kept, |record| {
+                    let keeps = round.keeps(&record, keys, cleaned);
+                    keeps_all &= keeps;
+                    keeps
+                });
+                cleaned.has_leftovers |= !keeps_all && kept[start..] == *batch;
+                if kept.len() > start {
+                    self.outcomes.keep(&header);
+                }
+            }
+        }
+    }
+}
+
+impl Round {
+    /// A marker without batches is the tombstone of its transaction.
+    fn keeps_lone_marker(&self, offset: Offset, cleaned: &mut Cleaned) -> bool {
+        // The members have agreed to `dropped` before. Without it, each round that replaces an old
+        // value would need a second one for the marker.
+        let stays = offset >= self.tombstones_before.max(cleaned.dropped).min(self.last);
+        if stays {
+            cleaned.tombstone.get_or_insert(offset);
+        } else {
+            cleaned.dropped = cleaned.dropped.max(Offset(offset.0 + 1));
+        }
+        stays
+    }
+
+    fn keeps(&self, record: &Keyed<'_>, keys: &KeyMap, cleaned: &mut Cleaned) -> bool {
+        let offset = Offset(record.offset);
+        if offset >= self.until {
+            return true;
+        }
+        if offset < self.last {
+            if record.key.is_none_or(|key| keys.is_replaced(key, offset.0)) {
+                return false;
+            }
+            if record.is_tombstone && offset < self.tombstones_before {
+                cleaned.dropped = cleaned.dropped.max(Offset(offset.0 + 1));
+                return false;
+            }
+        }
+        if record.is_tombstone {
+            cleaned.tombstone.get_or_insert(offset);
+        }
+        true
+    }
+}

@@ -1,0 +1,125 @@
+//! Reads blocks for a job, and checks them.
+
+use std::collections::BTreeMap;
+
+use crate::dense::gather::Gather;
+use crate::dense::jobs::Stop;
+use crate::dense::{Block, Storage};
+use hutong_protocol::limits::DENSE_MERGE_FILES;
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+
+/// A read of this size costs a disk hardly more than one of a small block. Jobs mostly need the
+/// blocks that follow, too.
+const WINDOW_BYTES: usize = 128 << 10;
+
+/// Keeps the last read of a few files, and the scattered blocks that were gathered last.
+#[derive(Debug, Default)]
+pub struct BlockReader {
+    /// The file, the first byte and the bytes of each read. The newest is the last.
+    windows: Vec<(DenseId, u64, Vec<u8>)>,
+    /// The most that one sweep gathers, unless a single block is larger.
+    memory_bytes: usize,
+    sweep: Option<Gather>,
+    buffer: Vec<u8>,
+    /// The blocks of the last sweep. Those without batches are damaged.
+    gathered: BTreeMap<(DenseId, u64), Option<Vec<u8>>>,
+}
+
+impl BlockReader {
+    /// A reader that gathers this many bytes at a time.
+    pub fn new(memory_bytes: usize) -> BlockReader {
+        BlockReader { memory_bytes, ..BlockReader::default() }
+    }
+
+    /// Does one read for the blocks that come `next`, and returns its size. Returns `None` once the
+    /// first of them can be [read](BlockReader::read).
+    pub fn prepare(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        next: impl Iterator<Item = (PartitionKey, Block)>,
+    ) -> Option<usize> {
+        let mut next = next.peekable();
+        let (_, first) = *next.peek().filter(|(_, block)| block.is_scattered())?;
+        let mut sweep = match self.sweep.take() {
+            Some(sweep) => sweep,
+            None if self.gathered.contains_key(&first.place()) => return None,
+            None => self.begin(storage, group, next.take_while(|(_, it)| it.file == first.file)),
+        };
+        let Some(read) = sweep.next_read() else {
+            self.gathered
+                .extend(sweep.finish().map(|(_, block, batches)| (block.place(), batches)));
+            return Some(0);
+        };
+        self.buffer.resize(read.bytes, 0);
+        if storage.read(group, first.file, read.at, &mut self.buffer).is_ok() {
+            sweep.fill(&read, &self.buffer);
+        }
+        self.sweep = Some(sweep);
+        Some(read.bytes)
+    }
+
+    /// Reads the lists of as many blocks as fit into the memory.
+    fn begin(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        blocks: impl Iterator<Item = (PartitionKey, Block)>,
+    ) -> Gather {
+        self.gathered.clear();
+        let (mut sweep, mut bytes) = (Gather::default(), 0);
+        for (key, block) in blocks {
+            bytes += block.bytes as usize;
+            if bytes > self.memory_bytes && !self.gathered.is_empty() {
+                break;
+            }
+            if self.gathered.insert(block.place(), None).is_none()
+                && let Some(extent) = self.extent(storage, group, (key, block))
+            {
+                sweep.add(key, block, extent);
+            }
+        }
+        sweep
+    }
+
+    /// The batches of a block that count. A scattered one must be prepared.
+    pub fn read(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        (key, block): (PartitionKey, Block),
+    ) -> Result<&[u8], Stop> {
+        let bytes = match block.bytes {
+            0 => return Ok(&[]),
+            _ if block.is_scattered() => self.gathered[&block.place()].as_deref(),
+            _ => self.extent(storage, group, (key, block)),
+        };
+        bytes.map(|bytes| &bytes[block.batches(bytes)]).ok_or(Stop::Rotten(key, block))
+    }
+
+    /// The extent of a block, if it can be read and is intact.
+    fn extent(
+        &mut self,
+        storage: &mut dyn Storage,
+        group: GroupId,
+        (key, block): (PartitionKey, Block),
+    ) -> Option<&[u8]> {
+        let (at, bytes) = block.extent();
+        let known = self.windows.iter().position(|(file, ..)| *file == block.file);
+        let reused = known.or((self.windows.len() >= DENSE_MERGE_FILES).then_some(0));
+        let (_, mut start, mut window) =
+            reused.map_or((block.file, 0, Vec::new()), |it| self.windows.remove(it));
+        if known.is_none() || at < start || at + bytes as u64 > start + window.len() as u64 {
+            start = at;
+            window.resize(bytes.max(WINDOW_BYTES), 0);
+            if storage.read(group, block.file, at, &mut window).is_err() {
+                // The bad sector may lie behind this block.
+                window.truncate(bytes);
+                storage.read(group, block.file, at, &mut window).ok()?;
+            }
+        }
+        self.windows.push((block.file, start, window));
+        let extent = &self.windows[self.windows.len() - 1].2[(at - start) as usize..];
+        block.is_intact(key, extent).then_some(extent)
+    }
+}

@@ -1,0 +1,357 @@
+//! The dense files of one group, and which of their blocks count.
+//!
+//! Where two files cover an offset, the one with the higher number counts. So a job replaces blocks
+//! just by writing its file, and a start finds the same state again from the directories alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use crate::dense::block::bytes_of;
+use crate::dense::{Block, Class, Cleaned, Directory};
+use crate::journal::source::{GroupFiles, SegmentSource};
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+/// The blocks of all partitions of a group.
+#[derive(Clone, Debug, Default)]
+pub struct Shelf {
+    rows: BTreeMap<PartitionKey, Row>,
+    files: BTreeMap<DenseId, File>,
+    /// Files whose directory can't be read, with the reason.
+    pub unreadable: BTreeMap<DenseId, String>,
+    last_file: u32,
+}
+
+/// The blocks of one partition, by offset. They don't overlap.
+#[derive(Clone, Debug, Default)]
+struct Row {
+    blocks: Vec<Block>,
+    bytes: u64,
+    cleaned: Option<Cleaned>,
+    /// The files that still have blocks which compaction has replaced. A tombstone from this offset
+    /// on may have deleted one of their values.
+    outdated: BTreeMap<DenseId, Offset>,
+}
+
+/// How much of a file still counts.
+#[derive(Clone, Debug)]
+pub struct File {
+    pub class: Class,
+    /// Its length.
+    pub bytes: u64,
+    /// The size of all batches that were written to it.
+    pub batch_bytes: u64,
+    pub live_bytes: u64,
+    pub live_blocks: u64,
+    /// The part of `live_bytes` that is scattered in small runs.
+    pub small_run_bytes: u64,
+    /// Whether its directory or footer is damaged, so that it should be written anew.
+    pub is_frail: bool,
+    /// The blocks that another node must replace, by their `at`.
+    pub flaws: BTreeMap<u64, Flaw>,
+    /// How far its own blocks of each partition are compacted.
+    compacted: BTreeMap<PartitionKey, Offset>,
+}
+
+impl File {
+    fn compacted_until(&self, key: PartitionKey) -> Offset {
+        self.compacted.get(&key).copied().unwrap_or_default()
+    }
+}
+
+/// The reason why a block must be replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Flaw {
+    /// It couldn't be read, or its checksum was wrong.
+    Rotten,
+    /// It may have records whose tombstones or abort markers are gone.
+    Stale,
+}
+
+impl Shelf {
+    /// Reads the directories of a group's dense files.
+    pub fn open(files: &GroupFiles, source: &mut dyn SegmentSource) -> Shelf {
+        Shelf::open_with(files, source, |_| ())
+    }
+
+    /// Does the same, and shows each directory to `visit`.
+    pub fn open_with(
+        files: &GroupFiles,
+        source: &mut dyn SegmentSource,
+        mut visit: impl FnMut(&Directory),
+    ) -> Shelf {
+        let mut shelf = Shelf::default();
+        for &(file, bytes) in &files.dense {
+            shelf.last_file = shelf.last_file.max(file.0);
+            let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
+            match Directory::read(files.group, file, bytes, &mut read).inspect(&mut visit) {
+                Ok(directory) => shelf.add(directory),
+                Err(why) => drop(shelf.unreadable.insert(file, why)),
+            }
+        }
+        shelf
+    }
+
+    /// The number for a new file.
+    pub fn next_file(&mut self) -> DenseId {
+        self.skip_files(1)
+    }
+
+    /// Sets this many numbers aside for new files. Returns the last one.
+    pub fn skip_files(&mut self, count: u32) -> DenseId {
+        self.last_file += count;
+        DenseId(self.last_file)
+    }
+
+    /// Adds a file. Its blocks replace what files with lower numbers have of their offsets. Jobs of
+    /// different lanes end in any order, so there may be higher numbers already.
+    pub fn add(&mut self, directory: Directory) {
+        let Directory { file, class, file_bytes: bytes, blocks, cleaned, is_frail } = directory;
+        let batch_bytes = bytes_of(blocks.iter().map(|(_, block)| block));
+        let empty = File {
+            class,
+            bytes,
+            batch_bytes,
+            live_bytes: 0,
+            live_blocks: 0,
+            small_run_bytes: 0,
+            is_frail,
+            flaws: BTreeMap::new(),
+            compacted: cleaned.iter().map(|(key, it)| (*key, it.reached())).collect(),
+        };
+        self.files.insert(file, empty);
+        let mut doubted: BTreeSet<PartitionKey> = cleaned.iter().map(|(key, _)| *key).collect();
+        for stretch in blocks.chunk_by(|a, b| a.0 == b.0 && a.1.next == b.1.first) {
+            let (key, Block { first, .. }) = stretch[0];
+            let next = stretch[stretch.len() - 1].1.next;
+            if self.files[&file].compacted.contains_key(&key) {
+                self.note_outdated(key, first..next, file);
+            }
+            for free in self.uncovered(key, first..next, |block| block.file > file) {
+                let parts = stretch.iter().map(|(_, block)| block.within(free.clone()));
+                self.rows.entry(key).or_default().replace(free.clone(), parts, &mut self.files);
+            }
+            doubted.extend(self.cleaned(key).is_some_and(|it| first < it.until()).then_some(key));
+        }
+        // Only one lane writes states, so they do arrive in order.
+        for (key, cleaned) in cleaned {
+            self.rows.entry(key).or_default().cleaned = Some(cleaned);
+        }
+        doubted.into_iter().for_each(|key| self.correct_cleaned(key));
+    }
+
+    /// Notes the older files that have these offsets of a compacted partition.
+    fn note_outdated(&mut self, key: PartitionKey, offsets: Range<Offset>, by: DenseId) {
+        let Some(Row { blocks, outdated, .. }) = self.rows.get_mut(&key) else { return };
+        let near = &blocks[blocks.partition_point(|block| block.next <= offsets.start)..];
+        let near = near.iter().take_while(|block| block.first < offsets.end);
+        for block in near.filter(|block| block.file < by && block.bytes > 0) {
+            let file = self.files.get_mut(&block.file).expect("a file stays while it has blocks");
+            let from = file.compacted_until(key).max(block.first);
+            outdated.entry(block.file).and_modify(|it| *it = from.min(*it)).or_insert(from);
+            // A topic may have become a compacted one after its segments were kept.
+            if block.is_scattered() {
+                file.class = Class::SegmentWithCompacted;
+            }
+        }
+    }
+
+    /// The files that hold values of a partition which compaction may have removed, each with the
+    /// first offset at which their tombstones can lie.
+    pub fn outdated(&self, key: PartitionKey) -> impl Iterator<Item = (DenseId, Offset)> {
+        self.rows.get(&key).into_iter().flat_map(|row| &row.outdated).map(|(id, at)| (*id, *at))
+    }
+
+    /// The partitions that have such files.
+    pub fn with_outdated(&self) -> impl Iterator<Item = PartitionKey> {
+        self.rows.iter().filter(|(_, row)| !row.outdated.is_empty()).map(|(key, _)| *key)
+    }
+
+    /// A state knows nothing of blocks that its round hasn't got to, that another job has written
+    /// meanwhile, or that a lost file had replaced.
+    fn correct_cleaned(&mut self, key: PartitionKey) {
+        let Some(Row { blocks, cleaned: Some(cleaned), .. }) = self.rows.get_mut(&key) else {
+            return;
+        };
+        for stretch in blocks.chunk_by(|a, b| a.file == b.file) {
+            let Block { first, file, .. } = stretch[0];
+            if first >= cleaned.until() {
+                break;
+            }
+            cleaned.undo_from(self.files[&file].compacted_until(key).max(first));
+        }
+    }
+
+    /// The parts of blocks within these offsets that no compaction has gone through.
+    pub fn never_compacted(
+        &self,
+        key: PartitionKey,
+        Range { start, end }: Range<Offset>,
+    ) -> impl Iterator<Item = Block> {
+        let blocks = self.blocks_from(key, start).iter().take_while(move |it| it.first < end);
+        let parts = blocks.map(move |block| {
+            block.within(self.files[&block.file].compacted_until(key).max(start)..end)
+        });
+        parts.filter(|part| part.first < part.next)
+    }
+
+    /// Forgets the blocks before each partition's log start, and all of a partition without one.
+    pub fn trim(&mut self, log_start: impl Fn(PartitionKey) -> Option<Offset>) {
+        self.rows.retain(|key, row| {
+            let start = log_start(*key).unwrap_or(Offset(i64::MAX));
+            if row.blocks.first().is_some_and(|block| block.first < start) {
+                row.replace(Offset(i64::MIN)..start, std::iter::empty(), &mut self.files);
+            }
+            !row.blocks.is_empty()
+        });
+    }
+
+    /// Forgets the files of which nothing counts, and returns them.
+    pub fn take_dead(&mut self) -> Vec<DenseId> {
+        let dead = self.files.extract_if(.., |_, file| file.live_blocks == 0);
+        let dead: Vec<DenseId> = dead.map(|(id, _)| id).collect();
+        if !dead.is_empty() {
+            let is_there = |id: &DenseId, _: &mut Offset| self.files.contains_key(id);
+            self.rows.values_mut().for_each(|row| row.outdated.retain(is_there));
+        }
+        dead
+    }
+
+    /// A partition's blocks, from the first one that ends behind `offset`.
+    pub fn blocks_from(&self, key: PartitionKey, offset: Offset) -> &[Block] {
+        let Some(row) = self.rows.get(&key) else { return &[] };
+        &row.blocks[row.blocks.partition_point(|block| block.next <= offset)..]
+    }
+
+    /// The block that covers an offset.
+    pub fn find(&self, key: PartitionKey, offset: Offset) -> Option<&Block> {
+        self.blocks_from(key, offset).first().filter(|block| block.first <= offset)
+    }
+
+    /// All partitions with their blocks.
+    pub fn partitions(&self) -> impl Iterator<Item = (PartitionKey, &[Block])> {
+        self.rows.iter().map(|(key, row)| (*key, &row.blocks[..]))
+    }
+
+    /// The end of a partition's last block, or 0.
+    pub fn end(&self, key: PartitionKey) -> Offset {
+        self.rows.get(&key).and_then(|row| row.blocks.last()).map_or(Offset(0), |it| it.next)
+    }
+
+    /// The size of a partition's blocks.
+    pub fn bytes(&self, key: PartitionKey) -> u64 {
+        self.rows.get(&key).map_or(0, |row| row.bytes)
+    }
+
+    /// The state of a partition's compaction, if it has one.
+    pub fn cleaned(&self, key: PartitionKey) -> Option<&Cleaned> {
+        self.rows.get(&key)?.cleaned.as_ref()
+    }
+
+    /// The parts of these offsets that no block without a flaw covers.
+    pub fn missing(&self, key: PartitionKey, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        self.uncovered(key, offsets, |block| self.flaw(block).is_none())
+    }
+
+    fn uncovered(
+        &self,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+        covers: impl Fn(&Block) -> bool,
+    ) -> Vec<Range<Offset>> {
+        let (mut missing, mut next) = (Vec::new(), offsets.start);
+        let blocks = self.blocks_from(key, next).iter().take_while(|it| it.first < offsets.end);
+        for block in blocks.filter(|block| covers(block)) {
+            missing.extend((next < block.first).then_some(next..block.first));
+            next = block.next;
+        }
+        missing.extend((next < offsets.end).then_some(next..offsets.end));
+        missing
+    }
+
+    /// A block's flaw, if one is known.
+    pub fn flaw(&self, block: &Block) -> Option<Flaw> {
+        self.files.get(&block.file)?.flaws.get(&block.at).copied()
+    }
+
+    /// The parts of a block that still count.
+    pub fn parts_of(&self, key: PartitionKey, block: &Block) -> impl Iterator<Item = &Block> {
+        let near = self.blocks_from(key, block.first).iter().take_while(|it| it.first < block.next);
+        near.filter(|it| it.place() == block.place())
+    }
+
+    /// Notes a flaw. Returns whether that is news about a block that still counts.
+    pub fn set_flaw(&mut self, key: PartitionKey, block: &Block, flaw: Flaw) -> bool {
+        let is_news = self.parts_of(key, block).next().is_some() && self.flaw(block) < Some(flaw);
+        if let Some(file) = self.files.get_mut(&block.file).filter(|_| is_news) {
+            file.flaws.insert(block.at, flaw);
+        }
+        is_news
+    }
+
+    /// The files, by their numbers.
+    pub fn files(&self) -> &BTreeMap<DenseId, File> {
+        &self.files
+    }
+
+    /// One file, to note what a check has found.
+    pub fn file_mut(&mut self, file: DenseId) -> Option<&mut File> {
+        self.files.get_mut(&file)
+    }
+
+    /// How many files there are.
+    pub fn file_count(&self) -> usize {
+        self.files.len()
+    }
+
+    /// The length of all files.
+    pub fn file_bytes(&self) -> u64 {
+        self.files.values().map(|file| file.bytes).sum()
+    }
+}
+
+impl Row {
+    /// Puts `blocks` in the place of what the row has of these offsets.
+    fn replace(
+        &mut self,
+        offsets: Range<Offset>,
+        blocks: impl Iterator<Item = Block>,
+        files: &mut BTreeMap<DenseId, File>,
+    ) {
+        let from = self.blocks.partition_point(|block| block.next <= offsets.start);
+        let until = self.blocks.partition_point(|block| block.first < offsets.end);
+        let old = &self.blocks[from..until];
+        let before = old.first().map(|block| Block { next: offsets.start, ..*block });
+        let after = old.last().map(|block| Block { first: offsets.end, ..*block });
+        let new = before.into_iter().chain(blocks).chain(after);
+        let new: Vec<Block> = new.filter(|block| block.first < block.next).collect();
+        for block in &new {
+            let file = files.get_mut(&block.file).expect("a file stays while it has blocks");
+            file.live_blocks += 1;
+            file.live_bytes += u64::from(block.bytes);
+            file.small_run_bytes += if block.has_small_runs() { block.bytes.into() } else { 0 };
+            self.bytes += u64::from(block.bytes);
+        }
+        // A vector that doubles would waste up to half of the memory for settled records.
+        let length = self.blocks.len() + new.len() - old.len();
+        if length > self.blocks.capacity() {
+            self.blocks.reserve_exact(length - self.blocks.len() + length / 16);
+        }
+        let old: Vec<Block> = self.blocks.splice(from..until, new).collect();
+        self.blocks.shrink_to(length + length / 8);
+        for block in old {
+            let file = files.get_mut(&block.file).expect("a file stays while it has blocks");
+            file.live_blocks -= 1;
+            file.live_bytes -= u64::from(block.bytes);
+            file.small_run_bytes -= if block.has_small_runs() { block.bytes.into() } else { 0 };
+            self.bytes -= u64::from(block.bytes);
+            if file.flaws.contains_key(&block.at)
+                && self.blocks.iter().all(|it| it.place() != block.place())
+            {
+                file.flaws.remove(&block.at);
+                // Tools would report the damage for as long as the file exists.
+                file.is_frail = true;
+            }
+        }
+    }
+}

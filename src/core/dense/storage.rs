@@ -1,0 +1,65 @@
+//! The files that jobs read and write. The runtime and the simulator provide them.
+
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+
+/// The files of a data directory. All places and lengths are multiples of 4096, but the memory
+/// isn't aligned.
+pub trait Storage {
+    /// Fills `into` from byte `at` of a segment.
+    ///
+    /// # Errors
+    /// Why the disk has failed. The same is true for the other calls.
+    fn read_journal(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure>;
+
+    /// Fills `into` from byte `at` of a dense file. Bytes past the file's end read as zeros.
+    fn read(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure>;
+
+    /// Begins a file that will have roughly this many bytes, or fewer. Only a file that
+    /// `frees_space` may use the disk's reserve.
+    fn create(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        bytes: u64,
+        frees_space: bool,
+    ) -> Result<(), IoFailure>;
+
+    /// Adds bytes to a file that was begun. A failure may only show in a later call.
+    fn append(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure>;
+
+    /// Puts the file on disk under its name. After a crash it exists wholly or not at all.
+    fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure>;
+
+    /// Makes a dense file of a segment, by writing `end` behind it and giving it a second name.
+    /// After a crash the file exists wholly or not at all. The segment is never used again.
+    fn keep(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        file: DenseId,
+        end: &[u8],
+    ) -> Result<(), IoFailure>;
+
+    /// Removes what there is of a file whose job has failed.
+    fn discard(&mut self, group: GroupId, file: DenseId);
+
+    /// Lets others have the CPU, if it is their time. A job calls this often while it computes.
+    fn give_way(&mut self) {}
+
+    /// Exchanges an empty buffer for the one that the last job has left here, if any. Fresh memory
+    /// costs more than the copy into it.
+    fn swap_memory(&mut self, _memory: &mut Vec<u8>) {}
+}

@@ -1,0 +1,327 @@
+//! Tests of jobs and the shelf, on files in memory.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::jobs::Task;
+use super::jobs::copy::{Parcel, Store};
+use super::jobs::key_map::KeyMap;
+use super::jobs::outcomes::Outcomes;
+use super::jobs::rewrite::{Pieces, Rewrite, Round, Source};
+use super::reader::BlockReader;
+use super::*;
+use crate::partition::transactions::Aborted;
+use hutong_protocol::kafka::compact;
+use hutong_protocol::kafka::control_batch::Marker;
+use hutong_protocol::kafka::crc::crc32c;
+use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Wallclock;
+
+const GROUP: GroupId = GroupId(3);
+const KEY: PartitionKey = PartitionKey(5);
+/// Stands for the key of a marker.
+const MARKER: u8 = u8::MAX;
+
+type Io = Result<(), IoFailure>;
+
+#[derive(Default)]
+struct Node {
+    files: BTreeMap<DenseId, Vec<u8>>,
+    shelf: Shelf,
+    aborted: Vec<Aborted>,
+    /// How many files a round may write besides its first one.
+    more_pieces: u32,
+    /// After this many reports, the next job ends as by a crash.
+    reports_max: Option<usize>,
+}
+
+impl Storage for Node {
+    fn read_journal(&mut self, _: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Io {
+        Err(IoFailure::Failed("there is no journal".into()))
+    }
+
+    fn read(&mut self, _: GroupId, file: DenseId, at: u64, into: &mut [u8]) -> Io {
+        let mut rest = self.files[&file][at as usize..].to_vec();
+        rest.resize(into.len(), 0);
+        into.copy_from_slice(&rest);
+        Ok(())
+    }
+
+    fn create(&mut self, _: GroupId, _: DenseId, _: u64, _: bool) -> Io {
+        Ok(())
+    }
+
+    fn append(&mut self, _: GroupId, file: DenseId, bytes: &[u8]) -> Io {
+        self.files.entry(file).or_default().extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finish(&mut self, _: GroupId, _: DenseId) -> Io {
+        Ok(())
+    }
+
+    fn keep(&mut self, _: GroupId, _: SegmentId, _: DenseId, _: &[u8]) -> Io {
+        Err(IoFailure::Failed("there is no journal".into()))
+    }
+
+    fn discard(&mut self, _: GroupId, file: DenseId) {
+        self.files.remove(&file);
+    }
+}
+
+impl Node {
+    fn run(&mut self, task: Task) {
+        let mut job = Job::new(GROUP, task, false, 0);
+        for _ in 0..self.reports_max.take().unwrap_or(usize::MAX) {
+            let report = std::iter::repeat_with(|| job.step(self, Wallclock(9))).flatten().next();
+            let report = report.unwrap();
+            assert!(report.outcome.is_ok(), "{report:?}");
+            for file in &report.files {
+                assert_eq!(self.directory(file.file).as_ref(), Ok(file));
+                self.shelf.add(file.clone());
+            }
+            self.shelf.take_dead().iter().for_each(|file| self.discard(GROUP, *file));
+            if report.is_last() {
+                return;
+            }
+        }
+    }
+
+    fn directory(&mut self, file: DenseId) -> Result<Directory, String> {
+        Directory::read(GROUP, file, self.files[&file].len() as u64, &mut |at, into| {
+            self.read(GROUP, file, at, into).map_err(|failure| failure.to_string())
+        })
+    }
+
+    fn store(&mut self, offsets: Range<usize>, batches: Vec<u8>) {
+        let offsets = Offset(offsets.start as i64)..Offset(offsets.end as i64);
+        let (purged, dropped, batches) = (Offset(0), Offset(0), batches.into());
+        let parcel = Parcel { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
+        let output = (self.shelf.next_file(), Class::Lasting);
+        self.run(Task::Store(Store::new(output, vec![parcel], Vec::new())));
+    }
+
+    /// One round with room for seven keys. Returns how far it has come.
+    fn compact(&mut self, until: Offset) -> Offset {
+        let cleaned = self.shelf.cleaned(KEY).cloned();
+        let tombstones_before = cleaned.as_ref().map_or(Offset(0), Cleaned::until);
+        let last = Offset(until.0 - 1);
+        let round = Some(Round { until, tombstones_before, last, delete_retention_ms: 0 });
+        let blocks = self.shelf.blocks_from(KEY, Offset(0)).to_vec();
+        let (key, period_ms, outcomes) = (KEY, i64::MAX, Outcomes::new(self.aborted.clone()));
+        let source =
+            Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
+        let output = (self.shelf.next_file(), Class::Compacted);
+        let pieces = Pieces { bytes: 200, last: self.shelf.skip_files(self.more_pieces), room: 0 };
+        let task = Rewrite::new(output, vec![source], KeyMap::new(1, 7), false);
+        self.run(Task::Rewrite(task.in_pieces(pieces, 0)));
+        self.shelf.cleaned(KEY).unwrap().until()
+    }
+
+    /// The offset and the key of each record. `None` if a block is damaged.
+    fn records(&mut self) -> Option<Vec<(usize, u8)>> {
+        let (mut reader, mut records) = (BlockReader::default(), Vec::new());
+        let shelf = self.shelf.clone();
+        for block in shelf.blocks_from(KEY, Offset(0)) {
+            let batches = reader.read(self, GROUP, (KEY, *block)).ok()?;
+            for (range, header) in record_batch::batches(batches) {
+                records
+                    .extend(header.is_control().then_some((header.base_offset as usize, MARKER)));
+                compact::keys(&batches[range], &mut Vec::new(), |record| {
+                    records.push((record.offset as usize, record.key.unwrap()[0]));
+                });
+            }
+        }
+        Some(records)
+    }
+}
+
+/// A batch with these keys, each with a value or as a tombstone.
+fn batch(offset: usize, records: &[(u8, bool)]) -> Vec<u8> {
+    let records = records.iter().map(|(key, has_value)| NewRecord {
+        key: Some(std::slice::from_ref(key)),
+        value: has_value.then_some(b"value"),
+        timestamp_delta_ms: 0,
+    });
+    let mut batch = build_timed_batch(&records.collect::<Vec<_>>(), 1, Producer::NONE);
+    record_batch::set_base_offset_and_epoch(&mut batch, offset as i64, 1);
+    batch
+}
+
+/// A marker with this outcome, or else a transactional batch with this key.
+fn transactional(offset: usize, producer_id: i64, key: u8, commit: Option<bool>) -> Vec<u8> {
+    let marker = |commit| Marker { producer_id, epoch: 0, commit, coordinator_epoch: 0 }.encode(1);
+    let mut bytes = commit.map_or(batch(0, &[(key, true)]), |commit| marker(commit).to_vec());
+    bytes[22] |= 0x10;
+    bytes[43..51].copy_from_slice(&producer_id.to_be_bytes());
+    let crc = crc32c(&bytes[21..]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    record_batch::set_base_offset_and_epoch(&mut bytes, offset as i64, 1);
+    bytes
+}
+
+/// A file with one block, of a partition that is compacted up to offset 50.
+fn compacted_file(number: u32, offsets: Range<i64>) -> Directory {
+    let (file, first, next) = (DenseId(number), Offset(offsets.start), Offset(offsets.end));
+    let blocks = vec![(KEY, Block { first, next, max_timestamp: 1, at: 0, bytes: 100, file })];
+    let rounds = vec![(Offset(50), Wallclock(1))];
+    let cleaned = vec![(KEY, Cleaned { rounds, ..Cleaned::default() })];
+    Directory { file, class: Class::Compacted, file_bytes: 0, blocks, cleaned, is_frail: false }
+}
+
+fn shelf_of(files: &[Directory]) -> Shelf {
+    let mut shelf = Shelf::default();
+    files.iter().for_each(|file| shelf.add(file.clone()));
+    shelf
+}
+
+#[test]
+fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
+    let (mut node, file) = (Node::default(), DenseId(1));
+    node.store(0..1, batch(0, &[(1, true)]));
+    let whole = node.directory(file).unwrap();
+    let block_end = whole.blocks[0].1.bytes as usize + block::SEAL_BYTES;
+    for at in (0..block_end).chain((4096..whole.file_bytes as usize).step_by(13)) {
+        node.files.get_mut(&file).unwrap()[at] ^= 4;
+        let is_frail = at >= block_end;
+        assert_eq!(node.records().is_some(), is_frail, "byte {at}");
+        assert_eq!(node.directory(file), Ok(Directory { is_frail, ..whole.clone() }));
+        node.files.get_mut(&file).unwrap()[at] ^= 4;
+    }
+    for length in [4 * 4096, 4 * 4096 - 1, 4096, 0] {
+        node.files.get_mut(&file).unwrap().truncate(length);
+        assert!(!node.directory(file).is_ok_and(|it| !it.is_frail), "{length} bytes");
+    }
+}
+
+#[test]
+fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_piece() {
+    let mut old = compacted_file(1, 0..20);
+    old.cleaned[0].1.rounds[0].0 = Offset(20);
+    let (first, second) = (compacted_file(2, 0..20), compacted_file(3, 20..50));
+    let until = |shelf: &Shelf| shelf.cleaned(KEY).unwrap().until();
+    let mut shelf = shelf_of(&[old.clone(), first, second.clone()]);
+    assert_eq!(until(&shelf), Offset(50));
+    assert!(shelf.outdated(KEY).eq([(DenseId(1), Offset(20))]));
+    assert_eq!((shelf.take_dead(), shelf.outdated(KEY).count()), (vec![DenseId(1)], 0));
+    assert_eq!(until(&shelf_of(&[old, second])), Offset(20));
+}
+
+proptest! {
+    #[test]
+    fn the_newest_file_counts_for_each_offset(
+        ranges in vec((0..30usize, 1..12usize), 1..12),
+    ) {
+        let (mut node, mut model) = (Node::default(), BTreeMap::new());
+        for (file, (first, count)) in (1..).zip(ranges) {
+            let offsets = first..first + count;
+            model.extend(offsets.clone().map(|offset| (offset, file)));
+            let batches = offsets.clone().flat_map(|at| batch(at, &[(file, true)]));
+            node.store(offsets, batches.collect());
+        }
+        let missing = node.shelf.missing(KEY, Offset(0)..Offset(50));
+        let missing = missing.iter().flat_map(|it| it.start.0 as usize..it.end.0 as usize);
+        prop_assert!(missing.eq((0..50).filter(|offset| !model.contains_key(offset))));
+        prop_assert!(node.files.keys().all(|file| model.values().any(|it| *it == file.0 as u8)));
+        prop_assert_eq!(node.records().unwrap(), Vec::from_iter(model));
+    }
+
+    #[test]
+    fn a_pass_that_reports_early_or_late_leaves_the_shelf_that_a_start_finds(
+        ranges in vec((0..20i64, 1..12i64), 2..6),
+        pass in any::<prop::sample::Index>(),
+        reports_at in any::<prop::sample::Index>(),
+    ) {
+        let files = (1..).zip(ranges).map(|(id, (at, count))| compacted_file(id, at..at + count));
+        let mut files: Vec<Directory> = files.collect();
+        let (pass, reports_at) = (pass.index(files.len()), reports_at.index(files.len()));
+        files[pass].cleaned.clear();
+        let at_start = shelf_of(&files);
+        let pass = files.remove(pass);
+        files.insert(reports_at, pass.clone());
+        let running = shelf_of(&files);
+        let blocks = running.blocks_from(KEY, Offset(0));
+        prop_assert_eq!(blocks, at_start.blocks_from(KEY, Offset(0)));
+        prop_assert_eq!(running.cleaned(KEY), at_start.cleaned(KEY));
+        let dirty = blocks.iter().find(|block| block.file == pass.file);
+        let until = running.cleaned(KEY).unwrap().until();
+        prop_assert_eq!(until, dirty.map_or(Offset(50), |block| block.first));
+    }
+
+    #[test]
+    fn only_the_last_committed_values_and_their_markers_stay(
+        steps in vec((0..3i64, 0..12u8, prop::option::weighted(0.3, any::<bool>())), 1..40),
+    ) {
+        let steps = [steps, (0..3).map(|producer| (producer, 0, Some(true))).collect()].concat();
+        let (mut node, mut open, mut latest) = (Node::default(), vec![vec![]; 3], BTreeMap::new());
+        let mut batches = Vec::new();
+        for (at, &(producer_id, key, commit)) in steps.iter().enumerate() {
+            batches.extend(transactional(at, producer_id, key, commit));
+            let records = &mut open[producer_id as usize];
+            match commit {
+                None => records.push((at, key)),
+                Some(true) => records.drain(..).for_each(|(offset, key)| {
+                    let known = latest.entry(key).or_insert((offset, at));
+                    *known = (offset, at).max(*known);
+                }),
+                Some(false) => node.aborted.extend(records.drain(..).next().map(|(first, _)| {
+                    Aborted { producer_id, first: Offset(first as i64), marker: Offset(at as i64) }
+                })),
+            }
+        }
+        node.store(0..steps.len(), batches);
+        let until = Offset(steps.len() as i64);
+        while node.compact(until) < until {
+            let dropped = node.shelf.cleaned(KEY).unwrap().dropped;
+            node.aborted.retain(|it| it.marker >= dropped);
+        }
+        node.compact(until);
+        let mut expected = BTreeMap::from([(steps.len() - 1, MARKER)]);
+        for (key, (offset, marker)) in latest {
+            expected.extend([(offset, key), (marker, MARKER)]);
+        }
+        prop_assert_eq!(node.records().unwrap(), Vec::from_iter(expected));
+        let waiting = node.shelf.cleaned(KEY).unwrap().tombstone;
+        prop_assert!(waiting.is_none_or(|at| at.0 == until.0 - 1), "no further round is due");
+    }
+
+    #[test]
+    fn rounds_that_are_too_small_or_cut_short_leave_the_last_value_of_each_key(
+        batches in vec(vec((0..20u8, any::<bool>()), 1..15), 1..12),
+        more_pieces in 0..6u32,
+        crashes in vec(prop::option::of(1..4usize), 0..6),
+    ) {
+        let (mut node, mut end) = (Node { more_pieces, ..Node::default() }, 0);
+        for records in &batches {
+            node.store(end..end + records.len(), batch(end, records));
+            end += records.len();
+        }
+        let (until, mut reached) = (Offset(end as i64), Offset(0));
+        for reports_max in crashes {
+            node.reports_max = reports_max;
+            reached = node.compact(until);
+            let records = node.records().unwrap();
+            let mut clean = records.iter().filter(|(at, _)| (*at as i64) < reached.0);
+            let mut keys = std::collections::BTreeSet::new();
+            prop_assert!(clean.all(|(_, key)| keys.insert(key)), "{records:?} {reached}");
+        }
+        while reached < until {
+            let before = std::mem::replace(&mut reached, node.compact(until));
+            prop_assert!(reached > before);
+        }
+        node.compact(until);
+        let all = batches.concat();
+        let stays = |at: &usize| {
+            (all[*at].1 || *at == end - 1) && all[at + 1..].iter().all(|it| it.0 != all[*at].0)
+        };
+        let expected: Vec<_> = (0..end).filter(stays).map(|at| (at, all[at].0)).collect();
+        prop_assert_eq!(node.records().unwrap(), expected);
+        prop_assert!(node.files.len() as u32 <= 1 + more_pieces);
+    }
+}

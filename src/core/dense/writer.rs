@@ -1,0 +1,114 @@
+//! Writes a dense file: gathers batches into blocks, and ends the file with its directory.
+
+use std::ops::Range;
+
+use crate::dense::{Block, Class, Cleaned, Directory, Storage};
+use crate::journal::page::align_up;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::{DENSE_BLOCK_BYTES, ENTRY_ALIGN_BYTES};
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+/// A file that is being written.
+#[derive(Debug)]
+pub struct Writer {
+    group: GroupId,
+    /// Its `file_bytes` are those that were written so far.
+    directory: Directory,
+    /// The block that more batches may join. It is the end of `buffer`.
+    open: Option<(PartitionKey, Block)>,
+    buffer: Vec<u8>,
+}
+
+impl Writer {
+    /// Writes to a file that was just created.
+    pub fn new(group: GroupId, file: DenseId, class: Class) -> Writer {
+        let (blocks, cleaned) = (Vec::new(), Vec::new());
+        let directory = Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
+        Writer { group, directory, open: None, buffer: Vec::new() }
+    }
+
+    pub fn file(&self) -> DenseId {
+        self.directory.file
+    }
+
+    /// The size of the file so far.
+    pub fn bytes(&self) -> u64 {
+        self.directory.file_bytes + self.buffer.len() as u64
+    }
+
+    /// Adds all batches that exist of these offsets. `undated` is the time of batches without one.
+    pub fn add(
+        &mut self,
+        storage: &mut dyn Storage,
+        (key, offsets): (PartitionKey, Range<Offset>),
+        batches: &[u8],
+        undated: i64,
+    ) -> Result<(), IoFailure> {
+        if self.open.is_some_and(|(open, block)| open != key || block.next != offsets.start) {
+            self.cut(storage)?;
+        }
+        let mut first = offsets.start;
+        for (range, batch) in record_batch::batches(batches) {
+            storage.give_way();
+            let block = self.block(key, first);
+            if block.bytes > 0 && block.bytes as usize + range.len() > DENSE_BLOCK_BYTES {
+                // Only a base offset is a border between batches on every node.
+                first = Offset(batch.base_offset);
+                block.next = first;
+                self.cut(storage)?;
+            }
+            let block = self.block(key, first);
+            let timestamp = if batch.max_timestamp < 0 { undated } else { batch.max_timestamp };
+            block.max_timestamp = block.max_timestamp.max(timestamp);
+            block.bytes += range.len() as u32;
+            self.buffer.extend_from_slice(&batches[range]);
+        }
+        self.block(key, first).next = offsets.end;
+        Ok(())
+    }
+
+    fn block(&mut self, key: PartitionKey, first: Offset) -> &mut Block {
+        let (file, at) = (self.file(), self.bytes());
+        let empty = Block { first, next: first, max_timestamp: i64::MIN, at, bytes: 0, file };
+        &mut self.open.get_or_insert((key, empty)).1
+    }
+
+    /// The open block, if it has batches.
+    pub fn open_block(&self) -> Option<Block> {
+        self.open.map(|(_, block)| block).filter(|block| block.bytes > 0)
+    }
+
+    /// Ends the open block.
+    pub fn cut(&mut self, storage: &mut dyn Storage) -> Result<(), IoFailure> {
+        let Some((key, block)) = self.open.take() else { return Ok(()) };
+        let seal = block.seal(key, &self.buffer[self.buffer.len() - block.bytes as usize..]);
+        self.buffer.extend(seal);
+        self.directory.blocks.push((key, block));
+        if self.buffer.len() >= DENSE_BLOCK_BYTES / 2 { self.write(storage) } else { Ok(()) }
+    }
+
+    fn write(&mut self, storage: &mut dyn Storage) -> Result<(), IoFailure> {
+        let bytes = self.buffer.len() - self.buffer.len() % ENTRY_ALIGN_BYTES;
+        storage.append(self.group, self.file(), &self.buffer[..bytes])?;
+        self.buffer.drain(..bytes);
+        self.directory.file_bytes += bytes as u64;
+        Ok(())
+    }
+
+    /// Puts the file on disk.
+    pub fn finish(
+        &mut self,
+        storage: &mut dyn Storage,
+        cleaned: Vec<(PartitionKey, Cleaned)>,
+    ) -> Result<Directory, IoFailure> {
+        self.cut(storage)?;
+        self.directory.cleaned = cleaned;
+        self.buffer.resize(align_up(self.buffer.len()), 0);
+        self.buffer.extend(self.directory.encode(self.group));
+        self.write(storage)?;
+        storage.finish(self.group, self.file())?;
+        Ok(self.directory.clone())
+    }
+}

@@ -1,0 +1,90 @@
+//! Tracks the writes under way, and up to where everything is on disk.
+//!
+//! Writes may complete in any order. The flush position only moves past writes that are done
+//! together with all earlier ones.
+
+use std::collections::VecDeque;
+
+use hutong_protocol::model::ids::{WriteFor, WriteId};
+use hutong_protocol::model::position::Position;
+
+/// The writes of new entries of one journal that are under way.
+#[derive(Debug)]
+pub struct Flush {
+    writes: VecDeque<Write>,
+    entries: usize,
+    flushed: Position,
+    next: u64,
+}
+
+#[derive(Debug)]
+struct Write {
+    end: Position,
+    entries: usize,
+    done: bool,
+}
+
+impl Flush {
+    /// Nothing is under way, and everything before `flushed` is on disk.
+    pub fn new(flushed: Position) -> Flush {
+        Flush { writes: VecDeque::new(), entries: 0, flushed, next: 1 }
+    }
+
+    /// Begins a write of `entries` entries that end at `end`. It lies behind all earlier writes.
+    pub fn begin(&mut self, end: Position, entries: usize) -> WriteId {
+        self.writes.push_back(Write { end, entries, done: false });
+        self.entries += entries;
+        self.next += 1;
+        WriteId { purpose: WriteFor::Append, number: self.next - 1 }
+    }
+
+    /// A write is on disk. Returns the flush position if it has moved.
+    ///
+    /// # Panics
+    /// If the write wasn't under way. Each one completes exactly once.
+    pub fn complete(&mut self, write: WriteId) -> Option<Position> {
+        let first = self.next - self.writes.len() as u64;
+        let at = write.number.checked_sub(first).expect("a write completes once") as usize;
+        let completed = &mut self.writes[at];
+        assert!(!completed.done, "a write completes once");
+        completed.done = true;
+        let before = self.flushed;
+        while self.writes.front().is_some_and(|write| write.done) {
+            let write = self.writes.pop_front().expect("it was just seen");
+            self.flushed = write.end;
+            self.entries -= write.entries;
+        }
+        (self.flushed > before).then_some(self.flushed)
+    }
+
+    /// The journal was cut off at `cut`. Writes behind it continue, since a write is never
+    /// cancelled. Returns the smallest id of a write that begins from now on.
+    pub fn truncate(&mut self, cut: Position) -> WriteId {
+        self.flushed = self.flushed.min(cut);
+        for write in &mut self.writes {
+            write.end = write.end.min(cut);
+        }
+        WriteId { purpose: WriteFor::Append, number: self.next }
+    }
+
+    /// Whether every earlier write than this one is on disk.
+    pub fn all_done_before(&self, write: WriteId) -> bool {
+        let first = self.next - self.writes.len() as u64;
+        first >= write.number
+    }
+
+    /// Everything before this is on disk.
+    pub fn flushed(&self) -> Position {
+        self.flushed
+    }
+
+    /// How many writes the flush position hasn't passed yet.
+    pub fn in_flight(&self) -> usize {
+        self.writes.len()
+    }
+
+    /// How many entries these writes hold.
+    pub fn entries_in_flight(&self) -> usize {
+        self.entries
+    }
+}

@@ -1,0 +1,568 @@
+//! The journal of one group, as data structures without I/O.
+//!
+//! Everything written to a journal is an *entry*. An entry holds the requests that waited when it
+//! was made, and is one Raft entry. Entries that wait for the disk share a write.
+//! `docs/dev/journal-format.md` draws the bytes.
+//!
+//! Read the files in this order:
+//!
+//! - `format`: the bytes on disk
+//! - `page`, `cache`: entries in memory
+//! - `segments`: which segment files exist, and where the next entry goes
+//! - `flush`: up to where everything is certainly on disk
+//! - `entry_starts`: where some of the entries begin, so that a reader can request several chunks
+//!   at once
+//! - `mod`: the writer, which combines all of these
+//! - `writes`: which entries go to disk in one write, and when
+//! - `reader`: finds the entries in a page or in the files, for all who read a journal from disk
+//! - `recovery`: how much of a journal to believe after a crash
+//! - `source`: how recovery and the offline tools read journal files
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::journal::cache::{Cache, CachedEntry};
+use crate::journal::entry_starts::EntryStarts;
+use crate::journal::flush::Flush;
+use crate::journal::format::{EntryHead, EntryHeader, Run, SegmentHeader, entry_bytes};
+use crate::journal::page::Page;
+use crate::journal::segments::Segments;
+use hutong_protocol::limits::{JOURNAL_UNWRITTEN_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX};
+use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId, WriteFor, WriteId};
+use hutong_protocol::model::position::{LogIndex, Position, Term};
+use hutong_protocol::model::time::Wallclock;
+
+pub mod cache;
+pub mod entry_starts;
+pub mod flush;
+pub mod format;
+pub mod page;
+pub mod reader;
+pub mod recovery;
+pub mod segments;
+pub mod source;
+mod writes;
+
+/// The journal of one group: its only writer, its cache, and the state of its files.
+pub struct Journal<P> {
+    group: GroupId,
+    node: NodeId,
+    segments: Segments,
+    cache: Cache<P>,
+    entry_starts: EntryStarts,
+    flush: Flush,
+    /// Where the next entry begins, if it fits into that segment.
+    append: Position,
+    /// The end of the last segment that was closed before it was full.
+    closed: Position,
+    /// The end of the last requested write. Entries behind it are only in the cache.
+    written: Position,
+    /// How many bytes may wait behind `written`.
+    unwritten_bytes_max: u64,
+    last_crc: u32,
+    outputs: VecDeque<JournalOutput<P>>,
+    /// Set after a truncation. Writes from this one on wait until all earlier ones are done. Two
+    /// writes to the same place must never be under way together, since either could come last.
+    after_cut: Option<WriteId>,
+    /// Set after a truncation. Writes also wait until the vote file on disk says where the journal
+    /// was cut off.
+    writes_held: bool,
+    /// Damaged entries that are being rewritten. Their segments stay until that is done, since the
+    /// file of a removed segment may be used for another one.
+    repairs: Vec<(WriteId, Position)>,
+    next_repair: u64,
+}
+
+/// The end of an existing journal, as recovery found it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JournalTail {
+    /// Where the next entry begins.
+    pub append: Position,
+    /// The checksum of the last entry, 0 for a new journal.
+    pub last_crc: u32,
+}
+
+/// What a journal asks its shard to do.
+#[derive(Debug)]
+pub enum JournalOutput<P> {
+    Write {
+        write: WriteId,
+        segment: SegmentId,
+        at: u64,
+        page: P,
+    },
+    CreateSegment {
+        segment: SegmentId,
+        header: Bytes,
+    },
+    /// Give these bytes of a segment space on disk. If they begin at 0, the file is new.
+    GrowSegment {
+        segment: SegmentId,
+        bytes: Range<u64>,
+        header: Bytes,
+    },
+    RemoveSegment {
+        segment: SegmentId,
+    },
+}
+
+/// Why an entry can't be appended now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blocked {
+    /// As many writes as allowed are under way. Requests that arrive meanwhile go into the next
+    /// entry.
+    Disk,
+    /// The next segment, or the next part of one, doesn't exist yet.
+    NoSegment,
+}
+
+/// What identifies an entry, and when it was made.
+#[derive(Clone, Copy, Debug)]
+pub struct EntryStamp {
+    pub term: Term,
+    pub index: LogIndex,
+    pub leader: NodeId,
+    pub appended_at: Wallclock,
+}
+
+/// The place of an appended entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Appended {
+    pub position: Position,
+    /// The first position after it.
+    pub end: Position,
+    pub crc: u32,
+}
+
+impl<P: Page> Journal<P> {
+    /// A journal that continues at `tail`, in the given segments.
+    pub fn new(
+        group: GroupId,
+        node: NodeId,
+        segments: Segments,
+        tail: JournalTail,
+        cache_bytes_max: usize,
+    ) -> Journal<P> {
+        Journal {
+            group,
+            node,
+            segments,
+            cache: Cache::new(cache_bytes_max),
+            entry_starts: EntryStarts::default(),
+            flush: Flush::new(tail.append),
+            append: tail.append,
+            closed: Position(0),
+            written: tail.append,
+            unwritten_bytes_max: JOURNAL_UNWRITTEN_BYTES_MAX,
+            last_crc: tail.last_crc,
+            outputs: VecDeque::new(),
+            after_cut: None,
+            writes_held: false,
+            repairs: Vec::new(),
+            next_repair: 1,
+        }
+    }
+
+    /// The same journal with another limit for the entries that wait in memory for their writes.
+    pub fn with_unwritten_max(self, bytes: usize) -> Journal<P> {
+        Journal { unwritten_bytes_max: bytes as u64, ..self }
+    }
+
+    /// Whether an entry of `bytes` bytes (aligned) can be appended now.
+    ///
+    /// # Errors
+    /// What the entry has to wait for.
+    pub fn room(&self, bytes: usize) -> Result<(), Blocked> {
+        if self.append.0 - self.written.0 >= self.unwritten_bytes_max {
+            return Err(Blocked::Disk);
+        }
+        self.due(bytes).map(|_| ()).ok_or(Blocked::NoSegment)
+    }
+
+    /// Like `room`, for an entry that waits if there is none. A young journal then grows for it.
+    ///
+    /// # Errors
+    /// What the entry has to wait for.
+    pub fn make_room(&mut self, bytes: usize) -> Result<(), Blocked> {
+        let room = self.room(bytes);
+        if room == Err(Blocked::NoSegment) {
+            self.grow_for(bytes as u64);
+        }
+        room
+    }
+
+    /// Lets a young journal grow until it has room for this many more bytes.
+    pub fn grow_for(&mut self, bytes: u64) {
+        if self.segments.want_space(self.free_from(), bytes) {
+            self.prepare_segments();
+        }
+    }
+
+    fn free_from(&self) -> Position {
+        self.append.max(self.closed)
+    }
+
+    /// Puts the next entry into the next segment, so that this one can be removed. This needs
+    /// cluster level 3.
+    pub fn close_segment(&mut self) {
+        self.closed = Position(self.append.0.next_multiple_of(self.segment_bytes()));
+    }
+
+    /// Takes that back.
+    pub fn reopen_segment(&mut self) {
+        self.closed = Position(0);
+    }
+
+    /// Another node's entry comes next. Its place tells whether that node has closed the segment.
+    pub fn expect(&mut self, position: Position, bytes: usize) {
+        self.reopen_segment();
+        if position != self.append
+            && position == self.next_segment_start(self.append)
+            && self.segments.locate(self.append).1 + bytes as u64 <= self.segment_bytes()
+        {
+            self.close_segment();
+        }
+    }
+
+    /// How many bytes are free behind the last entry, in all existing segments.
+    pub fn space_left(&self) -> u64 {
+        self.segments.left_behind(self.free_from())
+    }
+
+    /// Whether `copy` may be called for entries that have `bytes` bytes together.
+    ///
+    /// # Errors
+    /// What the entries have to wait for.
+    pub fn room_for_copy(&mut self, bytes: usize) -> Result<(), Blocked> {
+        if self.flush.in_flight() >= JOURNAL_WRITES_IN_FLIGHT_MAX {
+            return Err(Blocked::Disk);
+        }
+        self.make_room(bytes)
+    }
+
+    /// Appends one entry to the cache and requests its write. `fill` writes the data of all `runs`,
+    /// one after the other, into a slice of exactly their size.
+    ///
+    /// The caller must have called `room` in the same turn.
+    pub fn append(
+        &mut self,
+        stamp: EntryStamp,
+        runs: &[Run],
+        fill: impl FnOnce(&mut [u8]),
+    ) -> Appended {
+        let bytes = entry_bytes(runs);
+        let position = self.due(bytes).expect("room was asked in this turn");
+        let header = EntryHeader {
+            position,
+            index: stamp.index,
+            term: stamp.term,
+            leader: stamp.leader,
+            previous_crc: self.last_crc,
+            flushed: self.flush.flushed(),
+            appended_at: stamp.appended_at,
+            run_count: runs.len() as u32,
+            body_bytes: 0,
+        };
+        let mut crc = 0;
+        let page = P::build(bytes, |into| crc = format::write_entry(into, &header, runs, fill));
+        self.push(position, stamp.index, crc, page)
+    }
+
+    /// Appends an entry that another node made, byte for byte, and requests its write. The caller
+    /// has checked that the entry is intact, and has called `expect` and `room` in the same turn.
+    ///
+    /// # Errors
+    /// A message, if this entry doesn't follow the last one here. Then the journals of the two
+    /// nodes differ, and this node must not continue.
+    pub fn adopt(&mut self, head: &EntryHead, bytes: &[u8]) -> Result<Appended, String> {
+        let position = head.header.position;
+        let due = self.due(bytes.len());
+        if due != Some(position) {
+            return Err(format!(
+                "entry {} of node {} lies at position {position}, and here it is due at {}",
+                head.header.index,
+                head.header.leader,
+                due.map_or("none".to_string(), |due| due.to_string())
+            ));
+        }
+        if head.header.previous_crc != self.last_crc {
+            return Err(format!(
+                "entry {} of node {} at position {position} follows an entry with checksum \
+                 {:08x}, and here the one before it has {:08x}",
+                head.header.index, head.header.leader, head.header.previous_crc, self.last_crc
+            ));
+        }
+        let page = P::build(bytes.len(), |into| into.copy_from_slice(bytes));
+        Ok(self.push(position, head.header.index, head.crc, page))
+    }
+
+    /// Where an entry of `bytes` bytes would go now, if that segment exists.
+    pub fn due(&self, bytes: usize) -> Option<Position> {
+        self.segments.place(self.free_from(), bytes as u64)
+    }
+
+    /// Appends entries of another node's journal as they lie there, in one write. `page` holds them
+    /// all, and `last_crc` is the checksum of the last one. They don't enter the cache, since
+    /// nobody waits for such old entries. The caller must have called `room_for_copy` in the same
+    /// turn, and `due` must have returned `position` for the first entry.
+    pub fn copy(&mut self, position: Position, page: P, last_crc: u32) {
+        let end = Position(position.0 + page.bytes().len() as u64);
+        self.write(position, page, 1);
+        self.entry_starts.note(position);
+        self.append = end;
+        self.last_crc = last_crc;
+        self.prepare_segments();
+    }
+
+    /// Whether no write is under way and no segment is being made.
+    pub fn is_at_rest(&self) -> bool {
+        self.flush.in_flight() == 0
+            && self.repairs.is_empty()
+            && self.outputs.is_empty()
+            && !self.segments.is_creating()
+    }
+
+    /// Gives up the whole journal, and begins anew with segment `first`. `copy` brings the new
+    /// entries. If there are none, `last_crc` is the checksum of the entry that ends there.
+    /// `others` are segment files that this journal doesn't know, which are removed, too.
+    ///
+    /// # Panics
+    /// If anything is under way.
+    pub fn restart(&mut self, first: SegmentId, last_crc: u32, others: &[SegmentId]) {
+        assert!(self.is_at_rest(), "a write under way would end up in another segment");
+        let removed = self.segments.restart(first);
+        let removed = others.iter().copied().chain(removed);
+        self.outputs.extend(removed.map(|segment| JournalOutput::RemoveSegment { segment }));
+        self.append = Position(first.0 * self.segments.segment_bytes());
+        self.reopen_segment();
+        self.written = self.append;
+        self.last_crc = last_crc;
+        self.cache.truncate(Position(0));
+        self.entry_starts = EntryStarts::default();
+        self.flush = Flush::new(self.append);
+        (self.after_cut, self.writes_held) = (None, false);
+        self.prepare_segments();
+    }
+
+    /// Cuts off everything from `cut` on. `last_crc` is the checksum of the entry that ends there.
+    /// The next entries are written only after all current writes are done and `release_writes` was
+    /// called.
+    pub fn truncate(&mut self, cut: Position, last_crc: u32) {
+        assert!(cut <= self.append, "a cut shortens the journal");
+        self.cache.truncate(cut);
+        self.entry_starts.truncate(cut);
+        self.after_cut = Some(self.flush.truncate(cut));
+        self.writes_held = true;
+        self.append = cut;
+        self.reopen_segment();
+        self.written = self.written.min(cut);
+        self.last_crc = last_crc;
+    }
+
+    /// The vote file on disk now says where the journal was cut off.
+    pub fn release_writes(&mut self) {
+        self.writes_held = false;
+    }
+
+    fn push(&mut self, position: Position, index: LogIndex, crc: u32, page: P) -> Appended {
+        let end = Position(position.0 + page.bytes().len() as u64);
+        self.cache.push(CachedEntry { position, end, index, page });
+        self.entry_starts.note(position);
+        self.append = end;
+        self.last_crc = crc;
+        self.write_waiting();
+        self.prepare_segments();
+        Appended { position, end, crc }
+    }
+
+    /// Rewrites an entry whose bytes on disk are damaged.
+    ///
+    /// # Panics
+    /// If the entry doesn't lie before the flush position. Entries that are being written must be
+    /// left alone.
+    pub fn repair(&mut self, position: Position, page: P) -> WriteId {
+        let end = position.0 + page.bytes().len() as u64;
+        assert!(self.start() <= position && end <= self.flush.flushed().0, "it was on disk");
+        let write = WriteId { purpose: WriteFor::Repair, number: self.next_repair };
+        self.next_repair += 1;
+        self.repairs.push((write, position));
+        let (segment, at) = self.segments.locate(position);
+        self.outputs.push_back(JournalOutput::Write { write, segment, at, page });
+        write
+    }
+
+    /// The write of a damaged entry is done.
+    pub fn on_repaired(&mut self, write: WriteId) {
+        self.repairs.retain(|(out, _)| *out != write);
+    }
+
+    /// A write is on disk. Returns the new flush position if it has moved.
+    pub fn on_written(&mut self, write: WriteId) -> Option<Position> {
+        let flushed = self.flush.complete(write);
+        self.write_waiting();
+        flushed
+    }
+
+    /// Requests the segments that will soon be needed.
+    pub fn prepare_segments(&mut self) {
+        if let Some((segment, bytes)) = self.segments.begin_next(self.append) {
+            self.request_space(segment, bytes);
+        }
+    }
+
+    /// Requests a small part of the next segment, or more of the last one. This is for a disk
+    /// without space for a whole segment, when the journal can't continue otherwise.
+    pub fn prepare_part(&mut self) {
+        if let Some((segment, bytes)) = self.segments.begin_part() {
+            self.request_space(segment, bytes);
+        }
+    }
+
+    fn request_space(&mut self, segment: SegmentId, bytes: Range<u64>) {
+        let header = self.segment_header(segment);
+        self.outputs.push_back(match bytes == (0..self.segment_bytes()) {
+            true => JournalOutput::CreateSegment { segment, header },
+            false => JournalOutput::GrowSegment { segment, bytes, header },
+        });
+    }
+
+    fn segment_header(&self, segment: SegmentId) -> Bytes {
+        let segment_bytes = self.segments.segment_bytes();
+        SegmentHeader { group: self.group, segment, segment_bytes, node: self.node }.encode()
+    }
+
+    /// A requested segment, or part of one, now exists.
+    pub fn on_segment_created(&mut self, segment: SegmentId) {
+        self.segments.created(segment);
+        self.prepare_segments();
+    }
+
+    /// A segment could not be made. `prepare_segments` requests it again.
+    pub fn on_segment_failed(&mut self, segment: SegmentId) {
+        self.segments.create_failed(segment);
+    }
+
+    /// Removes the segments that end before `position`. Returns how many.
+    pub fn trim(&mut self, position: Position) -> usize {
+        let repairs = self.repairs.iter().map(|(_, position)| *position);
+        let kept = repairs.min().unwrap_or(Position(u64::MAX)).min(self.flush.flushed());
+        let removed = self.segments.trim(position.min(kept));
+        let count = removed.len();
+        self.entry_starts.trim(self.segments.start());
+        self.outputs
+            .extend(removed.into_iter().map(|segment| JournalOutput::RemoveSegment { segment }));
+        count
+    }
+
+    /// Evicts the oldest entries until the cache is within its limit, and hands each to `evicted`.
+    /// Entries that end after `keep_from` stay.
+    pub fn evict(&mut self, keep_from: Position, evicted: impl FnMut(CachedEntry<P>)) {
+        self.cache.evict(keep_from.min(self.flush.flushed()), evicted);
+    }
+
+    /// The next thing that the shard must do for this journal.
+    pub fn poll_output(&mut self) -> Option<JournalOutput<P>> {
+        if let Some(first) = self.after_cut
+            && let Some(JournalOutput::Write { write, .. }) = self.outputs.front()
+            && write.purpose == WriteFor::Append
+            && *write >= first
+        {
+            if self.writes_held || !self.flush.all_done_before(first) {
+                return None;
+            }
+            self.after_cut = None;
+        }
+        self.outputs.pop_front()
+    }
+
+    /// The cached entry that begins exactly at this position.
+    pub fn cached(&self, position: Position) -> Option<&CachedEntry<P>> {
+        self.cache.get(position)
+    }
+
+    /// The first cached entry from this position on.
+    pub fn cached_from(&self, position: Position) -> Option<&CachedEntry<P>> {
+        self.cache.from(position).next()
+    }
+
+    /// The oldest entry in the cache.
+    pub fn first_cached(&self) -> Option<&CachedEntry<P>> {
+        self.cache.first()
+    }
+
+    /// The size that the cache was made for.
+    pub fn cache_bytes_max(&self) -> usize {
+        self.cache.bytes_max()
+    }
+
+    /// The beginning of the cache. Everything behind it is in memory.
+    pub fn cache_start(&self) -> Position {
+        self.cache.start().unwrap_or(self.append)
+    }
+
+    /// The first position of the oldest segment.
+    pub fn start(&self) -> Position {
+        self.segments.start()
+    }
+
+    /// Everything before this is in the cache or on disk.
+    pub fn append_position(&self) -> Position {
+        self.append
+    }
+
+    /// Everything before this is on disk.
+    pub fn flush_position(&self) -> Position {
+        self.flush.flushed()
+    }
+
+    /// How many writes are under way.
+    pub fn writes_in_flight(&self) -> usize {
+        self.flush.in_flight()
+    }
+
+    /// The segment of a position, and the byte in that segment's file.
+    pub fn locate(&self, position: Position) -> (SegmentId, u64) {
+        self.segments.locate(position)
+    }
+
+    /// Where the entry behind one that ends at `end` begins, if both are in the same segment.
+    pub fn entry_start(&self, end: Position) -> Position {
+        self.segments.entry_start(end)
+    }
+
+    /// Where a read that begins at `position` should end, so that the next chunk can be read at the
+    /// same time. Another entry is known to begin there, in the same segment and on disk.
+    pub fn chunk_end(&self, position: Position) -> Option<Position> {
+        let end = self.entry_starts.chunk_end(position)?;
+        let same_segment = self.locate(position).0 == self.locate(end).0;
+        (same_segment && end <= self.flush.flushed()).then_some(end)
+    }
+
+    /// The first position of the segment after the one with `position`. Reading continues there at
+    /// the end of a segment.
+    pub fn next_segment_start(&self, position: Position) -> Position {
+        self.segments.next_segment_start(position)
+    }
+
+    /// Where an entry on disk that begins at or behind `position`, in the same segment, must end at
+    /// the latest. If its header says otherwise, it is damaged.
+    pub fn readable_until(&self, position: Position) -> Position {
+        let next = self.segments.next_segment_start(position);
+        Position(next.0 - format::SEGMENT_HEADER_BYTES).min(self.flush.flushed())
+    }
+
+    /// Whether `position` is the place of a segment's first entry.
+    pub fn is_segment_start(&self, position: Position) -> bool {
+        self.segments.locate(position).1 == format::SEGMENT_HEADER_BYTES
+    }
+
+    /// The size of each segment.
+    pub fn segment_bytes(&self) -> u64 {
+        self.segments.segment_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests;

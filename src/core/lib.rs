@@ -1,0 +1,22 @@
+//! THE CORE: events and the time go in, and actions come out. It does no I/O and has no clock, so
+//! the same code runs in the broker and in the simulator.
+//!
+//! - `journal`: the journal of one Raft group, as data structures
+//! - `dense`: the files in which records stay after the journal
+//! - `replica`: one member of a Raft group
+//! - `partition`: a partition as consumers see it
+//! - `coordinator`: consumer groups and their offsets
+//! - `transactions`: transactions, and how they end
+//! - `metadata`: the catalog of topics, settings and nodes
+//! - `shard`: joins them all. Begin with `shard/boundary`
+
+#![forbid(unsafe_code)]
+
+pub mod coordinator;
+pub mod dense;
+pub mod journal;
+pub mod metadata;
+pub mod partition;
+pub mod replica;
+pub mod shard;
+pub mod transactions;

@@ -1,0 +1,550 @@
+//! The broker settings that users can see, and those that can be changed while a broker runs.
+//!
+//! A change applies to the whole cluster. A setting that was never changed has the value with which
+//! the broker was started. The shard passes that in.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::command::ConfigChange;
+use super::setting::{
+    ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule, Setting, Tables,
+    Value, change_settings, find,
+};
+use super::topic_config::ForAllTopics;
+use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS_DEFAULT, stands_for};
+use super::transaction_config::{
+    ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
+};
+use super::without_effect::{ALL_KEPT_FROM, OF_BROKERS};
+use hutong_protocol::limits::{
+    CONSUMER_GROUP_MEMBERS_MAX, FETCH_SESSIONS_DEFAULT, RECORD_BATCH_BYTES_DEFAULT,
+    TOPIC_PARTITIONS_MAX,
+};
+use hutong_protocol::model::release::Level;
+
+const NUM_PARTITIONS: &str = "num.partitions";
+const AUTO_CREATE: &str = "auto.create.topics.enable";
+const GROUP_DELAY: &str = "group.initial.rebalance.delay.ms";
+const GROUP_SESSION_MIN: &str = "group.min.session.timeout.ms";
+const GROUP_SESSION_MAX: &str = "group.max.session.timeout.ms";
+const GROUP_SIZE_MAX: &str = "group.max.size";
+const CONSUMER_SESSION: &str = "group.consumer.session.timeout.ms";
+const CONSUMER_HEARTBEAT: &str = "group.consumer.heartbeat.interval.ms";
+const CONSUMER_SIZE_MAX: &str = "group.consumer.max.size";
+const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
+const CONSUMER_MIGRATION: &str = "group.consumer.migration.policy";
+const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
+pub(super) const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
+const BROKER_ID: &str = "broker.id";
+const LISTENERS: &str = "advertised.listeners";
+const LOG_DIRS: &str = "log.dirs";
+
+/// Kafka's settings for a single consumer group, and the broker settings whose values they have
+/// here.
+const GROUP_SETTINGS: &[(&str, &str)] = &[
+    ("consumer.session.timeout.ms", CONSUMER_SESSION),
+    ("consumer.heartbeat.interval.ms", CONSUMER_HEARTBEAT),
+];
+
+/// The values of `group.consumer.assignors`. The first assignor of a list is the default.
+const ASSIGNORS: &[&str] = &["uniform,range", "range,uniform", "uniform", "range"];
+const MIGRATIONS: &[&str] = &["bidirectional", "upgrade", "downgrade", "disabled"];
+
+const AT_START: Rule = Rule::ReadOnly { why: "It is set when the broker is started" };
+const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
+
+/// The settings that brokers have at a level of their cluster.
+pub(super) fn at(level: Level) -> Tables<'static> {
+    match level {
+        Level::FIRST => &[BROKER_SETTINGS],
+        _ if level < ALL_KEPT_FROM => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
+        _ => &[
+            FOR_ALL_TOPICS,
+            BROKER_SETTINGS,
+            TRANSACTION_SETTINGS,
+            PRODUCER_SETTINGS,
+            FETCH_SETTINGS,
+            OF_BROKERS,
+        ],
+    }
+}
+
+const PRODUCER_EXPIRATION_MS_DEFAULT: i64 = 24 * 3_600_000;
+
+/// Below level 3, these are accepted and not stored, so their defaults hold.
+const PRODUCER_SETTINGS: &[Setting] = &[Setting {
+    name: PRODUCER_EXPIRATION,
+    kind: ConfigKind::Int,
+    default: DefaultValue::Number(PRODUCER_EXPIRATION_MS_DEFAULT),
+    rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+    documentation: "How long a partition remembers an idempotent producer after its last batch.",
+}];
+
+/// Below level 3, these are refused.
+const FETCH_SETTINGS: &[Setting] = &[Setting {
+    name: FETCH_SESSION_SLOTS,
+    kind: ConfigKind::Int,
+    default: DefaultValue::Number(FETCH_SESSIONS_DEFAULT as i64),
+    rule: Rule::Number { min: 0, max: i32::MAX as i64 },
+    documentation: "How many fetch sessions each broker keeps.",
+}];
+
+/// The broker settings that every release knows, in the order in which they are described.
+pub(super) const BROKER_SETTINGS: &[Setting] = &[
+    Setting {
+        name: NUM_PARTITIONS,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(1),
+        rule: Rule::Number { min: 1, max: TOPIC_PARTITIONS_MAX as i64 },
+        documentation: "How many partitions a topic gets when its creator doesn't say.",
+    },
+    Setting {
+        name: AUTO_CREATE,
+        kind: ConfigKind::Boolean,
+        default: DefaultValue::Text("true"),
+        rule: Rule::Boolean,
+        documentation: "Whether a topic is made when a client asks for one that isn't there.",
+    },
+    Setting {
+        name: "log.retention.ms",
+        kind: ConfigKind::Long,
+        default: DefaultValue::Number(RETENTION_MS_DEFAULT),
+        rule: PER_TOPIC,
+        documentation: "How long topics keep records that don't set retention.ms.",
+    },
+    Setting {
+        name: "message.max.bytes",
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(RECORD_BATCH_BYTES_DEFAULT as i64),
+        rule: PER_TOPIC,
+        documentation: "The largest record batch of topics that don't set max.message.bytes.",
+    },
+    Setting {
+        name: GROUP_DELAY,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(3_000),
+        rule: Rule::Number { min: 0, max: i32::MAX as i64 },
+        documentation: "How long a consumer group that was empty waits for more members.",
+    },
+    Setting {
+        name: GROUP_SESSION_MIN,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(6_000),
+        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+        documentation: "The shortest session that a member of a consumer group may ask for.",
+    },
+    Setting {
+        name: GROUP_SESSION_MAX,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(1_800_000),
+        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+        documentation: "The longest session that a member of a consumer group may ask for.",
+    },
+    Setting {
+        name: GROUP_SIZE_MAX,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(CONSUMER_GROUP_MEMBERS_MAX as i64),
+        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+        documentation: "How many members a consumer group may have; never more than 10000.",
+    },
+    Setting {
+        name: CONSUMER_SESSION,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(45_000),
+        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+        documentation: "How long a member of the consumer protocol may be silent.",
+    },
+    Setting {
+        name: CONSUMER_HEARTBEAT,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(5_000),
+        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+        documentation: "How often members of the consumer protocol are to be heard of.",
+    },
+    Setting {
+        name: CONSUMER_SIZE_MAX,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(CONSUMER_GROUP_MEMBERS_MAX as i64),
+        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+        documentation: "How many members a group of the consumer protocol may have; never more \
+                        than 10000.",
+    },
+    Setting {
+        name: CONSUMER_ASSIGNORS,
+        kind: ConfigKind::List,
+        default: DefaultValue::Text(ASSIGNORS[0]),
+        rule: Rule::OneOf(ASSIGNORS),
+        documentation: "The assignors of the consumer protocol, the default first.",
+    },
+    Setting {
+        name: CONSUMER_MIGRATION,
+        kind: ConfigKind::String,
+        default: DefaultValue::Text(MIGRATIONS[0]),
+        rule: Rule::OneOf(MIGRATIONS),
+        documentation: "Whether a group with members may go from the classic protocol to the \
+                        consumer protocol (upgrade), back (downgrade), or both.",
+    },
+    Setting {
+        name: OFFSETS_RETENTION,
+        kind: ConfigKind::Int,
+        default: DefaultValue::Number(7 * 24 * 60),
+        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
+        documentation: "How long a consumer group without members keeps its offsets.",
+    },
+    fact(BROKER_ID, ConfigKind::Int, "The number of this broker: one shard of one node."),
+    fact(LISTENERS, ConfigKind::String, "Where clients reach this broker."),
+    fact(LOG_DIRS, ConfigKind::String, "The directory that holds the journals."),
+];
+
+const fn fact(name: &'static str, kind: ConfigKind, documentation: &'static str) -> Setting {
+    Setting { name, kind, default: DefaultValue::Text(""), rule: AT_START, documentation }
+}
+
+/// The values with which a broker was started, for [`BrokerConfig::describe`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokerFacts {
+    /// The broker's id, as clients know it.
+    pub broker_id: i32,
+    /// The addresses told to clients, such as `PLAINTEXT://host:9092`.
+    pub advertised_listeners: String,
+    /// The data directory.
+    pub data_directory: String,
+    /// The number of partitions of a topic that is created without one.
+    pub num_partitions: i32,
+    /// Whether a topic is created when a client asks for one that doesn't exist.
+    pub auto_create_topics: bool,
+    /// How long an empty consumer group waits for more members.
+    pub initial_rebalance_delay_ms: u32,
+}
+
+/// The settings of consumer groups, with Kafka's names and units. All of them can be changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConsumerGroupConfig {
+    /// `group.initial.rebalance.delay.ms`, if it was changed. It overrides the value with which the
+    /// broker was started.
+    pub initial_rebalance_delay_ms: Option<i64>,
+    /// `group.min.session.timeout.ms`
+    pub session_timeout_ms_min: i64,
+    /// `group.max.session.timeout.ms`
+    pub session_timeout_ms_max: i64,
+    /// `group.max.size`
+    pub members_max: i64,
+    /// `group.consumer.session.timeout.ms`
+    pub consumer_session_timeout_ms: i64,
+    /// `group.consumer.heartbeat.interval.ms`
+    pub consumer_heartbeat_interval_ms: i64,
+    /// `group.consumer.max.size`
+    pub consumer_members_max: i64,
+    /// `group.consumer.assignors`: uniform, range, or both in either order.
+    pub consumer_assignors: &'static str,
+    /// `group.consumer.migration.policy`: bidirectional, upgrade, downgrade or disabled.
+    pub consumer_migration: &'static str,
+    /// `offsets.retention.minutes`
+    pub offsets_retention_minutes: i64,
+}
+
+impl Default for ConsumerGroupConfig {
+    fn default() -> Self {
+        ConsumerGroupConfig {
+            initial_rebalance_delay_ms: None,
+            session_timeout_ms_min: default_number(GROUP_SESSION_MIN),
+            session_timeout_ms_max: default_number(GROUP_SESSION_MAX),
+            members_max: default_number(GROUP_SIZE_MAX),
+            consumer_session_timeout_ms: default_number(CONSUMER_SESSION),
+            consumer_heartbeat_interval_ms: default_number(CONSUMER_HEARTBEAT),
+            consumer_members_max: default_number(CONSUMER_SIZE_MAX),
+            consumer_assignors: ASSIGNORS[0],
+            consumer_migration: MIGRATIONS[0],
+            offsets_retention_minutes: default_number(OFFSETS_RETENTION),
+        }
+    }
+}
+
+fn default_number(name: &str) -> i64 {
+    let setting = BROKER_SETTINGS.iter().find(|setting| setting.name == name);
+    match setting.map(|setting| setting.default) {
+        Some(DefaultValue::Number(number)) => number,
+        _ => unreachable!("{name} is a number of the table"),
+    }
+}
+
+/// The broker settings that were changed while the cluster ran.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BrokerConfig {
+    /// `num.partitions`, if it was changed. It overrides the value with which the broker was
+    /// started.
+    pub num_partitions: Option<i32>,
+    /// `auto.create.topics.enable`, if it was changed. It overrides the value with which the broker
+    /// was started.
+    pub auto_create_topics: Option<bool>,
+    /// The settings of consumer groups.
+    pub consumer_groups: ConsumerGroupConfig,
+    /// The settings of transactions.
+    pub transactions: TransactionConfig,
+    /// The defaults for topics that don't have these settings themselves, by the names of the topic
+    /// settings.
+    pub topic_defaults: BTreeMap<&'static str, String>,
+    /// The settings that were changed, with their values as they were written.
+    pub raw: BTreeMap<String, String>,
+}
+
+impl BrokerConfig {
+    /// Reads the settings in `raw`, at a level of the cluster.
+    ///
+    /// Refuses unknown and read-only settings, and invalid values.
+    pub fn from_map(
+        raw: &BTreeMap<String, String>,
+        level: Level,
+    ) -> Result<BrokerConfig, ConfigError> {
+        let mut config = BrokerConfig::default();
+        for (name, text) in raw {
+            let setting = find(at(level), name)?;
+            let value = setting.parse(text)?;
+            if let Some(name) = stands_for(name) {
+                config.topic_defaults.insert(name, setting.stored(text));
+            }
+            match (name.as_str(), value) {
+                (NUM_PARTITIONS, Value::Number(count)) => {
+                    config.num_partitions = i32::try_from(count).ok();
+                }
+                (AUTO_CREATE, Value::Boolean(enabled)) => config.auto_create_topics = Some(enabled),
+                (TIMEOUT_MAX, Value::Number(ms)) => config.transactions.timeout_ms_max = ms,
+                (ID_EXPIRATION, Value::Number(ms)) => config.transactions.id_expiration_ms = ms,
+                (name, Value::Number(number)) => config.consumer_groups.set(name, number),
+                (name, Value::Text(text)) => config.consumer_groups.choose(name, text),
+                _ => {}
+            }
+            config.raw.insert(name.clone(), setting.stored(text));
+        }
+        Ok(config)
+    }
+
+    /// Returns these settings with changes, like
+    /// [`TopicConfig::changed`](super::TopicConfig::changed).
+    pub fn changed(
+        &self,
+        changes: &[(String, ConfigChange)],
+        replace_all: bool,
+        level: Level,
+    ) -> Result<BrokerConfig, ConfigError> {
+        let raw = change_settings(at(level), &self.raw, changes, replace_all)?;
+        let mut config = BrokerConfig::from_map(&raw, level)?;
+        // A feature is no setting, so it stays even if all settings are replaced.
+        config.transactions.version = self.transactions.version;
+        config.transactions.version_changes = self.transactions.version_changes;
+        config.consumer_groups.check()?;
+        ForAllTopics { level, defaults: &config.topic_defaults }.check_lags(&BTreeMap::new())?;
+        Ok(config)
+    }
+
+    /// `producer.id.expiration.ms`
+    pub fn producer_expiration_ms(&self) -> i64 {
+        let set = self.raw.get(PRODUCER_EXPIRATION).and_then(|text| text.trim().parse().ok());
+        set.unwrap_or(PRODUCER_EXPIRATION_MS_DEFAULT)
+    }
+
+    /// `max.incremental.fetch.session.cache.slots`
+    pub fn fetch_session_slots(&self) -> usize {
+        let set = self.raw.get(FETCH_SESSION_SLOTS).and_then(|text| text.trim().parse().ok());
+        set.unwrap_or(FETCH_SESSIONS_DEFAULT)
+    }
+
+    /// All settings of a broker, with their values. Those without effect only come if they are set.
+    pub fn describe(&self, facts: &BrokerFacts, level: Level) -> Vec<DescribedConfig> {
+        let settings = BROKER_SETTINGS.iter().map(|setting| setting.name);
+        let more = at(level).iter().copied().flatten().map(|setting| setting.name);
+        let mut seen = BTreeSet::new();
+        settings
+            .chain(more)
+            .filter(|name| seen.insert(*name))
+            .filter_map(|name| find(at(level), name).ok())
+            .filter(|setting| setting.has_effect() || self.raw.contains_key(setting.name))
+            .map(|setting| {
+                let mut described = setting.describe(self.raw.get(setting.name));
+                if !setting.has_effect() {
+                    // Nothing applies in its place.
+                    described.below.clear();
+                }
+                let started_with = facts.value(setting.name);
+                let Some(value) = started_with.filter(|value| *value != setting.default_text())
+                else {
+                    return described;
+                };
+                if described.default {
+                    let default = std::mem::replace(&mut described.value, value);
+                    described.default = false;
+                    described.source = ConfigSource::Static;
+                    // A fact about a single broker has no default.
+                    if !described.read_only {
+                        described.below.push((ConfigSource::Default, default));
+                    }
+                } else {
+                    described.below.insert(0, (ConfigSource::Static, value));
+                }
+                described
+            })
+            .collect()
+    }
+
+    /// The settings of every consumer group. Their values come from the broker settings.
+    pub fn describe_group(&self) -> Vec<DescribedConfig> {
+        let of_groups = GROUP_SETTINGS.iter().filter_map(|(name, of_brokers)| {
+            let setting = find(&[BROKER_SETTINGS], of_brokers).ok()?;
+            let described = setting.describe(self.raw.get(*of_brokers));
+            Some(DescribedConfig { name, read_only: true, ..described })
+        });
+        of_groups.collect()
+    }
+}
+
+impl ConsumerGroupConfig {
+    /// Checks combinations that would keep consumers from joining a group or from staying in it.
+    fn check(&self) -> Result<(), ConfigError> {
+        let less = |lower: (&str, i64), upper: (&str, i64)| {
+            let ((low, lower), (high, upper)) = (lower, upper);
+            Err(ConfigError(format!("{low} ({lower}) must be less than {high} ({upper})")))
+        };
+        let heartbeat = (CONSUMER_HEARTBEAT, self.consumer_heartbeat_interval_ms);
+        let session = (CONSUMER_SESSION, self.consumer_session_timeout_ms);
+        if heartbeat.1 >= session.1 {
+            return less(heartbeat, session);
+        }
+        let min = (GROUP_SESSION_MIN, self.session_timeout_ms_min);
+        let max = (GROUP_SESSION_MAX, self.session_timeout_ms_max);
+        if min.1 > max.1 { less(min, max) } else { Ok(()) }
+    }
+
+    fn set(&mut self, name: &str, number: i64) {
+        match name {
+            GROUP_DELAY => self.initial_rebalance_delay_ms = Some(number),
+            GROUP_SESSION_MIN => self.session_timeout_ms_min = number,
+            GROUP_SESSION_MAX => self.session_timeout_ms_max = number,
+            GROUP_SIZE_MAX => self.members_max = number,
+            CONSUMER_SESSION => self.consumer_session_timeout_ms = number,
+            CONSUMER_HEARTBEAT => self.consumer_heartbeat_interval_ms = number,
+            CONSUMER_SIZE_MAX => self.consumer_members_max = number,
+            OFFSETS_RETENTION => self.offsets_retention_minutes = number,
+            _ => {}
+        }
+    }
+
+    fn choose(&mut self, name: &str, text: &str) {
+        let one_of =
+            |choices: &[&'static str]| choices.iter().find(|choice| **choice == text).copied();
+        match name {
+            CONSUMER_ASSIGNORS => {
+                self.consumer_assignors = one_of(ASSIGNORS).unwrap_or(self.consumer_assignors);
+            }
+            CONSUMER_MIGRATION => {
+                self.consumer_migration = one_of(MIGRATIONS).unwrap_or(self.consumer_migration);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl BrokerFacts {
+    fn value(&self, name: &str) -> Option<String> {
+        match name {
+            BROKER_ID => Some(self.broker_id.to_string()),
+            LISTENERS => Some(self.advertised_listeners.clone()),
+            LOG_DIRS => Some(self.data_directory.clone()),
+            NUM_PARTITIONS => Some(self.num_partitions.to_string()),
+            GROUP_DELAY => Some(self.initial_rebalance_delay_ms.to_string()),
+            AUTO_CREATE => Some(self.auto_create_topics.to_string()),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(name: &str, value: &str) -> Result<BrokerConfig, ConfigError> {
+        let changes = [(name.to_owned(), ConfigChange::Set(value.to_owned()))];
+        BrokerConfig::default().changed(&changes, false, Level::FIRST)
+    }
+
+    fn facts() -> BrokerFacts {
+        BrokerFacts {
+            broker_id: 1001,
+            advertised_listeners: "PLAINTEXT://here:9092".to_owned(),
+            data_directory: "/data".to_owned(),
+            num_partitions: 4,
+            initial_rebalance_delay_ms: 3000,
+            auto_create_topics: true,
+        }
+    }
+
+    #[test]
+    fn some_settings_can_be_changed_and_the_others_not() {
+        assert_eq!(set("num.partitions", "6").unwrap().num_partitions, Some(6));
+        let config = set("auto.create.topics.enable", "False").unwrap();
+        assert_eq!(config.auto_create_topics, Some(false));
+        let config = set("group.initial.rebalance.delay.ms", "0").unwrap();
+        assert_eq!(config.consumer_groups.initial_rebalance_delay_ms, Some(0));
+        assert_eq!(BrokerConfig::default().consumer_groups.initial_rebalance_delay_ms, None);
+        let config = set("group.consumer.session.timeout.ms", "7000").unwrap();
+        assert_eq!(config.consumer_groups.consumer_session_timeout_ms, 7000);
+        let config = set("group.consumer.assignors", "range").unwrap().consumer_groups;
+        assert_eq!(
+            (config.consumer_assignors, config.consumer_migration),
+            ("range", "bidirectional")
+        );
+        let config = set("group.consumer.migration.policy", "disabled").unwrap();
+        assert_eq!(config.consumer_groups.consumer_migration, "disabled");
+        assert!(set("group.consumer.assignors", "sticky").is_err());
+        assert!(set("num.partitions", "0").is_err());
+        assert!(set("broker.id", "1").unwrap_err().0.contains("when the broker is started"));
+        assert!(set("message.max.bytes", "1").unwrap_err().0.contains("for each topic"));
+        assert!(set("nothing", "1").is_err());
+    }
+
+    #[test]
+    fn settings_that_would_keep_all_consumers_out_are_refused() {
+        let refused = |name, value| set(name, value).unwrap_err().0;
+        assert_eq!(
+            refused("group.consumer.session.timeout.ms", "5000"),
+            "group.consumer.heartbeat.interval.ms (5000) must be less than \
+             group.consumer.session.timeout.ms (5000)"
+        );
+        assert!(refused("group.min.session.timeout.ms", "1800001").contains("must be less than"));
+        assert!(set("group.min.session.timeout.ms", "1800000").is_ok());
+    }
+
+    #[test]
+    fn described_values_say_who_set_them() {
+        let config = set("auto.create.topics.enable", "false").unwrap();
+        let described = config.describe(&facts(), Level::FIRST);
+        let of = |name: &str| described.iter().find(|config| config.name == name).unwrap();
+        let seen = |name: &str| (of(name).value.as_str(), of(name).source, of(name).read_only);
+        assert_eq!(seen("auto.create.topics.enable"), ("false", ConfigSource::Dynamic, false));
+        assert_eq!(seen("num.partitions"), ("4", ConfigSource::Static, false));
+        assert_eq!(seen("broker.id"), ("1001", ConfigSource::Static, true));
+        assert_eq!(seen("message.max.bytes"), ("1048588", ConfigSource::Default, true));
+        let below = |name: &str| of(name).below.clone();
+        // `below` has the next value that would apply: here, the default.
+        assert_eq!(
+            below("auto.create.topics.enable"),
+            [(ConfigSource::Default, "true".to_owned())]
+        );
+        assert_eq!(below("num.partitions"), [(ConfigSource::Default, "1".to_owned())]);
+        assert_eq!(below("broker.id"), []);
+        let described = set("num.partitions", "6").unwrap().describe(&facts(), Level::FIRST);
+        let altered = described.iter().find(|config| config.name == "num.partitions").unwrap();
+        let values: Vec<&str> = altered.below.iter().map(|(_, value)| value.as_str()).collect();
+        assert_eq!((altered.value.as_str(), values), ("6", vec!["4", "1"]));
+    }
+
+    #[test]
+    fn groups_have_the_settings_of_the_brokers() {
+        let config = set("group.consumer.session.timeout.ms", "7000").unwrap();
+        let described = config.describe_group();
+        let seen: Vec<_> = described.iter().map(|it| (it.name, it.value.as_str())).collect();
+        let expected =
+            [("consumer.session.timeout.ms", "7000"), ("consumer.heartbeat.interval.ms", "5000")];
+        assert_eq!(seen, expected);
+    }
+}

@@ -1,0 +1,311 @@
+//! The catalog's state and its lookups. Only `apply` changes it.
+//!
+//! Topics are stored in slots, and maps lead to the slots. So a produce request finds its topic
+//! with one hash and no allocation. Which slot a topic is in doesn't matter when catalogs are
+//! compared.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use rustc_hash::FxHashMap;
+
+use super::access::Access;
+use super::broker_config::BrokerConfig;
+use super::layout::Layout;
+use super::name::collision_form;
+use super::placement::home_of_consumer_group;
+use super::topic_config::{ForAllTopics, TopicConfig};
+use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, TopicId};
+use hutong_protocol::model::release::Level;
+
+/// The first partition key. 0 means that something belongs to no partition.
+const FIRST_KEY: u32 = 1;
+
+/// One topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topic {
+    /// Its unique name.
+    pub name: Rc<str>,
+    /// Its unique id, which is never zero.
+    pub id: TopicId,
+    /// The same id in the form of a name. A response that waits can hold either.
+    pub id_bytes: Rc<[u8]>,
+    /// The places of its partitions, beginning with partition 0. The list is never empty, and never
+    /// shrinks.
+    pub partitions: Vec<PartitionPlacement>,
+    /// Its settings.
+    pub config: TopicConfig,
+    /// The number of replicas of each partition.
+    pub replication_factor: i16,
+}
+
+/// The place of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionPlacement {
+    /// The key by which journals identify the partition.
+    pub key: PartitionKey,
+    /// The group whose journal contains the partition.
+    pub group: GroupId,
+}
+
+/// All topics and settings of the cluster after a certain command.
+///
+/// Every shard has its own catalog.
+#[derive(Clone, Debug)]
+pub struct Catalog {
+    /// The number of commands so far, including refused ones. Catalogs with equal versions are
+    /// equal.
+    pub version: u64,
+    pub(super) level: Level,
+    pub(super) layout: Layout,
+    /// The number of partitions in each group.
+    pub(super) loads: Vec<u32>,
+    pub(super) next_key: u32,
+    pub(super) next_producer_id: i64,
+    pub(super) broker_config: BrokerConfig,
+    pub(super) access: Access,
+    slots: Vec<Option<Topic>>,
+    free_slots: Vec<u32>,
+    /// Topics in the order of their names, for lists.
+    by_name: BTreeMap<Rc<str>, u32>,
+    /// Topics by the hash of their names, for requests.
+    by_name_bytes: FxHashMap<Rc<[u8]>, u32>,
+    by_id: FxHashMap<TopicId, u32>,
+    by_collision_form: FxHashMap<String, u32>,
+    by_key: FxHashMap<PartitionKey, (u32, i32)>,
+}
+
+impl Catalog {
+    /// The empty catalog of a new cluster. `nodes` must be in ascending order.
+    pub fn new(groups: u32, nodes: &[NodeId], level: Level) -> Catalog {
+        Catalog { level, ..Catalog::with_layout(Layout::formed(groups, nodes)) }
+    }
+
+    pub(super) fn with_layout(layout: Layout) -> Catalog {
+        Catalog {
+            version: 0,
+            level: Level::FIRST,
+            loads: vec![0; layout.groups.len()],
+            layout,
+            next_key: FIRST_KEY,
+            next_producer_id: 0,
+            broker_config: BrokerConfig::default(),
+            access: Access::default(),
+            slots: Vec::new(),
+            free_slots: Vec::new(),
+            by_name: BTreeMap::new(),
+            by_name_bytes: FxHashMap::default(),
+            by_id: FxHashMap::default(),
+            by_collision_form: FxHashMap::default(),
+            by_key: FxHashMap::default(),
+        }
+    }
+
+    /// Finds a topic by its name, with one hash and no allocation.
+    pub fn topic(&self, name: &[u8]) -> Option<&Topic> {
+        self.slot(*self.by_name_bytes.get(name)?)
+    }
+
+    /// Finds a topic by its name. It is faster if the same topic is looked up repeatedly. `last`
+    /// keeps the slot of the previous result, and may be any number at first.
+    #[inline(always)]
+    pub fn topic_again(&self, name: &[u8], last: &mut u32) -> Option<&Topic> {
+        if let Some(topic) = self.slot(*last)
+            && topic.name.as_bytes() == name
+        {
+            return Some(topic);
+        }
+        *last = *self.by_name_bytes.get(name)?;
+        self.slot(*last)
+    }
+
+    /// Finds a topic by its id, with one hash and no allocation.
+    pub fn topic_by_id(&self, id: &TopicId) -> Option<&Topic> {
+        self.slot(*self.by_id.get(id)?)
+    }
+
+    /// Like [`Catalog::topic_again`], for the bytes of an id.
+    #[inline(always)]
+    pub fn topic_by_id_again(&self, id: &[u8], last: &mut u32) -> Option<&Topic> {
+        let id = TopicId(id.try_into().ok()?);
+        if let Some(topic) = self.slot(*last)
+            && topic.id == id
+        {
+            return Some(topic);
+        }
+        *last = *self.by_id.get(&id)?;
+        self.slot(*last)
+    }
+
+    /// All topics, in the order of their names.
+    pub fn topics(&self) -> impl Iterator<Item = &Topic> {
+        self.by_name.values().filter_map(|&slot| self.slot(slot))
+    }
+
+    /// The number of topics.
+    pub fn topic_count(&self) -> usize {
+        self.by_name.len()
+    }
+
+    /// The topic that a partition belongs to, and the partition's number there. It takes one hash
+    /// and no allocation.
+    pub fn partition(&self, key: PartitionKey) -> Option<(&Topic, i32)> {
+        let &(slot, number) = self.by_key.get(&key)?;
+        Some((self.slot(slot)?, number))
+    }
+
+    /// Whether a partition was deleted. If it isn't in the catalog, it may also be one that is
+    /// still to come.
+    pub fn was_deleted(&self, key: PartitionKey) -> bool {
+        key.0 < self.next_key && !self.by_key.contains_key(&key)
+    }
+
+    /// Never gives out this producer id or this partition key, nor any lower one. Only the catalog
+    /// of a node that begins as a cluster of its own may be changed without a command.
+    pub fn pass(&mut self, producer_id: Option<i64>, key: Option<PartitionKey>) {
+        let next_producer_id = producer_id.map_or(0, |id| id.saturating_add(1));
+        self.next_producer_id = self.next_producer_id.max(next_producer_id);
+        self.next_key = self.next_key.max(key.map_or(0, |key| key.0.saturating_add(1)));
+    }
+
+    /// The number of partitions of all topics together.
+    pub fn partition_count(&self) -> usize {
+        self.by_key.len()
+    }
+
+    /// The group that stores the offsets and members of a consumer group.
+    pub fn home_of_consumer_group(&self, id: &str) -> GroupId {
+        home_of_consumer_group(id, self.layout.formed_groups)
+    }
+
+    /// The nodes of the cluster, and the groups that they hold.
+    pub fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    /// The cluster's level, which decides what its nodes may write and send.
+    pub fn level(&self) -> Level {
+        self.level
+    }
+
+    /// The defaults that apply to all topics.
+    pub fn for_all_topics(&self) -> ForAllTopics<'_> {
+        ForAllTopics { level: self.level, defaults: &self.broker_config.topic_defaults }
+    }
+
+    /// The number of groups.
+    pub fn groups(&self) -> u32 {
+        self.layout.groups.len() as u32
+    }
+
+    /// The topics that have partitions in a group.
+    pub fn topics_in(&self, group: GroupId) -> impl Iterator<Item = &Topic> {
+        self.topics().filter(move |topic| topic.partitions.iter().any(|it| it.group == group))
+    }
+
+    /// The broker settings that were changed while the cluster ran.
+    pub fn broker_config(&self) -> &BrokerConfig {
+        &self.broker_config
+    }
+
+    /// Users, ACLs and quotas.
+    pub fn access(&self) -> &Access {
+        &self.access
+    }
+
+    /// The name of the last topic in the order of names.
+    pub(super) fn topics_end(&self) -> Option<&str> {
+        self.by_name.last_key_value().map(|(name, _)| &**name)
+    }
+
+    /// The topic whose name equals `name`, or differs from it only in '.' and '_'.
+    pub(super) fn colliding(&self, name: &str) -> Option<&Topic> {
+        self.slot(*self.by_collision_form.get(&collision_form(name)?)?)
+    }
+
+    /// Adds a topic. Its name, id and keys must not be in use.
+    pub(super) fn insert(&mut self, topic: Topic) {
+        let slot = self.free_slots.pop().unwrap_or(self.slots.len() as u32);
+        for (number, partition) in (0..).zip(&topic.partitions) {
+            self.by_key.insert(partition.key, (slot, number));
+            self.loads[partition.group.0 as usize] += 1;
+        }
+        if let Some(form) = collision_form(&topic.name) {
+            self.by_collision_form.insert(form, slot);
+        }
+        self.by_id.insert(topic.id, slot);
+        self.by_name_bytes.insert(Rc::from(Rc::clone(&topic.name)), slot);
+        self.by_name.insert(Rc::clone(&topic.name), slot);
+        match self.slots.get_mut(slot as usize) {
+            Some(free) => *free = Some(topic),
+            None => self.slots.push(Some(topic)),
+        }
+    }
+
+    /// Removes a topic.
+    pub(super) fn remove(&mut self, id: &TopicId) -> Option<Topic> {
+        let slot = self.by_id.remove(id)?;
+        let topic = self.slots.get_mut(slot as usize)?.take()?;
+        self.free_slots.push(slot);
+        self.by_name.remove(&topic.name);
+        self.by_name_bytes.remove(topic.name.as_bytes());
+        if let Some(form) = collision_form(&topic.name) {
+            self.by_collision_form.remove(&form);
+        }
+        for partition in &topic.partitions {
+            self.by_key.remove(&partition.key);
+            self.loads[partition.group.0 as usize] -= 1;
+        }
+        Some(topic)
+    }
+
+    /// Adds partitions to an existing topic. Their keys must not be in use.
+    pub(super) fn extend(&mut self, id: &TopicId, partitions: Vec<PartitionPlacement>) {
+        let Some(&slot) = self.by_id.get(id) else { return };
+        let Some(Some(topic)) = self.slots.get_mut(slot as usize) else { return };
+        for partition in partitions {
+            self.by_key.insert(partition.key, (slot, topic.partitions.len() as i32));
+            self.loads[partition.group.0 as usize] += 1;
+            topic.partitions.push(partition);
+        }
+    }
+
+    /// Replaces the settings of an existing topic.
+    pub(super) fn configure(&mut self, id: &TopicId, config: TopicConfig) {
+        let slot = self.by_id.get(id).and_then(|&slot| self.slots.get_mut(slot as usize));
+        if let Some(Some(topic)) = slot {
+            topic.config = config;
+        }
+    }
+
+    /// Applies changed defaults to all topics.
+    pub(super) fn configure_all(&mut self) {
+        let all = ForAllTopics { level: self.level, defaults: &self.broker_config.topic_defaults };
+        for topic in self.slots.iter_mut().flatten() {
+            // Each setting was checked when it was set, so this can't fail.
+            if let Ok(config) = TopicConfig::from_map(&topic.config.raw, all) {
+                topic.config = config;
+            }
+        }
+    }
+
+    fn slot(&self, slot: u32) -> Option<&Topic> {
+        self.slots.get(slot as usize)?.as_ref()
+    }
+}
+
+impl PartialEq for Catalog {
+    fn eq(&self, other: &Catalog) -> bool {
+        let facts = |catalog: &Catalog| {
+            let Catalog { version, next_key, next_producer_id, .. } = *catalog;
+            (version, catalog.level, next_key, next_producer_id)
+        };
+        facts(self) == facts(other)
+            && self.layout == other.layout
+            && self.broker_config == other.broker_config
+            && self.access == other.access
+            && self.topics().eq(other.topics())
+    }
+}
+
+impl Eq for Catalog {}

@@ -1,0 +1,313 @@
+//! The commands that change the catalog, and their bytes in the journal.
+//!
+//! A command that [`Catalog::check`](super::Catalog::check) accepts can always be decoded again,
+//! because both apply the same limits.
+//!
+//! ```text
+//! version u8 | tag u8 | fields of the command, little-endian
+//! string = length u32, bytes      map, list = count u32, items
+//! ```
+
+use std::collections::BTreeMap;
+
+use super::Layout;
+use super::access::AccessChange;
+use super::codec::{put_settings, read_settings};
+use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
+use hutong_protocol::limits::{NODES_MAX, TOPIC_NAME_BYTES_MAX};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
+use hutong_protocol::model::ids::{NodeId, TopicId};
+use hutong_protocol::model::release::Level;
+
+const FORMAT_VERSION: u8 = 1;
+
+/// How many producer ids one command may allocate.
+pub const PRODUCER_IDS_PER_BLOCK_MAX: u32 = 1_000_000;
+
+/// The nodes that were unreachable when the command was made. New partitions avoid groups that need
+/// these nodes.
+///
+/// It is `None` in commands of earlier releases. Their partitions must go to the same groups as
+/// when the command was first applied (`layout::groups`).
+pub type Down = Option<Vec<NodeId>>;
+
+/// One change of the catalog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Creates a topic.
+    CreateTopic {
+        /// See [`name::validate`](super::name::validate).
+        name: String,
+        /// A random id, chosen by whoever makes the command. It isn't zero.
+        id: TopicId,
+        /// 1 to [`TOPIC_PARTITIONS_MAX`](hutong_protocol::limits::TOPIC_PARTITIONS_MAX).
+        partitions: i32,
+        /// From 1 to the number of nodes, or -1 for the default.
+        replication_factor: i16,
+        /// The settings that differ from the defaults.
+        config: BTreeMap<String, String>,
+        /// See [`Down`].
+        down: Down,
+    },
+    /// Deletes a topic and all its partitions.
+    DeleteTopic {
+        /// The topic.
+        id: TopicId,
+    },
+    /// Gives a topic more partitions.
+    CreatePartitions {
+        /// The topic.
+        id: TopicId,
+        /// The new number of partitions, including the existing ones.
+        total: i32,
+        /// See [`Down`].
+        down: Down,
+    },
+    /// Changes settings of a topic.
+    AlterTopicConfig {
+        /// The topic.
+        id: TopicId,
+        /// Each setting occurs only once.
+        changes: Vec<(String, ConfigChange)>,
+        /// Whether settings that aren't listed return to their defaults.
+        replace_all: bool,
+    },
+    /// Changes the broker settings of the whole cluster.
+    AlterBrokerConfig {
+        /// Each setting occurs only once.
+        changes: Vec<(String, ConfigChange)>,
+        /// Whether settings that aren't listed return to the values with which the brokers were
+        /// started.
+        replace_all: bool,
+    },
+    /// Allocates a block of producer ids.
+    AllocateProducerIds {
+        /// 1 to [`PRODUCER_IDS_PER_BLOCK_MAX`].
+        count: u32,
+    },
+    /// Replaces the layout: the nodes, and the groups that they hold.
+    SetLayout {
+        /// The new layout. Its epoch must follow that of the current one.
+        layout: Box<Layout>,
+    },
+    /// Raises the cluster's level. The data directories of all nodes must be marked for it.
+    RaiseLevel {
+        /// The new level.
+        to: Level,
+        /// The epoch of the layout whose nodes were checked. A node that was added later may not
+        /// support the level.
+        epoch: u64,
+    },
+    /// Changes users, ACLs, quotas or their settings.
+    Access(AccessChange),
+    /// Sets the feature `transaction.version` to 1 or 2.
+    SetTransactionVersion(i16),
+}
+
+/// A change of one setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConfigChange {
+    /// Sets this value.
+    Set(String),
+    /// Returns to the default.
+    Delete,
+    /// Adds these items to a list, unless it has them already. They are separated by commas.
+    Append(String),
+    /// Removes these items from a list. They are separated by commas.
+    Subtract(String),
+}
+
+impl Command {
+    /// Appends the command's bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[FORMAT_VERSION, self.tag()]);
+        match self {
+            Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
+                put_text(out, name);
+                out.extend_from_slice(&id.0);
+                out.extend_from_slice(&partitions.to_le_bytes());
+                out.extend_from_slice(&replication_factor.to_le_bytes());
+                put_settings(out, config);
+                put_down(out, down);
+            }
+            Command::DeleteTopic { id } => out.extend_from_slice(&id.0),
+            Command::CreatePartitions { id, total, down } => {
+                out.extend_from_slice(&id.0);
+                out.extend_from_slice(&total.to_le_bytes());
+                put_down(out, down);
+            }
+            Command::AlterTopicConfig { id, changes, replace_all } => {
+                out.extend_from_slice(&id.0);
+                put_changes(out, changes, *replace_all);
+            }
+            Command::AlterBrokerConfig { changes, replace_all } => {
+                put_changes(out, changes, *replace_all);
+            }
+            Command::AllocateProducerIds { count } => out.extend_from_slice(&count.to_le_bytes()),
+            Command::SetLayout { layout } => layout.encode(out),
+            Command::Access(change) => change.encode(out),
+            Command::SetTransactionVersion(to) => out.extend_from_slice(&to.to_le_bytes()),
+            Command::RaiseLevel { to, epoch } => {
+                out.extend_from_slice(&to.0.to_le_bytes());
+                out.extend_from_slice(&epoch.to_le_bytes());
+            }
+        }
+    }
+
+    /// Reads the command in `bytes`, which must contain nothing else.
+    ///
+    /// [`Catalog::apply`](super::Catalog::apply) decides whether it can be carried out.
+    pub fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        match reader.u8()? {
+            FORMAT_VERSION => {}
+            version => return Err(DecodeError::UnknownVersion(version)),
+        }
+        let tag = reader.u8()?;
+        let command = Command::decode_fields(tag, &mut reader)?;
+        reader.end()?;
+        Ok(command)
+    }
+
+    fn tag(&self) -> u8 {
+        match self {
+            Command::CreateTopic { down: None, .. } => 1,
+            Command::DeleteTopic { .. } => 2,
+            Command::CreatePartitions { down: None, .. } => 3,
+            Command::AlterTopicConfig { .. } => 4,
+            Command::AlterBrokerConfig { .. } => 5,
+            Command::AllocateProducerIds { .. } => 6,
+            Command::SetLayout { .. } => 7,
+            Command::CreateTopic { .. } => 8,
+            Command::CreatePartitions { .. } => 9,
+            Command::RaiseLevel { .. } => 10,
+            Command::Access(_) => 11,
+            Command::SetTransactionVersion(_) => 12,
+        }
+    }
+
+    fn decode_fields(tag: u8, reader: &mut Reader<'_>) -> Result<Command, DecodeError> {
+        Ok(match tag {
+            1 | 8 => Command::CreateTopic {
+                name: reader.text(TOPIC_NAME_BYTES_MAX)?.to_owned(),
+                id: reader.topic_id()?,
+                partitions: reader.i32()?,
+                replication_factor: reader.i16()?,
+                config: read_settings(reader)?,
+                down: read_down(tag == 8, reader)?,
+            },
+            2 => Command::DeleteTopic { id: reader.topic_id()? },
+            3 | 9 => Command::CreatePartitions {
+                id: reader.topic_id()?,
+                total: reader.i32()?,
+                down: read_down(tag == 9, reader)?,
+            },
+            4 => Command::AlterTopicConfig {
+                id: reader.topic_id()?,
+                replace_all: reader.boolean()?,
+                changes: read_changes(reader)?,
+            },
+            5 => Command::AlterBrokerConfig {
+                replace_all: reader.boolean()?,
+                changes: read_changes(reader)?,
+            },
+            6 => Command::AllocateProducerIds { count: reader.u32()? },
+            7 => Command::SetLayout { layout: Box::new(Layout::decode(reader)?) },
+            10 => Command::RaiseLevel { to: Level(reader.u16()?), epoch: reader.u64()? },
+            11 => Command::Access(AccessChange::decode(reader)?),
+            12 => Command::SetTransactionVersion(reader.i16()?),
+            tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
+        })
+    }
+}
+
+/// Commands of earlier releases have no such field. They have other tags.
+fn put_down(out: &mut Vec<u8>, down: &Down) {
+    if let Some(down) = down {
+        put_count(out, down.len());
+        down.iter().for_each(|node| out.extend(node.0.to_le_bytes()));
+    }
+}
+
+fn read_down(is_there: bool, reader: &mut Reader<'_>) -> Result<Down, DecodeError> {
+    if !is_there {
+        return Ok(None);
+    }
+    let count = reader.count("nodes that are down", NODES_MAX)?;
+    (0..count).map(|_| Ok(NodeId(reader.u32()?))).collect::<Result<_, _>>().map(Some)
+}
+
+fn put_changes(out: &mut Vec<u8>, changes: &[(String, ConfigChange)], replace_all: bool) {
+    out.push(u8::from(replace_all));
+    put_count(out, changes.len());
+    for (name, change) in changes {
+        put_text(out, name);
+        match change {
+            ConfigChange::Set(value) => put_tagged(out, 0, value),
+            ConfigChange::Delete => out.push(1),
+            ConfigChange::Append(items) => put_tagged(out, 2, items),
+            ConfigChange::Subtract(items) => put_tagged(out, 3, items),
+        }
+    }
+}
+
+fn put_tagged(out: &mut Vec<u8>, tag: u8, text: &str) {
+    out.push(tag);
+    put_text(out, text);
+}
+
+fn read_changes(reader: &mut Reader<'_>) -> Result<Vec<(String, ConfigChange)>, DecodeError> {
+    let mut changes = Vec::new();
+    for _ in 0..reader.count("changes", SETTINGS_MAX)? {
+        let name = reader.text(SETTING_NAME_BYTES_MAX)?.to_owned();
+        let tag = reader.u8()?;
+        let mut text = || reader.text(SETTING_VALUE_BYTES_MAX).map(str::to_owned);
+        let change = match tag {
+            0 => ConfigChange::Set(text()?),
+            1 => ConfigChange::Delete,
+            2 => ConfigChange::Append(text()?),
+            3 => ConfigChange::Subtract(text()?),
+            tag => return Err(DecodeError::UnknownTag { what: "change of a setting", tag }),
+        };
+        changes.push((name, change));
+    }
+    Ok(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_stay_what_they_are() {
+        let mut bytes = Vec::new();
+        let (id, total) = (TopicId([7; 16]), 258);
+        Command::CreatePartitions { id, total, down: None }.encode(&mut bytes);
+        let mut expected = vec![1, 3];
+        expected.extend([7; 16]);
+        expected.extend([2, 1, 0, 0]);
+        assert_eq!(bytes, expected);
+        bytes.clear();
+        Command::CreatePartitions { id, total, down: Some(vec![NodeId(3)]) }.encode(&mut bytes);
+        expected[1] = 9;
+        expected.extend([1, 0, 0, 0, 3, 0, 0, 0]);
+        assert_eq!(bytes, expected);
+    }
+
+    #[test]
+    fn bad_bytes_are_refused_for_what_they_are() {
+        assert_eq!(Command::decode(&[]), Err(DecodeError::Truncated));
+        assert_eq!(Command::decode(&[9, 2]), Err(DecodeError::UnknownVersion(9)));
+        let unknown = DecodeError::UnknownTag { what: "command", tag: 77 };
+        assert_eq!(Command::decode(&[1, 77]), Err(unknown));
+        assert_eq!(Command::decode(&[1, 6, 0, 0, 0, 0, 0]), Err(DecodeError::LeftOver(1)));
+        let too_long = [1, 1, 255, 255, 255, 255];
+        assert!(matches!(Command::decode(&too_long), Err(DecodeError::TooMany { .. })));
+    }
+
+    #[test]
+    fn crosses_threads() {
+        fn is_send<T: Send + 'static>() {}
+        is_send::<Command>();
+    }
+}

@@ -1,0 +1,133 @@
+//! The planner, which places replicas and leaders for every change of the cluster.
+//!
+//! Its goals, in this order: all shards hold equally many groups, and so do all nodes; all shards
+//! lead equally many groups, and so do all nodes. So a node with more shards gets more groups. A
+//! replica is costly to move, so each change says which replicas may. Leaders may always move.
+//!
+//! The catalog stores the planner's results and never calls it, so a later release may plan in
+//! another way. Below [`SHARDS_FROM`] the layout has no numbers of shards, and each node counts as
+//! one shard.
+
+use super::spread::{Duty, MayMove};
+use super::{Layout, NodeState};
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::release::Level;
+
+#[cfg(test)]
+mod tests;
+
+/// The level from which the layout has each node's number of shards.
+pub const SHARDS_FROM: Level = Level(3);
+
+/// Part of the refusal of a balance while the layout lacks a node's number of shards.
+pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
+
+/// Checks that a cluster at this level can be balanced.
+///
+/// # Errors
+/// A sentence with the cure.
+pub fn check_level(level: Level) -> Result<(), String> {
+    if level >= SHARDS_FROM {
+        return Ok(());
+    }
+    Err(format!(
+        "a balance needs cluster level {SHARDS_FROM}, and the cluster is at level {level}: once \
+         all nodes run release {} or a later one, raise it with 'hutong cluster upgrade'",
+        SHARDS_FROM.release()
+    ))
+}
+
+impl Layout {
+    /// The layout in which all shards have their share of replicas and leaders.
+    ///
+    /// # Errors
+    /// If a node is down, because it could neither give nor take a group. Or if its number of
+    /// shards isn't known.
+    pub fn balanced(&self, is_up: impl Fn(NodeId) -> bool) -> Result<Layout, String> {
+        if let Some(id) = self.staying().find(|id| !is_up(*id)) {
+            return Err(format!(
+                "node {id} can't be reached, and a balance needs all nodes: start it, or remove it"
+            ));
+        }
+        // A node that is alone doesn't record its shards, and has nothing to move.
+        let unknown = self.staying().find(|id| self.nodes[id].shards == 0);
+        if let Some(id) = unknown.filter(|_| self.count_members() > 1) {
+            return Err(format!(
+                "node {id} {SHARDS_UNKNOWN}: try again when 'hutong cluster status' shows a leader \
+                 for each group"
+            ));
+        }
+        let mut next = self.next();
+        next.plan(self, &|_, _, _| true);
+        Ok(next)
+    }
+
+    /// The layout with the numbers of shards that nodes were `seen` to have, if any of them is
+    /// news. The first numbers are recorded for all nodes at once.
+    ///
+    /// Groups move in two cases, in which they were placed without these numbers. A cluster that
+    /// `is_formed_so`, at [`SHARDS_FROM`] or later, is balanced with its first numbers. And an
+    /// added node gets another share if it has another number than was assumed. An older cluster,
+    /// or one whose node has restarted with another number, stays as it is until it is balanced.
+    pub fn with_shards(
+        &self,
+        seen: impl Fn(NodeId) -> Option<u16>,
+        is_formed_so: bool,
+    ) -> Option<Layout> {
+        let is_news = |id| seen(id).is_some_and(|shards| shards != self.nodes[&id].shards);
+        let is_first = !self.knows_shards();
+        if !self.staying().any(is_news) || is_first && !self.staying().all(is_news) {
+            return None;
+        }
+        let mut next = self.next();
+        for (id, node) in &mut next.nodes {
+            node.shards = seen(*id).unwrap_or(node.shards);
+        }
+        let was_misjudged = |id: &NodeId| {
+            self.nodes[id].shards == 0 && seen(*id).is_some_and(|it| it != self.shards_of(*id))
+        };
+        let misjudged: Vec<NodeId> = self.staying().filter(was_misjudged).collect();
+        if is_first && is_formed_so {
+            next.plan(self, &|_, _, _| true);
+        } else if !is_first && !misjudged.is_empty() {
+            let up: Vec<NodeId> = self.staying().filter(|id| seen(*id).is_some()).collect();
+            next.plan(self, &|_, from, to| {
+                misjudged.contains(&to) || misjudged.contains(&from) && up.contains(&to)
+            });
+        }
+        Some(next)
+    }
+
+    /// The layout as releases before [`SHARDS_FROM`] can read it.
+    pub fn without_shards(&self) -> Layout {
+        let mut plain = self.clone();
+        plain.nodes.values_mut().for_each(|node| node.shards = 0);
+        plain
+    }
+
+    /// Spreads the replicas that may move, and then the leaders.
+    pub(super) fn plan(&mut self, before: &Layout, may_move: MayMove<'_>) {
+        self.spread(Duty::Holds, before, may_move);
+        self.plan_leaders(before);
+    }
+
+    /// Spreads the leaders, and moves no replica.
+    pub(super) fn plan_leaders(&mut self, before: &Layout) {
+        self.spread(Duty::Leads, before, &|_, _, _| true);
+    }
+
+    pub(super) fn knows_shards(&self) -> bool {
+        self.nodes.values().any(|node| node.shards > 0)
+    }
+
+    /// A node's number of shards. A node that wasn't seen yet is taken to be like the largest.
+    pub(super) fn shards_of(&self, id: NodeId) -> u16 {
+        let own = self.nodes.get(&id).map(|node| node.shards).filter(|shards| *shards > 0);
+        own.unwrap_or_else(|| self.nodes.values().map(|node| node.shards).fold(1, u16::max))
+    }
+
+    /// The nodes that may hold groups.
+    pub(super) fn staying(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(|(_, node)| node.state != NodeState::Leaving).map(|(id, _)| *id)
+    }
+}

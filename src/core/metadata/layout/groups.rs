@@ -1,0 +1,238 @@
+//! The groups that a topic's partitions may be placed on, and the new groups that are created when
+//! there are none.
+//!
+//! The catalog is replayed from its journal, so each topic must be placed on the same groups again.
+//! So a topic's new groups are placed by a fixed rule, and not by the planner. `earlier` keeps the
+//! rules of earlier releases. The command and the layout say which rule applies.
+
+use std::collections::BTreeMap;
+
+use super::{GroupPlace, Layout};
+use crate::metadata::placement;
+use hutong_protocol::limits::GROUPS_MAX;
+use hutong_protocol::model::ids::{GroupId, NodeId, ShardId, shard_of_group};
+
+impl Layout {
+    /// The usual number of replicas of a group, with which any one of them may be lost.
+    pub fn copies_usual(&self) -> usize {
+        self.count_members().min(placement::REPLICAS_DEFAULT)
+    }
+
+    /// The default number of replicas of a topic's partitions. It is the usual number, except in a
+    /// cluster that was formed with a single group. There it is the number of that group's
+    /// replicas.
+    pub fn copies_default(&self) -> usize {
+        let usual = self.copies_usual();
+        match self.formed_groups == 1 && self.groups_with(usual).is_empty() {
+            true => self.holders(GroupId(0)).len(),
+            false => usual,
+        }
+    }
+
+    /// The groups for partitions with this many replicas. Groups that have no majority without the
+    /// `down` nodes are left out, unless there are no others.
+    pub fn groups_of(&self, copies: usize, down: &[NodeId]) -> Vec<GroupId> {
+        let mut groups = self.groups_with(copies);
+        // Group 0, which has the catalog, is on all nodes, so it may have the right number of
+        // replicas by chance. It only takes partitions if other groups of the cluster's formation
+        // do. Alone, it would keep a single node busy.
+        let formed = 1..self.formed_groups;
+        if !formed.is_empty() && !groups.iter().any(|group| formed.contains(&group.0)) {
+            groups.retain(|group| group.0 > 0);
+        }
+        let has_majority = |group: &GroupId| {
+            let lost = self.holders(*group).iter().filter(|node| down.contains(node)).count();
+            lost < copies.div_ceil(2)
+        };
+        if groups.iter().any(has_majority) {
+            groups.retain(has_majority);
+        }
+        groups
+    }
+
+    /// Returns the layout with new groups for partitions with this many replicas, or `None` if
+    /// there are such groups already. Each node gets as many as when the cluster was formed. The
+    /// `down` nodes get none if there are enough others.
+    ///
+    /// # Errors
+    /// Says that there are too many groups already, or too few nodes.
+    pub fn with_groups_of(&self, copies: usize, down: &[NodeId]) -> Result<Option<Layout>, String> {
+        if !self.groups_of(copies, down).is_empty() {
+            return Ok(None);
+        }
+        let formed_nodes = self.groups[0].born.len();
+        let count = (self.formed_groups as usize * self.count_members()).div_ceil(formed_nodes);
+        let count = (count as u32).min(self.room());
+        let is_up = |node| !down.contains(&node);
+        match self.knows_shards() {
+            true => self.with_groups_by_shard(count, copies, is_up).map(Some),
+            false => self.second_with_groups(count, copies, is_up).map(Some),
+        }
+    }
+
+    /// The layout with more groups. They are placed on running nodes if there are enough of them.
+    ///
+    /// # Errors
+    /// Says that there would be too many groups, or that there are too few nodes.
+    pub fn with_groups(
+        &self,
+        count: u32,
+        copies: usize,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> Result<Layout, String> {
+        let mut next = self.with_groups_by_shard(count, copies, &is_up)?;
+        let known = self.groups.len();
+        next.plan(self, &|group, _, to| group.0 as usize >= known && is_up(to));
+        next.groups[known..].iter_mut().for_each(|place| place.born.clone_from(&place.nodes));
+        Ok(next)
+    }
+
+    /// Gives each new group to the nodes whose shards lead and hold the fewest of the new groups.
+    /// The results must never change.
+    fn with_groups_by_shard(
+        &self,
+        count: u32,
+        copies: usize,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> Result<Layout, String> {
+        self.check_more(count, copies)?;
+        let mut next = self.next();
+        let (mut led, mut held) = (Tally::default(), Tally::default());
+        let mut nodes: Vec<_> = self.staying().map(|id| (id, self.shards_of(id))).collect();
+        for group in (self.groups.len() as u32..).take(count as usize).map(GroupId) {
+            let at = |(id, shards): (NodeId, u16)| (id, shard_of_group(group, shards));
+            nodes.sort_by_cached_key(|&node @ (id, _)| {
+                let ((leads, node_leads), (holds, _)) = (led.of(at(node)), held.of(at(node)));
+                (!is_up(id), !self.is_member(id), leads, holds, node_leads, id)
+            });
+            nodes[1..].sort_by_cached_key(|&node @ (id, _)| (!is_up(id), held.of(at(node)), id));
+            led.add(at(nodes[0]));
+            nodes[..copies].iter().for_each(|node| held.add(at(*node)));
+            let born: Vec<NodeId> = nodes[..copies].iter().map(|(id, _)| *id).collect();
+            next.groups.push(GroupPlace { nodes: born.clone(), born, copies: copies as u16 });
+        }
+        Ok(next)
+    }
+
+    pub(super) fn check_more(&self, count: u32, copies: usize) -> Result<(), String> {
+        let members = self.count_members();
+        if copies == 0 || copies > members {
+            return Err(format!(
+                "groups of {copies} replicas can't be: there are {members} nodes to hold them"
+            ));
+        }
+        let room = self.room();
+        if count == 0 || count > room {
+            return Err(format!(
+                "a cluster has up to {GROUPS_MAX} groups: there are {}, so 1 to {room} can be \
+                 added",
+                self.groups.len()
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn room(&self) -> u32 {
+        GROUPS_MAX - self.groups.len() as u32
+    }
+
+    /// All groups with this many replicas.
+    pub(super) fn groups_with(&self, copies: usize) -> Vec<GroupId> {
+        let all = (0..).map(GroupId).zip(&self.groups);
+        all.filter(|(_, place)| place.nodes.len() == copies).map(|(group, _)| group).collect()
+    }
+}
+
+/// Counts groups by shard and by node.
+#[derive(Default)]
+struct Tally {
+    shards: BTreeMap<(NodeId, ShardId), u32>,
+    nodes: BTreeMap<NodeId, u32>,
+}
+
+impl Tally {
+    fn add(&mut self, shard: (NodeId, ShardId)) {
+        *self.shards.entry(shard).or_default() += 1;
+        *self.nodes.entry(shard.0).or_default() += 1;
+    }
+
+    /// The counts of a shard and of its node.
+    fn of(&self, shard: (NodeId, ShardId)) -> (u32, u32) {
+        (*self.shards.get(&shard).unwrap_or(&0), *self.nodes.get(&shard.0).unwrap_or(&0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn formed(groups: u32, nodes: u32) -> Layout {
+        Layout::formed(groups, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
+    }
+
+    fn add(layout: &Layout, node: u32) -> Layout {
+        layout.with_node(NodeId(node), "h", 9092).unwrap()
+    }
+
+    /// The leaders of the groups for partitions with this many replicas.
+    fn leaders(layout: &Layout, copies: usize) -> Vec<u32> {
+        let groups = layout.groups_of(copies, &[]).into_iter();
+        let mut leaders: Vec<u32> = groups.map(|it| layout.first(it).unwrap().0).collect();
+        leaders.sort_unstable();
+        leaders
+    }
+
+    #[test]
+    fn groups_are_made_where_none_has_as_many_copies() {
+        let layout = formed(3, 3);
+        assert_eq!(layout.with_groups_of(3, &[]), Ok(None));
+        assert_eq!(leaders(&layout, 3), [1, 2, 3], "the catalog's is one of them");
+        let single = layout.with_groups_of(1, &[]).unwrap().unwrap();
+        assert_eq!(leaders(&single, 1), [1, 2, 3]);
+        assert!(layout.with_groups_of(4, &[]).is_err());
+        for count in [0, 1022, 5000, u32::MAX - 2, u32::MAX] {
+            let refused = layout.with_groups(count, 3, |_| true).unwrap_err();
+            assert!(refused.contains("1 to 1021"), "{count}");
+        }
+    }
+
+    #[test]
+    fn topics_on_all_nodes_have_more_than_the_catalog_s_group() {
+        let five = formed(5, 5);
+        let wide = five.with_groups_of(5, &[]).unwrap().unwrap();
+        assert_eq!(leaders(&wide, 5), [1, 2, 3, 4, 5]);
+        assert_eq!(wide.with_groups_of(5, &[]), Ok(None));
+        // A single node with two groups that has grown to three nodes.
+        let grown = add(&add(&formed(2, 1), 2), 3);
+        assert_eq!(grown.copies_default(), 3);
+        assert_eq!((grown.with_groups_of(3, &[]), leaders(&grown, 3).len()), (Ok(None), 2));
+        let more = grown.with_groups(4, 3, |_| true).unwrap();
+        assert_eq!(leaders(&more, 3), [1, 1, 2, 2, 3, 3]);
+        // A cluster with one group gets no others, unless a topic asks for another number of
+        // replicas.
+        let one = formed(1, 5);
+        assert_eq!((one.copies_default(), one.copies_usual()), (5, 3));
+        assert_eq!((one.with_groups_of(5, &[]), leaders(&one, 5)), (Ok(None), vec![1]));
+        assert_eq!(leaders(&one.with_groups_of(3, &[]).unwrap().unwrap(), 3).len(), 1);
+    }
+
+    #[test]
+    fn who_is_down_gets_no_groups_and_those_it_has_no_partitions() {
+        let (layout, down) = (formed(3, 3), [NodeId(3)]);
+        for copies in [1, 2] {
+            let made = layout.with_groups_of(copies, &down).unwrap().unwrap();
+            assert!(made.groups[3..].iter().all(|place| !place.nodes.contains(&NodeId(3))));
+            // Groups that were created before the node died.
+            let made = layout.with_groups_of(copies, &[]).unwrap().unwrap();
+            let left = made.groups_of(copies, &down);
+            assert!(!left.is_empty() && left.len() < 3);
+            assert!(left.iter().all(|group| !made.holders(*group).contains(&NodeId(3))));
+        }
+        assert_eq!(layout.groups_of(3, &down).len(), 3, "they have a majority");
+        // The node is still used where it is needed, or where all nodes are down.
+        let more = layout.with_groups(1, 3, |node| node != NodeId(3)).unwrap();
+        assert_eq!(more.groups[3].nodes.len(), 3);
+        let all = [1, 2, 3].map(NodeId);
+        assert_eq!(layout.groups_of(3, &all).len(), 3);
+    }
+}

@@ -1,0 +1,230 @@
+//! Computes what happens to a node's groups when it is removed. Like `plan`, it only computes.
+
+use super::{Layout, LayoutNode, NodeState, no_such};
+use hutong_protocol::limits::NODES_FORGOTTEN_MAX;
+use hutong_protocol::model::ids::{GroupId, NodeId};
+
+/// How many topics an error names.
+const NAMED_MAX: usize = 3;
+
+impl Layout {
+    /// The layout without a node. Other nodes take over its groups and their leadership, as far as
+    /// there are others.
+    ///
+    /// The new members copy a group's data from a majority of the current members, so `is_up` must
+    /// be true for a majority of them. The same applies to the new members. If a group has lost its
+    /// majority with a dead node, it is given up, but only if it is empty. `topics_in` returns the
+    /// topics with partitions in a group.
+    ///
+    /// # Errors
+    /// Why that isn't possible.
+    pub fn without_node(
+        &self,
+        id: NodeId,
+        is_up: impl Fn(NodeId) -> bool,
+        topics_in: impl Fn(GroupId) -> Vec<String>,
+    ) -> Result<Layout, String> {
+        let mut next = self.next();
+        let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
+        if node.state == NodeState::Leaving {
+            return Err(format!("node {id} is being removed already"));
+        }
+        node.state = NodeState::Leaving;
+        if next.count_members() == 0 {
+            return Err(format!("node {id} is the last one: there is nothing to remove it from"));
+        }
+        for group in 0..next.groups.len() {
+            if !self.groups[group].nodes.contains(&id) {
+                continue;
+            }
+            if let Err(lost) = check_majority(&self.groups[group].nodes, &is_up) {
+                let why = match is_up(id) {
+                    true => Some("Start the others first".to_owned()),
+                    false => self.why_kept(group, &topics_in(GroupId(group as u32))),
+                };
+                match why {
+                    Some(why) => return Err(format!("group {group} lies on {lost}. {why}")),
+                    None => next.groups[group].nodes.clear(),
+                }
+                continue;
+            }
+            next.replace(group, id, &is_up);
+            check_majority(&next.groups[group].nodes, &is_up).map_err(|lost| {
+                format!(
+                    "without node {id}, group {group} would lie on {lost}, and nothing could be \
+                     written any more. Start the others, or add a node first"
+                )
+            })?;
+        }
+        next.plan(self, &|group, from, to| !self.holders(group).contains(&from) && is_up(to));
+        Ok(next)
+    }
+
+    /// The layout with a single node, which holds all groups from then on. It is for the case that
+    /// all other nodes are lost for good.
+    ///
+    /// # Errors
+    /// If the node isn't in the cluster, or is already alone.
+    pub fn with_only(&self, id: NodeId) -> Result<Layout, String> {
+        let mut next = self.next();
+        let node = next.nodes.remove(&id).ok_or_else(|| no_such(id))?;
+        if next.nodes.is_empty() {
+            return Err(format!("node {id} is a cluster of its own already"));
+        }
+        next.forgotten.extend(std::mem::take(&mut next.nodes).into_keys());
+        if next.forgotten.len() > NODES_FORGOTTEN_MAX {
+            return Err(format!("a cluster can't remember more than {NODES_FORGOTTEN_MAX} nodes"));
+        }
+        next.nodes.insert(id, LayoutNode { state: NodeState::Member, ..node });
+        for place in next.groups.iter_mut().filter(|place| !place.nodes.is_empty()) {
+            place.nodes = vec![id];
+        }
+        Ok(next)
+    }
+
+    /// Replaces a node of a group by another one, if there is one. It prefers a reachable node, and
+    /// leaves the choice among these to the planner.
+    fn replace(&mut self, group: usize, id: NodeId, is_up: impl Fn(NodeId) -> bool) {
+        let free = self.staying().filter(|node| !self.groups[group].nodes.contains(node));
+        let other = free.min_by_key(|node| !is_up(*node));
+        let place = &mut self.groups[group];
+        place.nodes.retain(|node| *node != id);
+        if let Some(other) = other.filter(|_| place.copies > 0) {
+            // The new node comes last, because it has no data yet. So the others are preferred as
+            // leaders.
+            place.nodes.push(other);
+        }
+    }
+
+    /// Why a group that has lost its majority can't be given up, if it can't.
+    fn why_kept(&self, group: usize, topics: &[String]) -> Option<String> {
+        if group < self.formed_groups as usize {
+            return Some(
+                "Start them again. It keeps consumer groups, too, and can't be given up".to_owned(),
+            );
+        }
+        let named = topics[..topics.len().min(NAMED_MAX)].join(", ");
+        let more = match topics.len().saturating_sub(NAMED_MAX) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        (!topics.is_empty()).then(|| {
+            format!(
+                "Start them again. If they are gone for good, so are the records that topics have \
+                 there: delete these ({named}{more}), and try again"
+            )
+        })
+    }
+}
+
+/// Checks that a majority of these nodes is reachable. If not, returns the nodes as text.
+fn check_majority(nodes: &[NodeId], is_up: impl Fn(NodeId) -> bool) -> Result<(), String> {
+    let up = nodes.iter().filter(|node| is_up(**node)).count();
+    if up > nodes.len() / 2 {
+        return Ok(());
+    }
+    let listed: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
+    Err(format!("node {}, of which {up} can be reached: that is no majority", listed.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::plan::tests::{nodes, none, three};
+    use super::*;
+
+    #[test]
+    fn a_majority_is_not_given_up() {
+        let refused = three().without_node(NodeId(3), |node| node != NodeId(2), none).unwrap_err();
+        assert!(refused.contains("group 0 would lie on node 1, 2"), "{refused}");
+        // The dead node can be removed.
+        three().without_node(NodeId(3), |node| node != NodeId(3), none).unwrap();
+        let one = Layout::formed(1, &nodes(&[1]));
+        assert!(one.without_node(NodeId(1), |_| true, none).unwrap_err().contains("last"));
+    }
+
+    #[test]
+    fn who_would_take_a_group_over_has_nothing_of_it_yet() {
+        let is_up = |node| node != NodeId(3);
+        for copies in [1, 2] {
+            let layout = three().with_groups(3, copies, |_| true).unwrap();
+            let (alone, _) = (3..6)
+                .map(|group| (group, &layout.groups[group].nodes))
+                .find(|(_, nodes)| nodes.contains(&NodeId(3)))
+                .unwrap();
+            let topics_in = |group: GroupId| match group.0 as usize == alone {
+                true => ["a", "b", "c", "d", "e"].map(str::to_owned).to_vec(),
+                false => Vec::new(),
+            };
+            let refused = layout.without_node(NodeId(3), is_up, topics_in).unwrap_err();
+            assert!(refused.starts_with(&format!("group {alone} lies on node ")), "{refused}");
+            assert!(refused.contains("that is no majority"), "{refused}");
+            assert!(refused.contains("delete these (a, b, c and 2 more)"), "{refused}");
+            // While the node runs, others can copy its groups.
+            layout.without_node(NodeId(3), |_| true, topics_in).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_group_that_is_lost_with_a_node_goes_if_nothing_is_in_it() {
+        let layout = three().with_groups(3, 1, |_| true).unwrap();
+        let next = layout.without_node(NodeId(3), |node| node != NodeId(3), none).unwrap();
+        next.check().unwrap();
+        let given_up = |layout: &Layout| {
+            let groups = (0..layout.groups.len() as u32).map(GroupId);
+            groups.filter(|group| layout.is_given_up(*group)).count()
+        };
+        assert_eq!((given_up(&layout), given_up(&next)), (0, 1));
+        assert_eq!(next.groups_of(1, &[]).len(), 2);
+        // The group stays given up, because the node that had it may come back.
+        let grown = next.with_node(NodeId(4), "h", 9092).unwrap();
+        assert_eq!(given_up(&grown), 1);
+        let mut bytes = Vec::new();
+        next.encode(&mut bytes);
+        assert_eq!(Layout::from_bytes(&bytes), Ok(next));
+    }
+
+    #[test]
+    fn the_last_node_has_all_that_there_is_and_others_can_come() {
+        let layout = three().with_groups(3, 1, |_| true).unwrap();
+        let given_up = layout.without_node(NodeId(3), |node| node != NodeId(3), none).unwrap();
+        let alone = given_up.with_only(NodeId(2)).unwrap();
+        alone.check().unwrap();
+        for (before, after) in given_up.groups.iter().zip(&alone.groups) {
+            let holders = if before.nodes.is_empty() { vec![] } else { nodes(&[2]) };
+            assert_eq!(after.nodes, holders);
+        }
+        assert!(alone.with_only(NodeId(2)).unwrap_err().contains("of its own already"));
+        assert!(layout.with_only(NodeId(7)).is_err());
+        for id in [1, 3] {
+            let refused = alone.with_node(NodeId(id), "h", 9092).unwrap_err();
+            assert!(refused.contains("never used"), "{refused}");
+        }
+        let grown = alone.with_node(NodeId(4), "h", 9092).unwrap();
+        assert_eq!(grown.holders(GroupId(0)), nodes(&[2, 4]));
+    }
+
+    #[test]
+    fn a_group_that_keeps_consumer_groups_stays() {
+        // An earlier release formed this cluster. It gave such a group no more replicas when nodes
+        // were added.
+        let mut one = Layout::formed(2, &nodes(&[7]));
+        one.groups[1].copies = 1;
+        let three = one.with_node(NodeId(8), "h", 9092).unwrap();
+        let three = three.with_node(NodeId(9), "h", 9092).unwrap();
+        let is_up = |node| node != NodeId(7);
+        let refused = three.without_node(NodeId(7), is_up, none).unwrap_err();
+        assert!(refused.contains("group 1 lies on node 7, of which 0"), "{refused}");
+        assert!(refused.contains("can't be given up"), "{refused}");
+    }
+
+    #[test]
+    fn groups_go_to_nodes_that_can_be_reached() {
+        let five = Layout::formed(5, &nodes(&[1, 2, 3, 4, 5]));
+        let is_up = |node: NodeId| node.0 > 1;
+        let next = five.without_node(NodeId(5), is_up, none).unwrap();
+        for (before, after) in five.groups.iter().zip(&next.groups) {
+            let has_come = after.nodes.iter().filter(|node| !before.nodes.contains(node));
+            assert!(has_come.copied().all(is_up), "{before:?} {after:?}");
+        }
+    }
+}

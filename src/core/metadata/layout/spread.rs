@@ -1,0 +1,256 @@
+//! Spreads one duty evenly over the shards of a cluster: holding groups, or leading them.
+//!
+//! A group runs on a fixed shard of each node, so a move from one node to another is a move between
+//! two shards. Each step takes a group from a busy shard and gives one to a less busy shard, by a
+//! chain of moves if no single one does that. So each step lowers the sums of the squared
+//! [`Load`]s, in the order of their fields. That is why the search ends, and never undoes a step.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Range;
+
+use super::{Layout, NodeState};
+use hutong_protocol::model::ids::{GroupId, NodeId, shard_of_group};
+
+/// The work that a node does for a group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Duty {
+    Holds,
+    Leads,
+}
+
+/// Whether a group may move from the first node to the second.
+pub(super) type MayMove<'a> = &'a dyn Fn(GroupId, NodeId, NodeId) -> bool;
+
+/// How busy a shard is. An earlier field outweighs the later ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Load {
+    /// Its groups with one number of replicas. A topic only uses groups of one such kind, so each
+    /// kind must be spread by itself.
+    of_kind: usize,
+    /// All its groups.
+    of_shard: usize,
+    /// All groups of its node.
+    of_node: usize,
+}
+
+impl Load {
+    fn with_one_more(self) -> Load {
+        Load { of_kind: self.of_kind + 1, of_shard: self.of_shard + 1, of_node: self.of_node + 1 }
+    }
+}
+
+struct Node {
+    id: NodeId,
+    shards: Range<usize>,
+    load: usize,
+}
+
+impl Node {
+    fn shard_of(&self, group: GroupId) -> usize {
+        self.shards.start + usize::from(shard_of_group(group, self.shards.len() as u16).0)
+    }
+}
+
+#[derive(Clone)]
+struct Shard {
+    node: usize,
+    /// Its groups of the kind that is being spread. The last one is the cheapest to move.
+    groups: Vec<GroupId>,
+    load: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Move {
+    group: GroupId,
+    from: usize,
+    to: usize,
+}
+
+/// A shard that a search has reached, with the last move on the way there. The number says which
+/// of the reached shards makes that move.
+type Reached = (usize, Option<(usize, Move)>);
+
+/// The shards that share a duty, while the groups of one kind are spread over them.
+struct Spread<'a> {
+    layout: &'a mut Layout,
+    duty: Duty,
+    may_move: MayMove<'a>,
+    nodes: Vec<Node>,
+    shards: Vec<Shard>,
+}
+
+impl Layout {
+    /// Spreads a duty as evenly as `may_move` allows. Among equal moves it prefers those that leave
+    /// groups with the leaders that they had `before`.
+    pub(super) fn spread(&mut self, duty: Duty, before: &Layout, may_move: MayMove<'_>) {
+        let mut kinds: Vec<usize> = self.group_ids().map(|group| self.kind_of(group)).collect();
+        kinds.sort_unstable();
+        kinds.dedup();
+        let mut has_moved = true;
+        while std::mem::take(&mut has_moved) {
+            for kind in &kinds {
+                let mut spread = Spread::new(self, duty, may_move);
+                spread.count(*kind, before);
+                has_moved |= spread.relieve_shards();
+            }
+        }
+    }
+
+    /// The number of a group's replicas. The catalog's group counts as one of the usual kind.
+    fn kind_of(&self, group: GroupId) -> usize {
+        match &self.groups[group.0 as usize] {
+            place if place.copies == 0 => self.copies_usual(),
+            place => place.nodes.len(),
+        }
+    }
+}
+
+impl<'a> Spread<'a> {
+    fn new(layout: &'a mut Layout, duty: Duty, may_move: MayMove<'a>) -> Spread<'a> {
+        let (mut nodes, mut shards) = (Vec::new(), Vec::new());
+        for (id, node) in &layout.nodes {
+            let takes_part = match duty {
+                Duty::Holds => node.state != NodeState::Leaving,
+                Duty::Leads => node.state == NodeState::Member,
+            };
+            if takes_part {
+                let count = usize::from(layout.shards_of(*id)).min(layout.groups.len());
+                let own = shards.len()..shards.len() + count;
+                shards.resize(own.end, Shard { node: nodes.len(), groups: Vec::new(), load: 0 });
+                nodes.push(Node { id: *id, shards: own, load: 0 });
+            }
+        }
+        Spread { layout, duty, may_move, nodes, shards }
+    }
+
+    /// Enters all groups in the loads of their shards.
+    fn count(&mut self, kind: usize, before: &Layout) {
+        let mut duties = Vec::new();
+        for group in self.layout.group_ids() {
+            let (place, leader) = (&self.layout.groups[group.0 as usize], self.layout.first(group));
+            let nodes = match self.duty {
+                // The catalog's group is on all nodes, so there is nothing to spread.
+                Duty::Holds if place.copies == 0 => &[],
+                Duty::Holds => place.nodes.as_slice(),
+                Duty::Leads => leader.as_slice(),
+            };
+            let is_of_kind = self.layout.kind_of(group) == kind;
+            for id in nodes {
+                if let Ok(node) = self.nodes.binary_search_by_key(id, |node| node.id) {
+                    duties.push((before.first(group) != Some(*id), group, node, is_of_kind));
+                }
+            }
+        }
+        duties.sort_by_key(|(is_cheap, ..)| *is_cheap);
+        for (_, group, node, is_of_kind) in duties {
+            let shard = &mut self.shards[self.nodes[node].shard_of(group)];
+            shard.groups.extend(is_of_kind.then_some(group));
+            shard.load += 1;
+            self.nodes[node].load += 1;
+        }
+    }
+
+    fn load(&self, shard: usize) -> Load {
+        let Shard { node, groups, load } = &self.shards[shard];
+        Load { of_kind: groups.len(), of_shard: *load, of_node: self.nodes[*node].load }
+    }
+
+    /// Takes groups from the shards that have too many, the busiest first. Returns whether any
+    /// group has moved.
+    fn relieve_shards(&mut self) -> bool {
+        let givers = (0..self.shards.len()).filter(|shard| !self.shards[*shard].groups.is_empty());
+        let mut busiest: BinaryHeap<_> = givers.map(|it| (self.load(it), Reverse(it))).collect();
+        // A shard that couldn't help a busier one can't help the next one either, so a search that
+        // fails leaves its shards marked. That keeps the planner from stalling its caller's shard.
+        let mut is_tried = vec![false; self.shards.len()];
+        let mut has_moved = false;
+        while let Some((load, Reverse(shard))) = busiest.pop() {
+            if is_tried[shard] {
+                continue;
+            }
+            if load == self.load(shard) {
+                let Some(chain) = self.find_chain(shard, &mut is_tried) else { continue };
+                chain.into_iter().for_each(|step| self.make(step));
+                has_moved = true;
+            }
+            busiest.push((self.load(shard), Reverse(shard)));
+        }
+        has_moved
+    }
+
+    /// A shortest chain of moves that takes a group from `source`, and gives one to a shard that is
+    /// still less busy with it.
+    fn find_chain(&self, source: usize, is_tried: &mut [bool]) -> Option<Vec<Move>> {
+        let mut reached: Vec<Reached> = vec![(source, None)];
+        is_tried[source] = true;
+        let mut giver = 0;
+        while let Some(&(from, _)) = reached.get(giver) {
+            let known = reached.len();
+            for step in self.moves_from(from) {
+                if !std::mem::replace(&mut is_tried[step.to], true) {
+                    reached.push((step.to, Some((giver, step))));
+                }
+            }
+            let idlest = reached[known..].iter().min_by_key(|(shard, _)| self.load(*shard));
+            if let Some(&(shard, last)) = idlest
+                && self.load(shard).with_one_more() < self.load(source)
+            {
+                reached.iter().for_each(|(shard, _)| is_tried[*shard] = false);
+                let steps = std::iter::successors(last, |(giver, _)| reached[*giver].1);
+                return Some(steps.map(|(_, step)| step).collect());
+            }
+            for at in known..reached.len() {
+                let (taker, last) = reached[at];
+                for shard in self.busier_beside(taker) {
+                    if !std::mem::replace(&mut is_tried[shard], true) {
+                        reached.push((shard, last));
+                    }
+                }
+            }
+            giver += 1;
+        }
+        None
+    }
+
+    /// The moves that a shard can make, the cheapest first.
+    fn moves_from(&self, from: usize) -> impl Iterator<Item = Move> {
+        let giver = self.nodes[self.shards[from].node].id;
+        self.shards[from].groups.iter().rev().flat_map(move |&group| {
+            let holders = self.layout.holders(group);
+            let takers = self.nodes.iter().filter(move |node| {
+                holders.contains(&node.id) == (self.duty == Duty::Leads)
+                    && (self.may_move)(group, giver, node.id)
+            });
+            takers.map(move |node| Move { group, from, to: node.shard_of(group) })
+        })
+    }
+
+    /// The shards of the same node that can give a group away in place of one that took a group,
+    /// without making the node's shards less even.
+    fn busier_beside(&self, taker: usize) -> impl Iterator<Item = usize> {
+        let Load { of_kind, of_shard, .. } = self.load(taker).with_one_more();
+        self.nodes[self.shards[taker].node].shards.clone().filter(move |shard| {
+            let Shard { groups, load, .. } = &self.shards[*shard];
+            (groups.len(), *load) >= (of_kind, of_shard)
+        })
+    }
+
+    fn make(&mut self, Move { group, from, to }: Move) {
+        let (giver, taker) = (self.shards[from].node, self.shards[to].node);
+        self.shards[from].groups.retain(|it| *it != group);
+        self.shards[from].load -= 1;
+        self.nodes[giver].load -= 1;
+        self.shards[to].groups.push(group);
+        self.shards[to].load += 1;
+        self.nodes[taker].load += 1;
+        let (giver, taker) = (self.nodes[giver].id, self.nodes[taker].id);
+        match self.duty {
+            Duty::Leads => self.layout.put_first(group.0 as usize, taker),
+            Duty::Holds => {
+                let holders = self.layout.groups[group.0 as usize].nodes.iter_mut();
+                holders.filter(|node| **node == giver).for_each(|node| *node = taker);
+            }
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The replicated catalog: topics, their partitions and settings, broker settings, producer ids,
+//! users, ACLs and quotas.
+//!
+//! The catalog is a deterministic state machine. [`Command`]s are entries of group 0's journal.
+//! Every shard applies them in order to its own [`Catalog`], so catalogs with an equal
+//! [`Catalog::version`] are equal. Nothing here does I/O, reads a clock, uses random numbers or
+//! iterates over a hash map. Random parts of a command, such as topic ids, are chosen before the
+//! command is made.
+//!
+//! Later releases must keep to one rule: a command or setting that was accepted once must be
+//! accepted forever. Otherwise, replicas of different releases would end up with different
+//! catalogs, and old snapshots would be unreadable. If a release accepts more than before, it must
+//! wait for the cluster's level ([`Catalog::level`]).
+//!
+//! - `catalog`: the state and its lookups
+//! - `command`, `apply`: the commands, and the code that checks them and carries them out
+//! - `snapshot`, `codec`: the encoded catalog
+//! - `placement`: chooses the groups for new partitions and for consumer groups
+//! - `layout/`: which nodes the cluster has, and which of them should hold each group. It computes
+//!   the new layout when nodes come and go
+//! - `layout/balance`, `layout/spread`: the planner: its goals, and the search that spreads
+//!   replicas and leaders over shards
+//! - `layout/groups`, `layout/earlier`: the fixed rules by which a topic finds or creates its
+//!   groups
+//! - `setting`: the type of a setting. It checks the values that are set
+//! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
+//! - `transaction_config`: the settings of transactions, and the level that they need
+//! - `topic_config`: the settings of one topic, parsed once
+//! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
+//!   release didn't know
+//! - `asked`: translates clients' changes of settings into commands
+//! - `name`: Kafka's rules for topic names
+//! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
+//! - `words`: commands in words, for the audit log
+
+pub mod access;
+mod apply;
+mod asked;
+pub mod broker_config;
+mod catalog;
+mod codec;
+pub mod command;
+pub mod layout;
+pub mod name;
+pub mod placement;
+pub mod setting;
+mod snapshot;
+pub mod topic_config;
+mod topic_settings;
+mod transaction_config;
+mod without_effect;
+mod words;
+
+#[cfg(test)]
+mod tests;
+
+pub use asked::Asked;
+pub use broker_config::{BrokerConfig, BrokerFacts, ConsumerGroupConfig};
+pub use catalog::{Catalog, PartitionPlacement, Topic};
+pub use command::{Command, ConfigChange};
+pub use layout::Layout;
+pub use setting::{ConfigError, ConfigKind, ConfigSource, DescribedConfig};
+pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
+pub use topic_settings::default_of_all;
+pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
+
+pub use hutong_protocol::model::codec::DecodeError;
+use hutong_protocol::model::ids::{PartitionKey, TopicId};
+
+/// What a command changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Applied {
+    /// A topic was created. Its placement is in [`Catalog::topic_by_id`].
+    TopicCreated {
+        /// The new topic.
+        id: TopicId,
+        /// The key of each partition, from partition 0.
+        keys: Vec<PartitionKey>,
+    },
+    /// A topic was deleted with all its partitions.
+    TopicDeleted {
+        /// The deleted topic.
+        id: TopicId,
+        /// Its name.
+        name: String,
+        /// The keys of its partitions, from partition 0. They are never used again.
+        keys: Vec<PartitionKey>,
+    },
+    /// A topic has got more partitions.
+    PartitionsCreated {
+        /// The topic.
+        id: TopicId,
+        /// The number of the first new partition.
+        first: i32,
+        /// The keys of the new partitions, from partition `first`.
+        keys: Vec<PartitionKey>,
+    },
+    /// A topic's settings have changed.
+    ConfigAltered {
+        /// The topic.
+        id: TopicId,
+    },
+    /// The broker settings of the cluster have changed.
+    BrokerConfigAltered,
+    /// Whoever asked owns the producer ids `first .. first + count`. They are never allocated
+    /// again.
+    ProducerIds {
+        /// The first id.
+        first: i64,
+        /// The number of ids.
+        count: u32,
+    },
+    /// The layout has changed.
+    LayoutChanged,
+    /// The cluster is at the level that was asked for, or at a later one.
+    LevelRaised,
+    /// Users, ACLs, quotas or their settings have changed.
+    AccessChanged,
+}
+
+/// Why a command was refused. The text is shown to users.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CatalogError {
+    /// A topic with this name exists.
+    #[error("Topic '{0}' already exists.")]
+    TopicExists(String),
+    /// No topic has this id.
+    #[error("There is no topic with id {0}. It may have been deleted.")]
+    UnknownTopic(TopicId),
+    /// The name breaks a rule.
+    #[error("{0}")]
+    InvalidName(String),
+    /// The name differs from another topic's only in '.' and '_'.
+    #[error("{0}")]
+    CollidingName(String),
+    /// The id is all zeros or belongs to another topic. Ids are random, so the caller should choose
+    /// another one.
+    #[error("Topic id {0} can't be used: it is zero or another topic has it.")]
+    InvalidTopicId(TopicId),
+    /// The number of partitions is out of bounds, or isn't an increase.
+    #[error("{0}")]
+    InvalidPartitions(String),
+    /// The replication factor is zero, or higher than the number of nodes.
+    #[error("{0}")]
+    InvalidReplicationFactor(String),
+    /// A setting is unknown, its value isn't allowed, or it can't be changed this way.
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// All topics together would have too many partitions.
+    #[error("{0}")]
+    TooManyPartitions(String),
+    /// The catalog has no leader, or has lost it while it handled the command. The catalog shows
+    /// whether the command was carried out. Applying a command never returns this.
+    #[error("The cluster has no controller at the moment. Try again.")]
+    NoLeader,
+    /// Somebody else has changed the layout in the meantime.
+    #[error("The nodes of the cluster were changed by somebody else just now. Try again.")]
+    LayoutChanged,
+    /// Not all nodes support the level that was asked for. Applying a command never returns this.
+    #[error("{0}")]
+    HeldUp(String),
+    /// The layout is invalid or too large.
+    #[error("{0}")]
+    InvalidLayout(String),
+    /// The number of producer ids is out of bounds, or there are none left.
+    #[error("{0}")]
+    InvalidProducerIds(String),
+    /// A change of users, ACLs or quotas can't be made.
+    #[error("{1}")]
+    Access(access::AccessFault, String),
+    /// The client is over its quota for partitions. Applying a command never returns this.
+    #[error("The client's controller_mutation_rate is used up. Try again later.")]
+    Throttled,
+}
+
+impl From<ConfigError> for CatalogError {
+    fn from(error: ConfigError) -> Self {
+        CatalogError::InvalidConfig(error.0)
+    }
+}

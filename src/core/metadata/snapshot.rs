@@ -1,0 +1,189 @@
+//! The encoded catalog. Replicas that are far behind receive it, and recovery starts from it.
+//!
+//! ```text
+//! format version u8 | version u64 | level u16, from format version 3 on | layout
+//! next partition key u32 | next producer id i64 | broker settings map
+//! topics u32, in name order, each:
+//!     name string | id 16 bytes | replication factor i16 | settings map
+//!     partitions u32, each: key u32 | group u32
+//! in format version 5: transaction.version i16 | its changes u32 | whether users follow u8
+//! users, ACLs and quotas, in format version 4, and in 5 if they follow
+//! ```
+//!
+//! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
+//! catalogs have equal bytes. Whoever stores the bytes adds a checksum.
+//!
+//! At the first level of a cluster, the format version is 2. Nodes that don't support a later level
+//! only know that version.
+
+use std::rc::Rc;
+
+use super::access::Access;
+use super::broker_config::BrokerConfig;
+use super::catalog::{Catalog, PartitionPlacement, Topic};
+use super::codec::{put_settings, read_settings};
+use super::layout::Layout;
+use super::name;
+use super::setting::ConfigError;
+use super::topic_config::{ForAllTopics, TopicConfig};
+use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::release::Level;
+
+/// The format without a level, which stands for the first level.
+const WITHOUT_LEVEL: u8 = 2;
+const WITH_LEVEL: u8 = 3;
+/// The format of a catalog that has ever had users, ACLs or quotas.
+const WITH_ACCESS: u8 = 4;
+/// The format of a catalog whose `transaction.version` was ever changed.
+const WITH_FEATURES: u8 = 5;
+
+/// The encoded size of a partition.
+const PARTITION_BYTES: usize = 8;
+
+impl Catalog {
+    /// Appends the catalog's bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let has_level = self.level > Level::FIRST;
+        let has_access = self.access.version > 0;
+        let transactions = &self.broker_config.transactions;
+        let has_features = transactions.version_changes > 0;
+        out.push(match (has_level, has_access) {
+            (false, _) => WITHOUT_LEVEL,
+            (true, _) if has_features => WITH_FEATURES,
+            (true, false) => WITH_LEVEL,
+            (true, true) => WITH_ACCESS,
+        });
+        out.extend_from_slice(&self.version.to_le_bytes());
+        if has_level {
+            out.extend_from_slice(&self.level.0.to_le_bytes());
+        }
+        self.layout.encode(out);
+        out.extend_from_slice(&self.next_key.to_le_bytes());
+        out.extend_from_slice(&self.next_producer_id.to_le_bytes());
+        put_settings(out, &self.broker_config.raw);
+        put_count(out, self.topic_count());
+        self.topics().for_each(|topic| put_topic(out, topic));
+        if has_features {
+            out.extend_from_slice(&transactions.version.to_le_bytes());
+            out.extend_from_slice(&transactions.version_changes.to_le_bytes());
+            out.push(u8::from(has_access));
+        }
+        if has_access {
+            self.access.encode(out);
+        }
+    }
+
+    /// Reads the catalog in `bytes`, which must contain nothing else.
+    ///
+    /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
+    pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let format = reader.u8()?;
+        if !(WITHOUT_LEVEL..=WITH_FEATURES).contains(&format) {
+            return Err(DecodeError::UnknownVersion(format));
+        }
+        let version = reader.u64()?;
+        let level = if format >= WITH_LEVEL { Level(reader.u16()?) } else { Level::FIRST };
+        // Equal catalogs must have equal bytes, so the first level has only one form.
+        if format >= WITH_LEVEL && level <= Level::FIRST {
+            return inconsistent(format!("level {level} needs no place of its own"));
+        }
+        let mut catalog = Catalog::with_layout(Layout::decode(&mut reader)?);
+        (catalog.version, catalog.level) = (version, level);
+        catalog.next_key = reader.u32()?;
+        catalog.next_producer_id = reader.i64()?;
+        if catalog.next_producer_id < 0 {
+            return inconsistent("a counter is out of bounds".to_owned());
+        }
+        catalog.broker_config =
+            BrokerConfig::from_map(&read_settings(&mut reader)?, level).map_err(refused)?;
+        for _ in 0..reader.count("topics", PARTITIONS_MAX)? {
+            let topic = read_topic(&mut reader, catalog.for_all_topics())?;
+            catalog.insert_checked(topic)?;
+        }
+        if format == WITH_FEATURES {
+            let (version, changes) = (reader.i16()?, reader.u32()?);
+            if changes == 0 || catalog.checked_transaction_version(version).is_err() {
+                return inconsistent(format!("no command has set transaction.version {version}"));
+            }
+            catalog.broker_config.transactions.version = version;
+            catalog.broker_config.transactions.version_changes = changes;
+        }
+        if format == WITH_ACCESS || (format == WITH_FEATURES && reader.boolean()?) {
+            catalog.access = Access::decode(&mut reader, level)?;
+        }
+        reader.end()?;
+        Ok(catalog)
+    }
+
+    fn insert_checked(&mut self, topic: Topic) -> Result<(), DecodeError> {
+        if self.topics_end().is_some_and(|last| *last >= *topic.name) {
+            return inconsistent(format!("topic {} is out of order", topic.name));
+        }
+        if self.topic_by_id(&topic.id).is_some() || self.colliding(&topic.name).is_some() {
+            return inconsistent(format!("topic {} collides with another", topic.name));
+        }
+        let partitions = topic.partitions.len();
+        if self.partition_count() + partitions > PARTITIONS_MAX {
+            return Err(DecodeError::TooMany {
+                what: "partitions",
+                found: self.partition_count() + partitions,
+                max: PARTITIONS_MAX,
+            });
+        }
+        // The keys within a topic must be ascending. So this also finds duplicate keys.
+        let mut last = PartitionKey(0);
+        for &PartitionPlacement { key, group } in &topic.partitions {
+            let free = key > last && key.0 < self.next_key && self.partition(key).is_none();
+            if !free || group.0 >= self.groups() {
+                return inconsistent(format!("topic {} has a partition misplaced", topic.name));
+            }
+            last = key;
+        }
+        self.insert(topic);
+        Ok(())
+    }
+}
+
+fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
+    put_text(out, &topic.name);
+    out.extend_from_slice(&topic.id.0);
+    out.extend_from_slice(&topic.replication_factor.to_le_bytes());
+    put_settings(out, &topic.config.raw);
+    put_count(out, topic.partitions.len());
+    for partition in &topic.partitions {
+        out.extend_from_slice(&partition.key.0.to_le_bytes());
+        out.extend_from_slice(&partition.group.0.to_le_bytes());
+    }
+}
+
+fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, DecodeError> {
+    let name: Rc<str> = Rc::from(reader.text(TOPIC_NAME_BYTES_MAX)?);
+    name::validate(&name).map_err(|error| DecodeError::Inconsistent(error.to_string()))?;
+    let id = reader.topic_id()?;
+    let replication_factor = reader.i16()?;
+    let config = TopicConfig::from_map(&read_settings(reader)?, all).map_err(refused)?;
+    let count = reader.count("partitions", TOPIC_PARTITIONS_MAX as usize)?;
+    if count == 0 || id.0 == [0; 16] || replication_factor < 1 {
+        return inconsistent(format!("topic {name} lacks partitions, an id or a copy"));
+    }
+    if count * PARTITION_BYTES > reader.rest.len() {
+        return Err(DecodeError::Truncated);
+    }
+    let mut partitions = Vec::with_capacity(count);
+    for _ in 0..count {
+        let (key, group) = (PartitionKey(reader.u32()?), GroupId(reader.u32()?));
+        partitions.push(PartitionPlacement { key, group });
+    }
+    Ok(Topic { name, id, id_bytes: Rc::from(id.0), partitions, config, replication_factor })
+}
+
+fn inconsistent<T>(sentence: String) -> Result<T, DecodeError> {
+    Err(DecodeError::Inconsistent(sentence))
+}
+
+fn refused(error: ConfigError) -> DecodeError {
+    DecodeError::Inconsistent(error.0)
+}

@@ -1,0 +1,263 @@
+//! The settings of one topic. They are parsed only once, because every request reads them.
+//!
+//! The typed fields always match `raw` and the defaults for all topics. [`TopicConfig::from_map`]
+//! sets all of them together, and nothing changes one of them alone.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use super::command::ConfigChange;
+use super::setting::{
+    ConfigError, ConfigSource, DescribedConfig, Setting, Value, change_settings, find, list_items,
+};
+use super::topic_settings::{
+    self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELETE,
+    DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_LAG_MS,
+    RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT, SEGMENT_BYTES, SEGMENT_MS,
+    TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS,
+    TIMESTAMP_TYPE, TOPIC_SETTINGS,
+};
+use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
+use hutong_protocol::limits::RECORD_BATCH_BYTES_DEFAULT;
+use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::release::Level;
+
+/// The cluster's settings that apply to all topics.
+#[derive(Clone, Copy, Debug)]
+pub struct ForAllTopics<'a> {
+    /// Decides which settings a topic can have.
+    pub level: Level,
+    /// Values for topics that don't have a setting themselves, by the names of the topic settings.
+    pub defaults: &'a BTreeMap<&'static str, String>,
+}
+
+impl ForAllTopics<'_> {
+    /// A cluster at the first level without defaults for topics.
+    pub const NOTHING: ForAllTopics<'static> =
+        ForAllTopics { level: Level::FIRST, defaults: &BTreeMap::new() };
+
+    /// Refuses a topic's own settings if its shortest lag of compaction is above its longest.
+    pub(super) fn check_lags(&self, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+        match (self.parsed::<i64>(own, MIN_LAG_MS), self.parsed::<i64>(own, MAX_LAG_MS)) {
+            (Some(min), Some(max)) if min > max => Err(ConfigError(format!(
+                "{MIN_LAG_MS} ({min}) must not be more than {MAX_LAG_MS} ({max})"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// A topic's own value of a setting, or else the one for all topics.
+    fn value<'a>(&'a self, own: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
+        own.get(name).or(self.defaults.get(name)).map(String::as_str)
+    }
+
+    fn parsed<T: FromStr>(&self, own: &BTreeMap<String, String>, name: &str) -> Option<T> {
+        self.value(own, name)?.parse().ok()
+    }
+}
+
+/// How a topic is compacted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compaction {
+    /// `min.cleanable.dirty.ratio`, in millionths.
+    pub dirty_ratio_ppm: u32,
+    /// `delete.retention.ms`
+    pub delete_retention_ms: i64,
+    /// `min.compaction.lag.ms`
+    pub min_lag_ms: i64,
+    /// `max.compaction.lag.ms`. It is never below `min_lag_ms`.
+    pub max_lag_ms: i64,
+    /// `segment.ms`
+    pub segment_ms: i64,
+    /// `segment.bytes`
+    pub segment_bytes: u64,
+}
+
+impl Compaction {
+    /// Kafka's defaults.
+    pub const DEFAULT: Compaction = Compaction {
+        dirty_ratio_ppm: 500_000,
+        delete_retention_ms: 86_400_000,
+        min_lag_ms: 0,
+        max_lag_ms: i64::MAX,
+        segment_ms: 604_800_000,
+        segment_bytes: 1 << 30,
+    };
+
+    /// Reads settings whose values were checked.
+    fn read(raw: &BTreeMap<String, String>, all: ForAllTopics<'_>) -> Compaction {
+        let number = |name, default| all.parsed(raw, name).unwrap_or(default);
+        let default = Compaction::DEFAULT;
+        let ratio = all.parsed(raw, DIRTY_RATIO).map(|ratio: f64| (ratio * 1e6).round() as u32);
+        let min_lag_ms = number(MIN_LAG_MS, default.min_lag_ms);
+        Compaction {
+            dirty_ratio_ppm: ratio.unwrap_or(default.dirty_ratio_ppm),
+            delete_retention_ms: number(DELETE_RETENTION_MS, default.delete_retention_ms),
+            min_lag_ms,
+            // A new default can contradict a topic's own lag. Then the one that keeps more wins.
+            max_lag_ms: number(MAX_LAG_MS, default.max_lag_ms).max(min_lag_ms),
+            segment_ms: number(SEGMENT_MS, default.segment_ms),
+            segment_bytes: all.parsed(raw, SEGMENT_BYTES).unwrap_or(default.segment_bytes),
+        }
+    }
+}
+
+/// The settings of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicConfig {
+    /// How long records are kept, in milliseconds. `None` means forever.
+    pub retention_ms: Option<i64>,
+    /// How many bytes each partition keeps before old records may be deleted. `None` means no
+    /// limit.
+    pub retention_bytes: Option<u64>,
+    /// How it is compacted, if its cleanup policy has `compact`.
+    pub compaction: Option<Compaction>,
+    /// Whether its policy is `compact` without `delete`. Then not even DeleteRecords may remove the
+    /// last value of a key.
+    pub is_only_compacted: bool,
+    /// The maximum size of a record batch, in bytes. It is at most
+    /// [`RECORD_BATCH_BYTES_MAX`](hutong_protocol::limits::RECORD_BATCH_BYTES_MAX).
+    pub max_message_bytes: usize,
+    /// Whether records get their timestamps from the broker's clock (`LogAppendTime`).
+    pub append_time: bool,
+    /// How far a record's timestamp may be behind the broker's clock, in milliseconds.
+    pub timestamp_before_max_ms: i64,
+    /// How far a record's timestamp may be ahead of the broker's clock, in milliseconds.
+    pub timestamp_after_max_ms: i64,
+    /// The level that `acks=1` stands for. It is never [`Qos::OneWay`].
+    pub acks_one: Qos,
+    /// The level that `acks=-1` stands for. It is never [`Qos::OneWay`].
+    pub acks_all: Qos,
+    /// Whether the records of compressed batches are counted before the batches are accepted.
+    pub check_compressed: bool,
+    /// The topic's own settings, with their values as they were written.
+    pub raw: BTreeMap<String, String>,
+}
+
+impl Default for TopicConfig {
+    fn default() -> Self {
+        TopicConfig {
+            retention_ms: Some(RETENTION_MS_DEFAULT),
+            retention_bytes: None,
+            compaction: None,
+            is_only_compacted: false,
+            max_message_bytes: RECORD_BATCH_BYTES_DEFAULT,
+            append_time: false,
+            timestamp_before_max_ms: i64::MAX,
+            timestamp_after_max_ms: TIMESTAMP_AFTER_MAX_MS_DEFAULT,
+            acks_one: Qos::Flushed,
+            acks_all: Qos::Durable,
+            check_compressed: true,
+            raw: BTreeMap::new(),
+        }
+    }
+}
+
+impl TopicConfig {
+    /// Reads the settings in `raw`. The others get the values that apply to all topics, or their
+    /// defaults.
+    ///
+    /// It refuses unknown settings and invalid values.
+    pub fn from_map(
+        raw: &BTreeMap<String, String>,
+        all: ForAllTopics<'_>,
+    ) -> Result<TopicConfig, ConfigError> {
+        let settings = topic_settings::at(all.level);
+        let mut config = TopicConfig::default();
+        for (name, text) in all.defaults {
+            config.set(find(settings, name)?, text)?;
+        }
+        for (name, text) in raw {
+            let setting = find(settings, name)?;
+            config.set(setting, text)?;
+            config.raw.insert(name.clone(), setting.stored(text));
+        }
+        let policy = all.value(&config.raw, CLEANUP_POLICY).unwrap_or(DELETE);
+        let has = |wanted| list_items(policy).any(|item| item == wanted);
+        config.compaction = has(COMPACT).then(|| Compaction::read(&config.raw, all));
+        if !has(DELETE) {
+            config.is_only_compacted = has(COMPACT);
+            (config.retention_ms, config.retention_bytes) = (None, None);
+        }
+        Ok(config)
+    }
+
+    /// Returns these settings with changes. With `replace_all`, settings that aren't named return
+    /// to their defaults.
+    ///
+    /// It refuses what [`TopicConfig::from_map`] refuses, settings that are named twice, and
+    /// `Append` or `Subtract` for a setting that isn't a list.
+    pub fn changed(
+        &self,
+        changes: &[(String, ConfigChange)],
+        replace_all: bool,
+        all: ForAllTopics<'_>,
+    ) -> Result<TopicConfig, ConfigError> {
+        let settings = topic_settings::at(all.level);
+        let mut current = self.raw.clone();
+        // Appending and subtracting begin with the policy that the topic has in fact.
+        if let Some(policy) = all.defaults.get(CLEANUP_POLICY)
+            && changes.iter().any(|(name, _)| name == CLEANUP_POLICY)
+        {
+            current.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| policy.clone());
+        }
+        let raw = change_settings(settings, &current, changes, replace_all)?;
+        TopicConfig::from_map(&raw, all)
+    }
+
+    /// All settings of a topic, with their values.
+    pub fn describe(&self, all: ForAllTopics<'_>) -> Vec<DescribedConfig> {
+        let known = |setting: &&Setting| TOPIC_SETTINGS.iter().any(|it| it.name == setting.name);
+        let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
+        let settings = TOPIC_SETTINGS.iter().chain(more).filter(|it| it.name != HIDDEN);
+        let at_level = topic_settings::at(all.level);
+        let settings = settings.map(|setting| find(at_level, setting.name).unwrap_or(setting));
+        let describe = |setting: &Setting| {
+            let mut described = setting.describe(self.raw.get(setting.name));
+            if let Some(value) = all.defaults.get(setting.name) {
+                match described.default {
+                    true => {
+                        let default = std::mem::replace(&mut described.value, value.clone());
+                        described.default = false;
+                        described.source = ConfigSource::ForAllTopics;
+                        described.below = vec![(ConfigSource::Default, default)];
+                    }
+                    false => {
+                        described.below.insert(0, (ConfigSource::ForAllTopics, value.clone()));
+                    }
+                }
+            }
+            described
+        };
+        settings.map(describe).collect()
+    }
+
+    fn set(&mut self, setting: &Setting, text: &str) -> Result<(), ConfigError> {
+        match (setting.name, setting.parse(text)?) {
+            (RETENTION_MS, Value::Number(ms)) => self.retention_ms = (ms >= 0).then_some(ms),
+            (RETENTION_BYTES, Value::Number(bytes)) => {
+                self.retention_bytes = u64::try_from(bytes).ok();
+            }
+            // The rule allows no negative values, so the default is never used.
+            (MAX_MESSAGE_BYTES, Value::Number(bytes)) => {
+                self.max_message_bytes = usize::try_from(bytes).unwrap_or_default();
+            }
+            (TIMESTAMP_TYPE, Value::Text(kind)) => self.append_time = kind == LOG_APPEND_TIME,
+            (TIMESTAMP_BEFORE_MAX_MS, Value::Number(ms)) => self.timestamp_before_max_ms = ms,
+            (TIMESTAMP_AFTER_MAX_MS, Value::Number(ms)) => self.timestamp_after_max_ms = ms,
+            (ACKS_ONE, Value::Text(level)) => {
+                self.acks_one = Qos::from_name(level).unwrap_or(self.acks_one);
+            }
+            (ACKS_ALL, Value::Text(level)) => {
+                self.acks_all = Qos::from_name(level).unwrap_or(self.acks_all);
+            }
+            (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
+            // The other settings belong to the cleanup policy, or have no effect.
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

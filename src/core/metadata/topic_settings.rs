@@ -1,0 +1,332 @@
+//! The table of topic settings: Kafka's settings with Kafka's defaults, and Hutong's own.
+//!
+//! Some of Kafka's settings have no meaning here. They are checked like in Kafka and then ignored,
+//! so that tools which set them work. Their documentation says so.
+
+use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables};
+use super::topic_config::Compaction;
+use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
+use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
+use hutong_protocol::model::release::Level;
+
+pub(super) const RETENTION_MS: &str = "retention.ms";
+pub(super) const RETENTION_BYTES: &str = "retention.bytes";
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub(super) const TIMESTAMP_BEFORE_MAX_MS: &str = "message.timestamp.before.max.ms";
+pub(super) const TIMESTAMP_AFTER_MAX_MS: &str = "message.timestamp.after.max.ms";
+pub(super) const ACKS_ONE: &str = "hutong.acks.one";
+pub(super) const ACKS_ALL: &str = "hutong.acks.all";
+pub(super) const CHECK_COMPRESSED: &str = "hutong.check.compressed";
+pub(super) const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
+pub(super) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+pub(super) const MIN_LAG_MS: &str = "min.compaction.lag.ms";
+pub(super) const MAX_LAG_MS: &str = "max.compaction.lag.ms";
+pub(super) const SEGMENT_MS: &str = "segment.ms";
+pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
+
+/// The items of [`CLEANUP_POLICY`].
+pub(super) const COMPACT: &str = "compact";
+pub(super) const DELETE: &str = "delete";
+
+/// The value of [`TIMESTAMP_TYPE`] for timestamps from the broker's clock.
+pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
+
+/// The default of [`RETENTION_MS`], which is a week.
+pub(super) const RETENTION_MS_DEFAULT: i64 = 604_800_000;
+
+/// The default of [`TIMESTAMP_AFTER_MAX_MS`], which is an hour.
+pub(super) const TIMESTAMP_AFTER_MAX_MS_DEFAULT: i64 = 3_600_000;
+
+/// The names of [`Qos::WITH_RESPONSE`](hutong_protocol::model::qos::Qos::WITH_RESPONSE). A test compares
+/// them.
+const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
+
+/// The settings that topics can have at a level of their cluster.
+pub(super) fn at(level: Level) -> Tables<'static> {
+    match level {
+        Level::FIRST => &[TOPIC_SETTINGS],
+        _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
+        _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, KEPT_LATER, TOPIC_SETTINGS],
+    }
+}
+
+/// The settings of compaction, which the first level accepts without effect or with fewer values.
+/// They keep all earlier values, because topics may have them already.
+const OF_COMPACTION: &[Setting] = &[
+    CLEANUP_POLICY_SETTING,
+    DIRTY_RATIO_SETTING,
+    DELETE_RETENTION_SETTING,
+    MIN_LAG_SETTING,
+    MAX_LAG_SETTING,
+    SEGMENT_MS_SETTING,
+    SEGMENT_BYTES_SETTING,
+];
+
+/// The values of [`CLEANUP_POLICY`] at the first level.
+pub(super) const ONLY_DELETE: Rule = Rule::Only {
+    value: DELETE,
+    why: "Compaction needs level 2 of the cluster: raise it with 'hutong cluster upgrade'",
+};
+
+const RETENTION_MS_SETTING: Setting = long(
+    RETENTION_MS,
+    RETENTION_MS_DEFAULT,
+    -1,
+    "How long records are kept, in milliseconds; -1 keeps them for ever. Records may be kept \
+         longer, since they are deleted many at a time.",
+);
+const RETENTION_BYTES_SETTING: Setting = long(
+    RETENTION_BYTES,
+    -1,
+    -1,
+    "How many bytes of records each partition keeps at least before old ones may go; -1 sets \
+         no bound.",
+);
+const CLEANUP_POLICY_SETTING: Setting = Setting {
+    name: CLEANUP_POLICY,
+    kind: ConfigKind::List,
+    default: DefaultValue::Text(DELETE),
+    rule: Rule::ListOf(&[COMPACT, DELETE]),
+    documentation: "What happens to old records: delete removes them by retention.ms and \
+                    retention.bytes, compact keeps the last one of each key, compact,delete does \
+                    both, and an empty value keeps them all.",
+};
+const DIRTY_RATIO_SETTING: Setting = Setting {
+    name: DIRTY_RATIO,
+    kind: ConfigKind::Double,
+    default: DefaultValue::Text("0.5"),
+    rule: Rule::Ratio,
+    documentation: "A partition of a compacted topic is compacted when more than this share of its \
+                    settled bytes is new since the last time.",
+};
+const DELETE_RETENTION_SETTING: Setting = long(
+    DELETE_RETENTION_MS,
+    Compaction::DEFAULT.delete_retention_ms,
+    0,
+    "How long a tombstone stays after all replicas have compacted it, in milliseconds. A consumer \
+     that reads from the start within this time misses no deletion.",
+);
+const MIN_LAG_SETTING: Setting = long(
+    MIN_LAG_MS,
+    Compaction::DEFAULT.min_lag_ms,
+    0,
+    "How old a record must be before compaction may remove it, in milliseconds.",
+);
+const MAX_LAG_SETTING: Setting = long(
+    MAX_LAG_MS,
+    Compaction::DEFAULT.max_lag_ms,
+    1,
+    "How long a record of a compacted topic may wait for compaction, in milliseconds, whatever \
+     min.cleanable.dirty.ratio says.",
+);
+const SEGMENT_MS_SETTING: Setting = long(
+    SEGMENT_MS,
+    Compaction::DEFAULT.segment_ms,
+    1,
+    "After how many milliseconds records of a compacted topic are settled at the latest, so that \
+     compaction can reach them. Other topics ignore it.",
+);
+const SEGMENT_BYTES_SETTING: Setting = int(
+    SEGMENT_BYTES,
+    Compaction::DEFAULT.segment_bytes as i64,
+    14,
+    "How many bytes a partition of a compacted topic may have in the journal before they are \
+     settled, so that compaction can reach them. Other topics ignore it.",
+);
+const MAX_MESSAGE_BYTES_SETTING: Setting = Setting {
+    name: MAX_MESSAGE_BYTES,
+    kind: ConfigKind::Int,
+    default: DefaultValue::Number(RECORD_BATCH_BYTES_DEFAULT as i64),
+    rule: Rule::Number { min: 0, max: RECORD_BATCH_BYTES_MAX as i64 },
+    documentation: "The largest record batch that is accepted, in bytes, after compression.",
+};
+const TIMESTAMP_TYPE_SETTING: Setting = text(
+    TIMESTAMP_TYPE,
+    "CreateTime",
+    Rule::OneOf(&["CreateTime", LOG_APPEND_TIME]),
+    "Whose clock gives records their timestamp: the producer's (CreateTime) or the broker's \
+         (LogAppendTime).",
+);
+const TIMESTAMP_BEFORE_SETTING: Setting = long(
+    TIMESTAMP_BEFORE_MAX_MS,
+    i64::MAX,
+    0,
+    "How far behind the broker's clock producers may date a record, in milliseconds. Older \
+         ones are refused. Without effect with LogAppendTime.",
+);
+const TIMESTAMP_AFTER_SETTING: Setting = long(
+    TIMESTAMP_AFTER_MAX_MS,
+    TIMESTAMP_AFTER_MAX_MS_DEFAULT,
+    0,
+    "How far ahead of the broker's clock producers may date a record, in milliseconds. Later \
+         ones are refused: they would be kept until their time has come, and all that shares their \
+         disk space with them. Without effect with LogAppendTime.",
+);
+
+/// Broker settings that are the defaults of topic settings.
+pub(super) const FOR_ALL_TOPICS: &[Setting] = &[
+    Setting { name: "log.retention.ms", ..RETENTION_MS_SETTING },
+    Setting { name: "log.retention.bytes", ..RETENTION_BYTES_SETTING },
+    Setting { name: "message.max.bytes", ..MAX_MESSAGE_BYTES_SETTING },
+    Setting { name: "log.message.timestamp.type", ..TIMESTAMP_TYPE_SETTING },
+    Setting { name: "log.message.timestamp.before.max.ms", ..TIMESTAMP_BEFORE_SETTING },
+    Setting { name: "log.message.timestamp.after.max.ms", ..TIMESTAMP_AFTER_SETTING },
+    Setting { name: "log.cleanup.policy", ..CLEANUP_POLICY_SETTING },
+    Setting { name: "log.cleaner.min.cleanable.ratio", ..DIRTY_RATIO_SETTING },
+    Setting { name: "log.cleaner.delete.retention.ms", ..DELETE_RETENTION_SETTING },
+    Setting { name: "log.cleaner.min.compaction.lag.ms", ..MIN_LAG_SETTING },
+    Setting { name: "log.cleaner.max.compaction.lag.ms", ..MAX_LAG_SETTING },
+    Setting { name: "log.roll.ms", ..SEGMENT_MS_SETTING },
+    Setting {
+        name: "log.segment.bytes",
+        rule: Rule::Number { min: 1 << 20, max: i32::MAX as i64 },
+        ..SEGMENT_BYTES_SETTING
+    },
+];
+
+/// The topic setting whose default is set by this one of [`FOR_ALL_TOPICS`].
+pub(super) fn stands_for(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "log.retention.ms" => RETENTION_MS,
+        "log.retention.bytes" => RETENTION_BYTES,
+        "message.max.bytes" => MAX_MESSAGE_BYTES,
+        "log.message.timestamp.type" => TIMESTAMP_TYPE,
+        "log.message.timestamp.before.max.ms" => TIMESTAMP_BEFORE_MAX_MS,
+        "log.message.timestamp.after.max.ms" => TIMESTAMP_AFTER_MAX_MS,
+        "log.cleanup.policy" => CLEANUP_POLICY,
+        "log.cleaner.min.cleanable.ratio" => DIRTY_RATIO,
+        "log.cleaner.delete.retention.ms" => DELETE_RETENTION_MS,
+        "log.cleaner.min.compaction.lag.ms" => MIN_LAG_MS,
+        "log.cleaner.max.compaction.lag.ms" => MAX_LAG_MS,
+        "log.roll.ms" => SEGMENT_MS,
+        "log.segment.bytes" => SEGMENT_BYTES,
+        _ => return None,
+    })
+}
+
+/// The broker setting that sets the default of this topic setting.
+pub fn default_of_all(topic_setting: &str) -> Option<&'static str> {
+    let mut names = FOR_ALL_TOPICS.iter().map(|setting| setting.name);
+    names.find(|name| stands_for(name) == Some(topic_setting))
+}
+
+/// The topic settings that every release knows, in the order in which they are described.
+pub(super) const TOPIC_SETTINGS: &[Setting] = &[
+    RETENTION_MS_SETTING,
+    RETENTION_BYTES_SETTING,
+    MAX_MESSAGE_BYTES_SETTING,
+    TIMESTAMP_TYPE_SETTING,
+    TIMESTAMP_BEFORE_SETTING,
+    TIMESTAMP_AFTER_SETTING,
+    text(
+        ACKS_ONE,
+        "flushed",
+        Rule::OneOf(LEVELS),
+        "What acks=1 means: received (in the leader's memory), flushed (on the leader's disk), \
+         replicated (in the memory of a majority) or durable (on the disks of a majority).",
+    ),
+    text(
+        ACKS_ALL,
+        "durable",
+        Rule::OneOf(LEVELS),
+        "What acks=-1 (all) means: received, flushed, replicated or durable, as for \
+         hutong.acks.one.",
+    ),
+    Setting {
+        name: CHECK_COMPRESSED,
+        kind: ConfigKind::Boolean,
+        default: DefaultValue::Text("true"),
+        rule: Rule::Boolean,
+        documentation: "Whether compressed batches are decompressed on their way in, to see that \
+                        their records are as many as they say, as Kafka does. false saves that \
+                        CPU time and believes the producers; one that lies can move the offsets \
+                        of its partition. Batches for a compacted topic are always decompressed.",
+    },
+    Setting {
+        rule: ONLY_DELETE,
+        documentation: "What happens to old records. Only delete: compact needs level 2 of the \
+                        cluster.",
+        ..CLEANUP_POLICY_SETTING
+    },
+    text(
+        "compression.type",
+        "producer",
+        Rule::Only {
+            value: "producer",
+            why: "Hutong keeps batches exactly as their producer compressed them",
+        },
+        "How records are compressed. Only producer: batches are kept as their producer sent them.",
+    ),
+    int(
+        "min.insync.replicas",
+        1,
+        1,
+        "Accepted for compatibility, without effect: a majority of the replicas always holds what \
+         was acknowledged as durable.",
+    ),
+    boolean(
+        "unclean.leader.election.enable",
+        "Accepted for compatibility, without effect: only a replica that holds all committed \
+         records can become leader.",
+    ),
+    Setting { documentation: SEGMENTS_ARE_SHARED, ..SEGMENT_BYTES_SETTING },
+    Setting { documentation: SEGMENTS_ARE_SHARED, ..SEGMENT_MS_SETTING },
+    long("segment.jitter.ms", 0, 0, SEGMENTS_ARE_SHARED),
+    int("segment.index.bytes", 10 << 20, 4, INDEX_IN_MEMORY),
+    int("index.interval.bytes", 4096, 0, INDEX_IN_MEMORY),
+    boolean("preallocate", SEGMENTS_ARE_SHARED),
+    long("file.delete.delay.ms", 60_000, 0, SEGMENTS_ARE_SHARED),
+    long("flush.messages", i64::MAX, 1, ALWAYS_FLUSHED),
+    long("flush.ms", i64::MAX, 0, ALWAYS_FLUSHED),
+    long("message.timestamp.difference.max.ms", i64::MAX, 0, DIFFERENCE_UNCHECKED),
+    Setting { documentation: NOT_COMPACTED, ..DELETE_RETENTION_SETTING },
+    Setting { documentation: NOT_COMPACTED, ..MIN_LAG_SETTING },
+    Setting { documentation: NOT_COMPACTED, ..MAX_LAG_SETTING },
+    Setting { documentation: NOT_COMPACTED, ..DIRTY_RATIO_SETTING },
+    text(
+        "message.format.version",
+        "3.0-IV1",
+        Rule::KafkaVersion,
+        "Accepted for compatibility, without effect, as in Kafka since 3.0: records have format 2.",
+    ),
+];
+
+const SEGMENTS_ARE_SHARED: &str = "Accepted for compatibility, without effect: the partitions of a \
+     group share one journal, whose segments are set for the whole broker.";
+const INDEX_IN_MEMORY: &str =
+    "Accepted for compatibility, without effect: partitions have no index files.";
+const ALWAYS_FLUSHED: &str = "Accepted for compatibility, without effect: everything is flushed at \
+     once, and acks says who waits for it.";
+const DIFFERENCE_UNCHECKED: &str = "Accepted for compatibility, without effect, as in Kafka since \
+     4.0: set message.timestamp.before.max.ms and message.timestamp.after.max.ms.";
+const NOT_COMPACTED: &str =
+    "Accepted for compatibility, without effect: compaction needs level 2 of the cluster.";
+
+const fn text(
+    name: &'static str,
+    default: &'static str,
+    rule: Rule,
+    documentation: &'static str,
+) -> Setting {
+    let default = DefaultValue::Text(default);
+    Setting { name, kind: ConfigKind::String, default, rule, documentation }
+}
+
+const fn boolean(name: &'static str, documentation: &'static str) -> Setting {
+    let default = DefaultValue::Text("false");
+    Setting { name, kind: ConfigKind::Boolean, default, rule: Rule::Boolean, documentation }
+}
+
+const fn int(name: &'static str, default: i64, min: i64, documentation: &'static str) -> Setting {
+    let rule = Rule::Number { min, max: i32::MAX as i64 };
+    let default = DefaultValue::Number(default);
+    Setting { name, kind: ConfigKind::Int, default, rule, documentation }
+}
+
+const fn long(name: &'static str, default: i64, min: i64, documentation: &'static str) -> Setting {
+    let rule = Rule::Number { min, max: i64::MAX };
+    let default = DefaultValue::Number(default);
+    Setting { name, kind: ConfigKind::Long, default, rule, documentation }
+}

@@ -1,0 +1,45 @@
+//! Commands in words, for the audit log.
+
+use super::{Catalog, Command, ConfigChange};
+use hutong_protocol::model::ids::TopicId;
+
+impl Catalog {
+    /// What a command would do to this catalog. The text has no secret.
+    pub fn in_words(&self, command: &Command) -> String {
+        let topic = |id: &TopicId| {
+            self.topic_by_id(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
+        };
+        match command {
+            Command::CreateTopic { name, partitions, config, .. } => {
+                let settings = config.iter().map(|(name, value)| format!(", set {name}={value}"));
+                let settings: String = settings.collect();
+                format!("create topic {name} with {partitions} partitions{settings}")
+            }
+            Command::DeleteTopic { id } => format!("delete topic {}", topic(id)),
+            Command::CreatePartitions { id, total, .. } => {
+                format!("grow topic {} to {total} partitions", topic(id))
+            }
+            Command::AlterTopicConfig { id, changes, replace_all } => {
+                format!("alter topic {}{}", topic(id), settings(changes, *replace_all))
+            }
+            Command::AlterBrokerConfig { changes, replace_all } => {
+                format!("alter the brokers{}", settings(changes, *replace_all))
+            }
+            Command::AllocateProducerIds { count } => format!("allocate {count} producer ids"),
+            Command::SetLayout { layout } => format!("set layout {}", layout.epoch),
+            Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),
+            Command::Access(change) => change.to_string(),
+            Command::SetTransactionVersion(to) => format!("set transaction.version to {to}"),
+        }
+    }
+}
+
+fn settings(changes: &[(String, ConfigChange)], replace_all: bool) -> String {
+    let each = changes.iter().map(|(name, change)| match change {
+        ConfigChange::Set(value) => format!(", set {name}={value}"),
+        ConfigChange::Delete => format!(", delete {name}"),
+        ConfigChange::Append(items) => format!(", add {items} to {name}"),
+        ConfigChange::Subtract(items) => format!(", take {items} from {name}"),
+    });
+    each.chain(replace_all.then(|| ", reset all other settings".to_owned())).collect()
+}

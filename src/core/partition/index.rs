@@ -1,0 +1,364 @@
+//! Finds the place of an offset in the journal.
+//!
+//! Runs in the journal cache are all listed, so that a consumer at the tail gets slices of pages
+//! without a search. For runs that are only on disk, a few landmarks suffice. So memory grows with
+//! the bytes of a partition and not with the number of its batches. Settled records aren't in the
+//! index: `dense` finds them.
+
+use std::collections::{VecDeque, vec_deque};
+use std::ops::Range;
+
+use hutong_protocol::model::position::{Offset, Position};
+
+/// The next landmark is kept after this many bytes of the partition,
+const LANDMARK_BYTES: u64 = 16 << 10;
+/// or after this many bytes of the journal. So the records of a small partition are found without
+/// reading all its neighbours'.
+const LANDMARK_JOURNAL_BYTES: u64 = 64 << 20;
+
+/// A run of batches and its place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RunPlace {
+    pub base_offset: Offset,
+    pub last_offset: Offset,
+    /// The position of its entry.
+    pub entry: Position,
+    /// Where the run begins in the entry.
+    pub at: u32,
+    pub bytes: u32,
+    /// The largest timestamp of its records. If none has one, the time at which they were stored.
+    pub max_timestamp: i64,
+}
+
+/// A place in the journal from which a reader finds all later records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Landmark {
+    /// The first offset of the run at this place.
+    pub offset: Offset,
+    pub entry: Position,
+    /// How many bytes the partition has before it.
+    pub bytes_before: u64,
+    /// The largest timestamp before it, or `i64::MIN` if there is none.
+    pub max_timestamp_before: i64,
+}
+
+impl Landmark {
+    fn at(run: &RunPlace, bytes_before: u64, timestamp_before: Option<i64>) -> Landmark {
+        Landmark {
+            offset: run.base_offset,
+            entry: run.entry,
+            bytes_before,
+            max_timestamp_before: timestamp_before.unwrap_or(i64::MIN),
+        }
+    }
+}
+
+/// Where to begin to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// In the cache, at the run with this index in `recent`.
+    Recent(usize),
+    /// On disk, in this entry or behind it.
+    Journal(Position),
+}
+
+/// The index of one partition.
+#[derive(Clone, Debug, Default)]
+pub struct Index {
+    landmarks: VecDeque<Landmark>,
+    /// The runs in the cache, oldest first. Some that have just left the cache may precede them.
+    recent: VecDeque<RunPlace>,
+    /// The bytes of all runs ever appended, including trimmed ones.
+    bytes_appended: u64,
+    /// The bytes of the runs in `recent`.
+    recent_bytes: u64,
+    max_timestamp: Option<i64>,
+    /// The largest timestamp of the runs that have left `recent`.
+    evicted_max_timestamp: Option<i64>,
+}
+
+impl Index {
+    /// Adds the newest run.
+    pub fn append(&mut self, run: RunPlace) {
+        self.bytes_appended += u64::from(run.bytes);
+        self.recent_bytes += u64::from(run.bytes);
+        self.max_timestamp = Some(self.max_timestamp.unwrap_or(i64::MIN).max(run.max_timestamp));
+        self.recent.push_back(run);
+    }
+
+    /// The cache now begins at `start`. Runs before it are found by landmarks from now on. This
+    /// call may come late, since `locate` is told where the cache begins.
+    pub fn evict_before(&mut self, start: Position) {
+        while self.recent.front().is_some_and(|run| run.entry < start) {
+            let run = self.recent.pop_front().expect("it was just seen");
+            let bytes_before = self.bytes_appended - self.recent_bytes;
+            self.recent_bytes -= u64::from(run.bytes);
+            let landmark = Landmark::at(&run, bytes_before, self.evicted_max_timestamp);
+            self.evicted_max_timestamp = self.evicted_max_timestamp.max(Some(run.max_timestamp));
+            if self.landmarks.back().is_none_or(|last| is_far(last, &landmark)) {
+                self.landmarks.push_back(landmark);
+            }
+        }
+    }
+
+    /// Forgets the runs in entries from `cut` on, which have `bytes` bytes of this partition. Their
+    /// timestamps still count for the largest one, so a later search by time may find nothing.
+    pub fn truncate(&mut self, cut: Position, bytes: u64) {
+        self.bytes_appended -= bytes;
+        while self.recent.back().is_some_and(|run| run.entry >= cut) {
+            let run = self.recent.pop_back().expect("it was just seen");
+            self.recent_bytes -= u64::from(run.bytes);
+        }
+        while self.landmarks.back().is_some_and(|landmark| landmark.entry >= cut) {
+            self.landmarks.pop_back();
+        }
+    }
+
+    /// Forgets landmarks and runs that are only needed for offsets before `log_start`.
+    pub fn trim(&mut self, log_start: Offset) {
+        while self.landmarks.get(1).is_some_and(|next| next.offset <= log_start) {
+            self.landmarks.pop_front();
+        }
+        let all_recent = self.recent.front().is_some_and(|run| run.base_offset <= log_start);
+        if all_recent {
+            self.landmarks.clear();
+        }
+    }
+
+    /// The first offset that the index can find.
+    pub fn first_offset(&self) -> Option<Offset> {
+        let recent = self.recent.front().map(|run| run.base_offset);
+        self.landmarks.front().map(|landmark| landmark.offset).or(recent)
+    }
+
+    /// The first landmark at one of these offsets.
+    pub fn landmark_within(&self, offsets: Range<Offset>) -> Option<&Landmark> {
+        let at = self.landmarks.partition_point(|landmark| landmark.offset < offsets.start);
+        self.landmarks.get(at).filter(|landmark| landmark.offset < offsets.end)
+    }
+
+    /// The first known place behind an entry. If there is none, it stands for the log's `end`.
+    pub fn landmark_behind(&self, entry: Position, end: Offset) -> Landmark {
+        let landmark = self.landmarks.iter().find(|landmark| landmark.entry > entry).copied();
+        let run = self.recent.iter().find(|run| run.entry > entry);
+        landmark.unwrap_or_else(|| Landmark {
+            offset: run.map_or(end, |run| run.base_offset),
+            entry: run.map_or(Position(u64::MAX), |run| run.entry),
+            bytes_before: self.bytes_appended,
+            max_timestamp_before: i64::MIN,
+        })
+    }
+
+    /// Forgets the runs before `next`, which are settled. The log ends at `end`.
+    pub(super) fn release(&mut self, mut next: Landmark, end: Offset) {
+        self.evict_before(next.entry);
+        let settled = self.landmarks.partition_point(|landmark| landmark.entry < next.entry);
+        if let Some(last) = self.landmarks.drain(..settled).next_back() {
+            next.max_timestamp_before = next.max_timestamp_before.max(last.max_timestamp_before);
+        }
+        // Runs between two landmarks are found from the first of them.
+        if next.offset < self.first_offset().unwrap_or(end) {
+            let known = self.landmarks.front().map(|landmark| landmark.bytes_before);
+            let known = known.unwrap_or(self.bytes_appended - self.recent_bytes);
+            next.bytes_before = next.bytes_before.min(known);
+            self.landmarks.push_front(next);
+        }
+        self.landmarks.shrink_to(2 * self.landmarks.len());
+    }
+
+    /// How many bytes the partition has had before [`Index::position_of`] this offset.
+    pub fn bytes_before(&self, offset: Offset) -> u64 {
+        self.bytes_appended - self.bytes_from(offset)
+    }
+
+    /// The place of the batch with this offset, which must be below the log end. `None` if the
+    /// offset is older than all that is known. `cached_from` is the beginning of the cache.
+    pub fn locate(&self, offset: Offset, cached_from: Position) -> Option<Place> {
+        if self.recent.front().is_some_and(|run| run.base_offset <= offset) {
+            let at = self.recent.partition_point(|run| run.last_offset < offset);
+            let entry = self.recent.get(at)?.entry;
+            let cached = entry >= cached_from;
+            return Some(if cached { Place::Recent(at) } else { Place::Journal(entry) });
+        }
+        let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);
+        let landmark = self.landmarks.get(after.checked_sub(1)?)?;
+        Some(Place::Journal(landmark.entry))
+    }
+
+    /// The journal position from which a reader finds the batch with this offset.
+    pub fn position_of(&self, offset: Offset) -> Option<Position> {
+        match self.locate(offset, Position(0))? {
+            Place::Recent(at) => Some(self.recent[at].entry),
+            Place::Journal(position) => Some(position),
+        }
+    }
+
+    /// The recent runs from index `at` on.
+    pub fn recent_from(&self, at: usize) -> impl Iterator<Item = &RunPlace> {
+        self.recent.range(at.min(self.recent.len())..)
+    }
+
+    /// The offset from which to search for the first record with this or a later timestamp. No
+    /// earlier record has one. `None` if there is no such record.
+    pub fn offset_for_timestamp(&self, timestamp: i64) -> Option<Offset> {
+        if self.max_timestamp.is_none_or(|largest| largest < timestamp) {
+            return None;
+        }
+        let after =
+            self.landmarks.partition_point(|landmark| landmark.max_timestamp_before < timestamp);
+        // The record with that timestamp may have been deleted or settled.
+        if self.evicted_max_timestamp.is_some_and(|largest| largest >= timestamp)
+            && let Some(landmark) = self.landmarks.get(after.saturating_sub(1))
+        {
+            return Some(landmark.offset);
+        }
+        self.recent.iter().find(|run| run.max_timestamp >= timestamp).map(|run| run.base_offset)
+    }
+
+    /// The largest timestamp among the cached runs with records between `log_start` and `end`, and
+    /// the first offset of its run. If `log_start` divides a run, the record with the largest
+    /// timestamp may already be deleted. So such a run counts only if there is no other.
+    pub fn largest_recent_timestamp(
+        &self,
+        log_start: Offset,
+        end: Offset,
+    ) -> Option<(i64, Offset)> {
+        let runs = self.recent.iter().take_while(|run| run.base_offset < end);
+        let largest = runs.filter(|run| run.last_offset >= log_start).max_by_key(|run| {
+            let is_whole = run.base_offset >= log_start;
+            (is_whole, run.max_timestamp, std::cmp::Reverse(run.base_offset))
+        });
+        largest.map(|run| (run.max_timestamp, run.base_offset))
+    }
+
+    /// The new log start under `retention`. It is the last landmark or recent run, no later than
+    /// `end`, before which everything may be deleted.
+    pub fn retained_from(&self, retention: &Retention, end: Offset) -> Option<Offset> {
+        let bytes_total = self.bytes_appended;
+        let mut found = None;
+        let mut recent_before = bytes_total - self.recent_bytes;
+        let mut max_timestamp = self.evicted_max_timestamp.unwrap_or(i64::MIN);
+        for landmark in &self.landmarks {
+            let bytes_behind = bytes_total - landmark.bytes_before;
+            match retention.drops(bytes_behind, landmark.max_timestamp_before) {
+                Some(true) if landmark.offset <= end => found = Some(landmark.offset),
+                None => {}
+                _ => return found,
+            }
+        }
+        for run in &self.recent {
+            match retention.drops(bytes_total - recent_before, max_timestamp) {
+                Some(true) if run.base_offset <= end => found = Some(run.base_offset),
+                None => {}
+                _ => return found,
+            }
+            recent_before += u64::from(run.bytes);
+            max_timestamp = max_timestamp.max(run.max_timestamp);
+        }
+        if retention.is_old(max_timestamp) == Some(true) { Some(end) } else { found }
+    }
+
+    /// Roughly how many bytes the partition has from `offset` on.
+    pub fn bytes_from(&self, offset: Offset) -> u64 {
+        let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);
+        let recent_start = self.recent.front().map(|run| run.base_offset);
+        if recent_start.is_some_and(|start| start <= offset) {
+            let at = self.recent.partition_point(|run| run.last_offset < offset);
+            return self.recent.range(at..).map(|run| u64::from(run.bytes)).sum();
+        }
+        let before = after.checked_sub(1).map_or(0, |at| self.landmarks[at].bytes_before);
+        self.bytes_appended - before
+    }
+
+    /// How many bytes the partition has at most from `offset` on. The count stops at `enough`,
+    /// which is also the result if the offset has left the cache.
+    pub fn bytes_at_most(&self, offset: Offset, enough: u64) -> u64 {
+        let Some(Place::Recent(at)) = self.locate(offset, Position(0)) else { return enough };
+        let sum = self
+            .recent_from(at)
+            .try_fold(0, |sum, run| Some(sum + u64::from(run.bytes)).filter(|sum| *sum < enough));
+        sum.unwrap_or(enough)
+    }
+
+    /// The index as it would be without recent runs, as after a restart. It only has the runs
+    /// before `end`, behind which are `bytes` bytes.
+    pub(super) fn stored(&self, end: Offset, bytes: u64) -> Stored<'_> {
+        let landmarks = self.landmarks.partition_point(|landmark| landmark.offset < end);
+        let mut stored = Stored {
+            landmarks: self.landmarks.range(..landmarks),
+            more: Vec::new(),
+            // The count may be too small if the partition was deleted and made anew while these
+            // runs were under way.
+            bytes_appended: self.bytes_appended.saturating_sub(bytes),
+            max_timestamp: self.evicted_max_timestamp,
+        };
+        let mut last = landmarks.checked_sub(1).map(|last| self.landmarks[last]);
+        let mut bytes_before = self.bytes_appended - self.recent_bytes;
+        for run in self.recent.iter().take_while(|run| run.base_offset < end) {
+            let landmark = Landmark::at(run, bytes_before, stored.max_timestamp);
+            bytes_before += u64::from(run.bytes);
+            stored.max_timestamp = stored.max_timestamp.max(Some(run.max_timestamp));
+            if last.is_none_or(|last| is_far(&last, &landmark)) {
+                last = Some(landmark);
+                stored.more.push(landmark);
+            }
+        }
+        stored
+    }
+
+    pub(super) fn from_parts(
+        landmarks: Vec<Landmark>,
+        bytes_appended: u64,
+        max_timestamp: Option<i64>,
+    ) -> Index {
+        Index {
+            landmarks: landmarks.into(),
+            recent: VecDeque::new(),
+            bytes_appended,
+            recent_bytes: 0,
+            max_timestamp,
+            evicted_max_timestamp: max_timestamp,
+        }
+    }
+}
+
+/// An index without recent runs.
+pub(super) struct Stored<'a> {
+    /// The existing landmarks, and in `more` those for the runs that are recent now.
+    pub landmarks: vec_deque::Iter<'a, Landmark>,
+    pub more: Vec<Landmark>,
+    pub bytes_appended: u64,
+    pub max_timestamp: Option<i64>,
+}
+
+/// How long a topic keeps its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// Records before this time may be deleted.
+    pub timestamp: Option<i64>,
+    /// At least this many bytes are kept.
+    pub bytes: Option<u64>,
+}
+
+impl Retention {
+    /// Whether everything before a place may be deleted. `bytes_behind` are the bytes from that
+    /// place to the end. `None` if that depends on later records.
+    pub fn drops(&self, bytes_behind: u64, max_timestamp_before: i64) -> Option<bool> {
+        let too_much = self.bytes.is_some_and(|bytes| bytes_behind >= bytes);
+        if too_much { Some(true) } else { self.is_old(max_timestamp_before) }
+    }
+
+    /// Whether records with this largest timestamp are old enough to be deleted. `i64::MIN` means
+    /// that there are no records. `None` if the records have no timestamp. A checkpoint then
+    /// doesn't know their age, and they are deleted together with later ones.
+    fn is_old(&self, max_timestamp: i64) -> Option<bool> {
+        let Some(oldest) = self.timestamp else { return Some(false) };
+        let is_known = max_timestamp >= 0 || max_timestamp == i64::MIN;
+        is_known.then_some(max_timestamp < oldest)
+    }
+}
+
+fn is_far(last: &Landmark, next: &Landmark) -> bool {
+    next.bytes_before - last.bytes_before >= LANDMARK_BYTES
+        || next.entry.0 - last.entry.0 >= LANDMARK_JOURNAL_BYTES
+}

@@ -1,0 +1,217 @@
+//! The idempotent producers of a partition (KIP-98), with the last batches of each.
+//!
+//! A producer numbers its records for each partition. A batch that already exists is answered with
+//! its old offset. A batch that would leave a gap is refused. The rules are those of Kafka's
+//! `ProducerAppendInfo`.
+
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
+
+use crate::partition::transactions::Open;
+use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
+use hutong_protocol::model::position::Offset;
+
+/// The producer of a batch, and the sequence numbers of its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sequence {
+    pub producer_id: i64,
+    pub epoch: i16,
+    /// The number of the first record.
+    pub first: i32,
+    /// How many records it has, at least 1.
+    pub count: i32,
+}
+
+impl Sequence {
+    /// The number of the last record. After `i32::MAX` comes 0.
+    pub fn last(&self) -> i32 {
+        ((i64::from(self.first) + i64::from(self.count) - 1) % (1 << 31)) as i32
+    }
+}
+
+/// What to do with a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Append,
+    /// The batch already exists, at this offset.
+    Duplicate(Offset),
+    /// It doesn't follow the producer's last batch.
+    OutOfOrder,
+    /// A newer instance of this producer has already written.
+    Fenced,
+}
+
+/// The producers of one partition.
+#[derive(Clone, Debug, Default)]
+pub struct Producers {
+    by_id: FxHashMap<i64, Producer>,
+    /// The producers in the order of their silence when there was last no room, longest first. Each
+    /// item has the producer's last batch and its id. If a producer has sent another batch since,
+    /// its item is outdated, and it was silent for less time than the others. Empty until there is
+    /// no room for the first time.
+    silent: VecDeque<(Option<Offset>, i64)>,
+}
+
+/// The coordinator's epoch of a producer without a marker, as Kafka has it.
+pub const NO_MARKER: i32 = -1;
+
+/// The epoch of a producer and its last batches, oldest first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Producer {
+    pub epoch: i16,
+    /// The coordinator's epoch in its last marker, or [`NO_MARKER`]. Checkpoints don't have it.
+    pub coordinator_epoch: i32,
+    pub batches: VecDeque<Remembered>,
+}
+
+impl Producer {
+    fn last_offset(&self) -> Option<Offset> {
+        self.batches.back().map(|batch| batch.base_offset)
+    }
+}
+
+/// A batch that was appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Remembered {
+    pub first: i32,
+    pub last: i32,
+    pub base_offset: Offset,
+}
+
+impl Producers {
+    /// Judges a batch before it is appended. `is_new` says that no producer can have written here
+    /// before.
+    pub fn judge(&self, sequence: &Sequence, is_new: bool) -> Verdict {
+        let Some(producer) = self.by_id.get(&sequence.producer_id) else {
+            // In a new partition, a later batch may have overtaken the producer's first one. If it
+            // were appended, the first one could only be refused. Elsewhere the producer may have
+            // been forgotten, and continues where it was.
+            let overtakes = is_new && sequence.first != 0;
+            return if overtakes { Verdict::OutOfOrder } else { Verdict::Append };
+        };
+        if sequence.epoch < producer.epoch {
+            return Verdict::Fenced;
+        }
+        if sequence.epoch > producer.epoch {
+            return if sequence.first == 0 { Verdict::Append } else { Verdict::OutOfOrder };
+        }
+        let last = sequence.last();
+        for batch in &producer.batches {
+            if batch.first == sequence.first && batch.last == last {
+                return Verdict::Duplicate(batch.base_offset);
+            }
+        }
+        match producer.batches.back() {
+            Some(batch) if !follows(batch.last, sequence.first) => Verdict::OutOfOrder,
+            _ => Verdict::Append,
+        }
+    }
+
+    /// Remembers a batch that was appended.
+    pub fn appended(&mut self, sequence: &Sequence, base_offset: Offset) {
+        self.appended_beside(None, sequence, base_offset);
+    }
+
+    /// The same in a partition that may have open transactions.
+    pub(super) fn appended_beside(
+        &mut self,
+        open: Option<&Open>,
+        sequence: &Sequence,
+        base_offset: Offset,
+    ) {
+        if !self.by_id.contains_key(&sequence.producer_id) {
+            self.make_room(open);
+        }
+        let producer = self.by_id.entry(sequence.producer_id).or_insert_with(|| Producer {
+            epoch: sequence.epoch,
+            coordinator_epoch: NO_MARKER,
+            batches: VecDeque::new(),
+        });
+        if producer.epoch != sequence.epoch {
+            producer.epoch = sequence.epoch;
+            producer.batches.clear();
+        }
+        if producer.batches.len() == PRODUCER_BATCHES_REMEMBERED {
+            producer.batches.pop_front();
+        }
+        producer.batches.push_back(Remembered {
+            first: sequence.first,
+            last: sequence.last(),
+            base_offset,
+        });
+    }
+
+    /// Notes a marker of an entry that is applied.
+    pub fn marked(&mut self, producer_id: i64, coordinator_epoch: i32) {
+        if let Some(producer) = self.by_id.get_mut(&producer_id) {
+            producer.coordinator_epoch = coordinator_epoch;
+        }
+    }
+
+    /// Forgets the batches from `end` on. A producer never has more unanswered batches than are
+    /// remembered. So any earlier batch that it may send again is still known.
+    pub fn truncate(&mut self, end: Offset) {
+        self.silent.clear();
+        self.by_id.retain(|_, producer| {
+            while producer.batches.back().is_some_and(|batch| batch.base_offset >= end) {
+                producer.batches.pop_back();
+            }
+            !producer.batches.is_empty()
+        });
+    }
+
+    /// Forgets the producer that has been silent for the most records. The producers are sorted
+    /// again only after each one in `silent` was forgotten or has sent another batch. So a new
+    /// producer costs about the same, however many there are.
+    ///
+    /// Producers with an open transaction stay, and have room beyond the limit.
+    fn make_room(&mut self, open: Option<&Open>) {
+        while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX + open.map_or(0, Open::len) {
+            let Some((last, id)) = self.silent.pop_front() else {
+                let all = self.by_id.iter().map(|(id, producer)| (producer.last_offset(), *id));
+                let mut all: Vec<_> = all.collect();
+                all.sort_unstable();
+                self.silent = all.into();
+                continue;
+            };
+            if self.by_id.get(&id).is_some_and(|producer| producer.last_offset() == last)
+                && !open.is_some_and(|open| open.contains_key(&id))
+            {
+                self.by_id.remove(&id);
+            }
+        }
+    }
+
+    /// Forgets the producers whose last batch lies before an offset, unless they have an open
+    /// transaction. Returns how many.
+    pub(super) fn forget(&mut self, before: Offset, open: Option<&Open>) -> usize {
+        let count = self.by_id.len();
+        self.by_id.retain(|id, producer| {
+            producer.last_offset() >= Some(before) || open.is_some_and(|open| open.contains_key(id))
+        });
+        self.by_id.shrink_to(2 * self.by_id.len());
+        self.silent = VecDeque::new();
+        count - self.by_id.len()
+    }
+
+    /// Whether no producer is known.
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// All producers, by ascending id.
+    pub fn sorted(&self) -> Vec<(i64, &Producer)> {
+        let mut all: Vec<_> = self.by_id.iter().map(|(id, producer)| (*id, producer)).collect();
+        all.sort_unstable_by_key(|(id, _)| *id);
+        all
+    }
+
+    pub(super) fn insert(&mut self, id: i64, producer: Producer) {
+        self.by_id.insert(id, producer);
+    }
+}
+
+fn follows(last: i32, next: i32) -> bool {
+    next == if last == i32::MAX { 0 } else { last + 1 }
+}

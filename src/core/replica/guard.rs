@@ -1,0 +1,288 @@
+//! Checks the messages of other members before Raft sees them.
+//!
+//! Raft assumes that a member still has everything it acknowledged, that a leader has everything
+//! that is committed, and that messages are valid. If that isn't so, it ends the process or relies
+//! on entries that don't exist. A data directory that was replaced by an older copy of itself
+//! breaks the first two assumptions. So they are checked here, and a violation becomes a
+//! [`Trouble`].
+
+use raft::eraftpb::{EntryType, Message, MessageType};
+
+use crate::replica::{Replica, node_of};
+use hutong_protocol::limits::RAFT_NUMBER_MAX;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::{LogIndex, Term};
+
+/// Proof that one of two members lacks entries that it should have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// This member has told its leader that it has all entries up to `acknowledged`, but its log
+    /// ends with `last`.
+    Lost { leader: NodeId, acknowledged: LogIndex, last: LogIndex },
+    /// The leader has a different entry at `index` than this member. Here that entry is committed,
+    /// like all others up to `committed`.
+    Older { leader: NodeId, term: Term, index: LogIndex, committed: LogIndex },
+}
+
+impl Replica {
+    /// Whether a member of this group could send this message now. Any other message is ignored.
+    pub(super) fn is_sound(&self, message: &Message) -> bool {
+        let Message { term, log_term, index, commit, commit_term, reject_hint, .. } = *message;
+        let numbers = [term, log_term, index, commit, commit_term, reject_hint];
+        // Raft uses term 0 for messages that a member sends to itself.
+        if term == 0 || numbers.iter().any(|number| *number > RAFT_NUMBER_MAX) {
+            return false;
+        }
+        let log = &self.raw.raft.raft_log;
+        let is_persisted = log.persisted == log.last_index();
+        match message.msg_type {
+            // Snapshots are sent in another way, and only the leader itself hands over its lead.
+            MessageType::MsgSnapshot | MessageType::MsgTransferLeader => false,
+            MessageType::MsgAppend => is_in_order(message),
+            // The response refers to entries that this leader has sent.
+            MessageType::MsgAppendResponse if self.is_leader() && term == self.term().0 => {
+                index.max(reject_hint) <= log.last_index()
+            }
+            // This member only asked for votes when its whole log was on disk.
+            MessageType::MsgRequestVoteResponse => is_persisted,
+            // The only voter wins at once, and raft-rs then requires that its whole log is on disk.
+            MessageType::MsgTimeoutNow => is_persisted || !self.is_alone(),
+            _ => true,
+        }
+    }
+
+    /// What a leader's message reveals if one of the two members lacks entries that it should have.
+    /// A message of an earlier term proves nothing, since its sender no longer leads.
+    pub(super) fn trouble_in(&self, message: &Message) -> Option<Trouble> {
+        let term = self.term().0;
+        if message.term < term || (self.is_leader() && message.term == term) {
+            return None;
+        }
+        let leader = node_of(message.from)?;
+        let log = &self.raw.raft.raft_log;
+        match message.msg_type {
+            // A heartbeat names only entries that are committed and that this member has
+            // acknowledged.
+            MessageType::MsgHeartbeat if message.commit > log.last_index() => Some(Trouble::Lost {
+                leader,
+                acknowledged: LogIndex(message.commit),
+                last: LogIndex(log.last_index()),
+            }),
+            MessageType::MsgAppend => {
+                let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
+                let named = [(message.index, message.log_term)].into_iter().chain(entries);
+                let mut committed = named.take_while(|(index, _)| *index <= log.committed);
+                let store = self.raw.store();
+                let differs =
+                    |(index, term): &(u64, u64)| store.contradicts(LogIndex(*index), Term(*term));
+                committed.find(differs).map(|(index, _)| Trouble::Older {
+                    leader,
+                    term: Term(message.term),
+                    index: LogIndex(index),
+                    committed: LogIndex(log.committed),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// If another member has committed this entry while this log has a different one there, returns
+    /// an entry of this log that proves it to that member.
+    pub fn contradiction(&self, index: LogIndex, term: Term) -> Option<(LogIndex, Term)> {
+        let store = self.raw.store();
+        let last = self.last_index();
+        if index > last {
+            return Some((last, store.term_had(last)?));
+        }
+        store.contradicts(index, term).then(|| Some((index, store.term_had(index)?)))?
+    }
+}
+
+/// Whether the terms of a message's entries, and of the entry before them, are in a valid order.
+fn is_in_order(message: &Message) -> bool {
+    let mut last = message.log_term;
+    let mut follows = |term: u64| {
+        let is_next = term > 0 && (last..=message.term).contains(&term);
+        last = term;
+        is_next
+    };
+    let is_first = message.index == 0 && message.log_term == 0;
+    (is_first || message.index > 0 && follows(message.log_term))
+        && message
+            .entries
+            .iter()
+            .all(|entry| entry.entry_type == EntryType::EntryNormal && follows(entry.term))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use raft::eraftpb::Entry;
+
+    use super::*;
+    use crate::replica::{Descriptor, Incoming, Members, ReplicaStart, Vote, Work, wire};
+    use hutong_protocol::model::position::Position;
+
+    fn place(index: u64) -> Descriptor {
+        Descriptor { position: Position(index.min(1 << 40) << 12), bytes: 4096, crc: 7 }
+    }
+
+    /// Member 0 of a group of this size. Its disk has entries of these terms, and the first
+    /// `applied` of them are checkpointed.
+    fn member(of: u32, terms: &[u64], applied: usize) -> Replica {
+        let last = applied.checked_sub(1).map_or(0, |last| terms[last]);
+        let places = (1..).zip(terms).map(|(index, term)| (Term(*term), place(index)));
+        let members = Members::formed((0..of).map(NodeId).collect());
+        let vote = Vote { term: Term(terms.last().copied().unwrap_or(0)), voted_for: None };
+        Replica::new(ReplicaStart {
+            node: NodeId(0),
+            members,
+            vote,
+            applied: (LogIndex(applied as u64), Term(last), place(applied as u64).end()),
+            entries: places.skip(applied).collect(),
+            may_be_lost: false,
+            seed: 7,
+        })
+    }
+
+    fn incoming(message: &Message) -> Incoming {
+        let places: Vec<_> = message.entries.iter().map(|entry| place(entry.index)).collect();
+        let mut bytes = Vec::new();
+        wire::encode(message, &places, &mut bytes);
+        Incoming::decode(NodeId(1), &mut bytes.as_slice()).expect("it was just encoded")
+    }
+
+    fn append(term: u64, previous: (u64, u64), terms: &[u64]) -> Message {
+        let entries = (previous.0 + 1..).zip(terms);
+        let entries = entries.map(|(index, term)| Entry { index, term: *term, ..Entry::default() });
+        Message {
+            msg_type: MessageType::MsgAppend,
+            term,
+            index: previous.0,
+            log_term: previous.1,
+            entries: entries.collect(),
+            ..Message::default()
+        }
+    }
+
+    #[test]
+    fn a_member_that_has_less_than_it_acknowledged_hears_so_from_its_leader() {
+        let mut member = member(3, &[1, 1, 2], 1);
+        let mut heartbeat = Message {
+            msg_type: MessageType::MsgHeartbeat,
+            term: 2,
+            commit: 3,
+            ..Message::default()
+        };
+        assert_eq!(member.step(incoming(&heartbeat)), Ok(()));
+        heartbeat.commit = 4;
+        let (leader, last) = (NodeId(1), LogIndex(3));
+        let lost = Trouble::Lost { leader, acknowledged: LogIndex(4), last };
+        assert_eq!(member.step(incoming(&heartbeat)), Err(lost));
+        heartbeat.term = 1;
+        assert_eq!(member.step(incoming(&heartbeat)), Ok(()), "it leads no more");
+    }
+
+    #[test]
+    fn a_leader_that_lacks_what_is_committed_is_found_by_what_it_has_in_its_place() {
+        let (leader, term, committed) = (NodeId(1), Term(5), LogIndex(4));
+        let older = |index| Err(Trouble::Older { leader, term, index: LogIndex(index), committed });
+        let step = |message| member(3, &[1, 1, 2, 2, 2], 4).step(incoming(&message));
+        assert_eq!(step(append(5, (2, 1), &[5])), older(3));
+        assert_eq!(step(append(5, (3, 5), &[])), older(3));
+        assert_eq!(step(append(5, (3, 2), &[2, 5, 5])), Ok(()), "what isn't committed may go");
+        assert_eq!(step(append(5, (1, 1), &[1, 2, 2])), Ok(()), "it sends what is here");
+        // This is what a leader sends to a member that may not know of the contradiction.
+        let leader = member(3, &[1, 1, 5], 3);
+        let (index, term) = leader.contradiction(LogIndex(4), Term(2)).unwrap();
+        assert_eq!(step(append(5, (index.0, term.0), &[])), older(3));
+        assert_eq!(leader.contradiction(LogIndex(2), Term(1)), None);
+    }
+
+    /// Mostly small numbers, which can be valid, and some that are too large.
+    fn number() -> impl Strategy<Value = u64> {
+        prop_oneof![20 => 0..9u64, 1 => Just(1 << 62), 1 => Just(u64::MAX - 1)]
+    }
+
+    fn any_message() -> impl Strategy<Value = Message> {
+        let kinds = [
+            MessageType::MsgAppend,
+            MessageType::MsgAppend,
+            MessageType::MsgAppendResponse,
+            MessageType::MsgRequestVote,
+            MessageType::MsgRequestVoteResponse,
+            MessageType::MsgSnapshot,
+            MessageType::MsgHeartbeat,
+            MessageType::MsgHeartbeatResponse,
+            MessageType::MsgTransferLeader,
+            MessageType::MsgTimeoutNow,
+            MessageType::MsgRequestPreVote,
+            MessageType::MsgRequestPreVoteResponse,
+        ];
+        let numbers = (number(), number(), number(), number(), number(), number(), number());
+        let more = (any::<bool>(), -1..2i64, any::<bool>());
+        let terms = prop::collection::vec(0..9u64, 0..4);
+        let parts = (prop::sample::select(kinds.to_vec()), numbers, more, terms);
+        parts.prop_map(|(msg_type, numbers, (reject, priority, is_transfer), terms)| {
+            let (term, log_term, index, commit, commit_term, reject_hint, request_snapshot) =
+                numbers;
+            let terms = if index > 9 { vec![] } else { terms };
+            let context = if is_transfer { &b"CampaignTransfer"[..] } else { b"" };
+            Message {
+                msg_type,
+                commit,
+                commit_term,
+                reject,
+                reject_hint,
+                request_snapshot,
+                priority,
+                context: context.into(),
+                ..append(term, (index, log_term), &terms)
+            }
+        })
+    }
+
+    /// Something that happens to a member: a message, or its disk catches up and its clock ticks.
+    fn any_event() -> impl Strategy<Value = (Option<Message>, usize)> {
+        (prop::option::weighted(0.7, any_message()), 0..25usize)
+    }
+
+    proptest! {
+        #[test]
+        fn no_message_ends_the_process(
+            of in 1..4u32,
+            applied in 0..6usize,
+            campaigns: bool,
+            events in prop::collection::vec(any_event(), 1..40),
+        ) {
+            let mut member = member(of, &[1, 1, 2, 2, 4], applied);
+            if campaigns || of == 1 {
+                member.campaign();
+            }
+            let (mut votes, mut end) = (0, place(5).end());
+            for (message, ticks) in events {
+                match message {
+                    Some(message) if member.step(incoming(&message)).is_err() => return Ok(()),
+                    Some(_) => {}
+                    None => {
+                        (0..std::mem::take(&mut votes)).for_each(|_| member.on_vote_written());
+                        member.on_flushed(end);
+                        (0..ticks).for_each(|_| member.tick());
+                    }
+                }
+                while let Some(work) = member.poll_work() {
+                    match work {
+                        Work::WriteVote(_) => votes += 1,
+                        Work::Truncate { to, .. } => end = to,
+                        Work::Append { place, .. } => end = place.end(),
+                        Work::AppendEmpty { index, .. } => {
+                            end = place(index.0).end();
+                            member.placed(index, place(index.0));
+                        }
+                    }
+                }
+                while member.poll_message().is_some() {}
+            }
+        }
+    }
+}

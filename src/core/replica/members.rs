@@ -1,0 +1,306 @@
+//! The members of a group, and how they change.
+//!
+//! A change is an entry in the group's journal with the new list of members. It takes effect on
+//! each member once it is committed. The new list differs from the old one in one member, so that
+//! any two majorities of them share a member (raft thesis, 4.1). The leader makes the next change
+//! only after it has applied this one.
+//!
+//! After a restart, a member no longer knows which of the changes behind its checkpoint were
+//! committed. All but the last one were, since each was made after the one before had been applied.
+//! So the member begins with the last but one ([`Members::at_start`]). With an older list, two
+//! majorities might have no member in common.
+
+use std::collections::BTreeSet;
+
+use raft::StateRole;
+use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
+
+use crate::replica::{Replica, raft_id};
+use hutong_protocol::limits::NODES_MAX;
+use hutong_protocol::model::fields::{BadEnd, Fields};
+use hutong_protocol::model::ids::NodeId;
+
+/// The members of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Members {
+    /// How many changes came before this list.
+    pub version: u64,
+    /// The nodes that count for a majority, in ascending order.
+    pub voters: Vec<NodeId>,
+    /// The nodes that receive all entries but don't vote, in ascending order.
+    pub learners: Vec<NodeId>,
+}
+
+/// The bytes don't encode a list of members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("members of a group that can't be read")]
+pub struct BadMembers;
+
+impl From<BadEnd> for BadMembers {
+    fn from(_: BadEnd) -> BadMembers {
+        BadMembers
+    }
+}
+
+/// One change of the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// A new node receives all entries, without a vote.
+    AddLearner(NodeId),
+    /// A learner that has all entries gets a vote.
+    Promote(NodeId),
+    /// A node leaves the group.
+    Remove(NodeId),
+}
+
+impl Members {
+    /// The members of a group that was just made.
+    pub fn formed(mut voters: Vec<NodeId>) -> Members {
+        voters.sort_unstable();
+        Members { version: 0, voters, learners: Vec::new() }
+    }
+
+    /// Whether a node belongs to the group.
+    pub fn has(&self, node: NodeId) -> bool {
+        self.voters.contains(&node) || self.learners.contains(&node)
+    }
+
+    /// The members after one change.
+    pub fn after(&self, step: Step) -> Members {
+        let mut voters: BTreeSet<NodeId> = self.voters.iter().copied().collect();
+        let mut learners: BTreeSet<NodeId> = self.learners.iter().copied().collect();
+        match step {
+            Step::AddLearner(node) => {
+                learners.insert(node);
+            }
+            Step::Promote(node) => {
+                learners.remove(&node);
+                voters.insert(node);
+            }
+            Step::Remove(node) => {
+                learners.remove(&node);
+                voters.remove(&node);
+            }
+        }
+        Members {
+            version: self.version + 1,
+            voters: voters.into_iter().collect(),
+            learners: learners.into_iter().collect(),
+        }
+    }
+
+    /// The next change towards `wanted` voters, for a group led by `own`. New members are added
+    /// before others leave. The leader never removes itself, since it hands over its lead first.
+    pub fn step_towards(
+        &self,
+        wanted: &[NodeId],
+        own: NodeId,
+        has_all: impl Fn(NodeId) -> bool,
+    ) -> Option<Step> {
+        let missing = wanted.iter().copied().find(|node| !self.has(*node));
+        if let Some(node) = missing {
+            return Some(Step::AddLearner(node));
+        }
+        let mut learners = self.learners.iter().copied();
+        let step = learners.find_map(|node| match wanted.contains(&node) {
+            true => has_all(node).then_some(Step::Promote(node)),
+            false => Some(Step::Remove(node)),
+        });
+        if step.is_some() || wanted.iter().any(|node| !self.voters.contains(node)) {
+            return step;
+        }
+        let goes = |node: &NodeId| !wanted.contains(node) && *node != own;
+        self.voters.iter().copied().find(goes).map(Step::Remove)
+    }
+
+    /// The members that count at a start, if `found` are the changes behind the checkpoint that
+    /// holds `self`.
+    pub fn at_start(self, mut found: Vec<Members>) -> Members {
+        found.pop();
+        found.pop().filter(|members| members.version > self.version).unwrap_or(self)
+    }
+
+    /// Appends the encoded list: `version u64 | voters u16, u32 each | learners u16, u32 each`.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.version.to_le_bytes());
+        for nodes in [&self.voters, &self.learners] {
+            out.extend((nodes.len() as u16).to_le_bytes());
+            nodes.iter().for_each(|node| out.extend(node.0.to_le_bytes()));
+        }
+    }
+
+    /// Reads the members at the front of `bytes`, and moves `bytes` behind them.
+    ///
+    /// # Errors
+    /// If there are none, or more than [`NODES_MAX`].
+    pub fn decode(bytes: &mut &[u8]) -> Result<Members, BadMembers> {
+        let mut fields = Fields::<BadMembers>::new(bytes);
+        let version = fields.u64()?;
+        let mut lists = [Vec::new(), Vec::new()];
+        for list in &mut lists {
+            let count = usize::from(fields.u16()?);
+            if count > NODES_MAX {
+                return Err(BadMembers);
+            }
+            for _ in 0..count {
+                list.push(NodeId(fields.u32()?));
+            }
+        }
+        *bytes = fields.rest;
+        let [voters, learners] = lists;
+        Ok(Members { version, voters, learners })
+    }
+
+    pub(super) fn conf_state(&self) -> ConfState {
+        let ids = |nodes: &[NodeId]| nodes.iter().copied().map(raft_id).collect();
+        ConfState {
+            voters: ids(&self.voters),
+            learners: ids(&self.learners),
+            ..ConfState::default()
+        }
+    }
+
+    /// Whether this node is the only voter.
+    pub(super) fn is_only_voter(&self, node: NodeId) -> bool {
+        self.voters == [node]
+    }
+
+    fn differences(&self, new: &Members) -> Vec<ConfChangeSingle> {
+        let nodes: BTreeSet<NodeId> = [&self.voters, &self.learners, &new.voters, &new.learners]
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect();
+        let role = |members: &Members, node| match () {
+            () if members.voters.contains(&node) => Some(ConfChangeType::AddNode),
+            () if members.learners.contains(&node) => Some(ConfChangeType::AddLearnerNode),
+            () => None,
+        };
+        let changed = nodes.into_iter().filter(|node| role(self, *node) != role(new, *node));
+        changed
+            .map(|node| ConfChangeSingle {
+                change_type: role(new, node).unwrap_or(ConfChangeType::RemoveNode),
+                node_id: raft_id(node),
+                ..ConfChangeSingle::default()
+            })
+            .collect()
+    }
+}
+
+impl Replica {
+    /// The members of the group as of the last applied entry.
+    pub fn group_members(&self) -> &Members {
+        &self.members
+    }
+
+    /// A change of members was applied. A change that is already known has no effect.
+    pub fn change_members(&mut self, members: &Members) {
+        if members.version <= self.members.version {
+            return;
+        }
+        let mut changes = self.members.differences(members);
+        // A new node begins from the group's first members. The group may have begun again with
+        // others, on the last node of its cluster. So a node that is no member takes any list, one
+        // change after the other. New voters come first, because Raft needs at least one.
+        let at_once = if self.members.has(self.node) { changes.len().max(1) } else { 1 };
+        changes.sort_by_key(|change| change.change_type != ConfChangeType::AddNode);
+        self.members = members.clone();
+        self.alone = members.is_only_voter(self.node);
+        for changes in changes.chunks(at_once) {
+            let change =
+                ConfChangeV2 { changes: changes.to_vec().into(), ..ConfChangeV2::default() };
+            self.raw.apply_conf_change(&change).expect("one member was added or taken away");
+        }
+        // A leader normally hands over before it is removed. But an entry of the leader before it
+        // may contain its own removal. Raft would let it continue to lead, and refuse its
+        // proposals. A candidate may also learn of such a change together with a vote. The others
+        // voted as members of an older list, and this node may no longer belong to the group.
+        let is_out = self.is_leader() && !members.voters.contains(&self.node);
+        let campaigns = [StateRole::PreCandidate, StateRole::Candidate];
+        if is_out || campaigns.contains(&self.raw.raft.state) {
+            self.step_down(self.term());
+        }
+        let gone = |id: &u64| !members.voters.iter().any(|node| raft_id(*node) == *id);
+        self.received.retain(|id, _| !gone(id));
+        self.after_call();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn nodes(ids: &[u32]) -> Vec<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    /// Makes all changes from one list to the other, and returns the voters and learners after
+    /// each.
+    fn way(from: &[u32], wanted: &[u32], own: u32) -> Vec<(Vec<NodeId>, Vec<NodeId>)> {
+        let mut members = Members::formed(nodes(from));
+        let mut seen = Vec::new();
+        while let Some(step) = members.step_towards(&nodes(wanted), NodeId(own), |_| true) {
+            let next = members.after(step);
+            let changed = |a: &[NodeId], b: &[NodeId]| a.iter().filter(|n| !b.contains(n)).count();
+            let (old, new) = (&members.voters, &next.voters);
+            assert!(changed(old, new) + changed(new, old) <= 1, "one voter at a time");
+            members = next;
+            seen.push((members.voters.clone(), members.learners.clone()));
+        }
+        seen
+    }
+
+    #[test]
+    fn one_comes_as_a_learner_before_another_goes() {
+        let seen = way(&[1, 2, 3], &[1, 2, 4], 1);
+        assert_eq!(
+            seen,
+            [
+                (nodes(&[1, 2, 3]), nodes(&[4])),
+                (nodes(&[1, 2, 3, 4]), vec![]),
+                (nodes(&[1, 2, 4]), vec![]),
+            ]
+        );
+    }
+
+    #[test]
+    fn a_leader_doesn_t_remove_itself() {
+        let seen = way(&[1, 2, 3], &[2, 3], 1);
+        assert_eq!(seen, []);
+        assert_eq!(way(&[1, 2, 3], &[2, 3], 2).last().unwrap().0, nodes(&[2, 3]));
+    }
+
+    #[test]
+    fn who_lacks_much_is_not_promoted_and_nobody_goes_meanwhile() {
+        let members = Members::formed(nodes(&[1, 2, 3])).after(Step::AddLearner(NodeId(4)));
+        assert_eq!(members.step_towards(&nodes(&[1, 2, 4]), NodeId(1), |_| false), None);
+        let not_wanted = members.step_towards(&nodes(&[1, 2, 3]), NodeId(1), |_| false);
+        assert_eq!(not_wanted, Some(Step::Remove(NodeId(4))));
+    }
+
+    #[test]
+    fn a_start_begins_with_the_last_change_that_must_be_committed() {
+        let formed = Members::formed(nodes(&[1]));
+        let first = formed.after(Step::AddLearner(NodeId(2)));
+        let second = first.after(Step::Promote(NodeId(2)));
+        assert_eq!(formed.clone().at_start(vec![]), formed);
+        assert_eq!(formed.clone().at_start(vec![first.clone()]), formed);
+        assert_eq!(formed.clone().at_start(vec![first.clone(), second.clone()]), first);
+        // The checkpoint may already cover changes that lie behind it.
+        assert_eq!(second.clone().at_start(vec![first.clone(), second.clone()]), second);
+    }
+
+    #[test]
+    fn members_come_back_as_they_were_and_cuts_are_errors() {
+        let members = Members { version: 3, voters: nodes(&[1, 2]), learners: nodes(&[9]) };
+        let mut bytes = Vec::new();
+        members.encode(&mut bytes);
+        for len in 0..bytes.len() {
+            assert_eq!(Members::decode(&mut &bytes[..len]), Err(BadMembers));
+        }
+        bytes.extend(b"behind");
+        let mut rest = &bytes[..];
+        assert_eq!(Members::decode(&mut rest), Ok(members));
+        assert_eq!(rest, b"behind");
+    }
+}

@@ -1,0 +1,276 @@
+//! Raft's messages as the shard carries them. The shard only knows the receiver of a message and
+//! the entries whose bytes go with it.
+
+use std::collections::BTreeMap;
+
+use raft::INVALID_ID;
+use raft::eraftpb::{Entry, Message, MessageType};
+
+use crate::replica::guard::Trouble;
+use crate::replica::log_store::Descriptor;
+use crate::replica::wire::{self, WireError};
+use crate::replica::{ASIDE_TICKS, Replica, node_of, raft_id};
+use hutong_protocol::limits::RAFT_NUMBER_MAX;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::{LogIndex, Term};
+
+/// A member that lacks no more entries than this will have them in a moment.
+const NEARLY_ALL: u64 = 64;
+
+/// A message for another member.
+#[derive(Clone, Debug)]
+pub struct Outgoing {
+    pub to: NodeId,
+    /// The places of the entries whose bytes are sent with it.
+    pub places: Vec<Descriptor>,
+    message: Message,
+}
+
+impl Outgoing {
+    /// Appends the encoded message. The bytes of its entries must follow.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        wire::encode(&self.message, &self.places, out);
+    }
+
+    /// The last entry that is sent with it, if any.
+    pub fn last_index(&self) -> Option<LogIndex> {
+        self.message.entries.last().map(|entry| LogIndex(entry.index))
+    }
+}
+
+/// A message from another member.
+#[derive(Clone, Debug)]
+pub struct Incoming {
+    /// The places of the entries whose bytes came with it.
+    pub places: Vec<Descriptor>,
+    message: Message,
+}
+
+impl Incoming {
+    /// Reads the message at the front of `bytes`. Moves `bytes` behind it, to the entries that came
+    /// with it.
+    ///
+    /// # Errors
+    /// If there is no valid message.
+    pub fn decode(from: NodeId, bytes: &mut &[u8]) -> Result<Incoming, WireError> {
+        let (mut message, places) = wire::decode(bytes)?;
+        message.from = raft_id(from);
+        Ok(Incoming { places, message })
+    }
+
+    /// Whether it has entries, for which the journal must have room. All other messages can be
+    /// handled at any time.
+    pub fn brings_entries(&self) -> bool {
+        matches!(self.message.msg_type, MessageType::MsgAppend | MessageType::MsgSnapshot)
+            && !self.message.entries.is_empty()
+    }
+
+    /// Whether it names the entry that the sender expects at the end of the receiver's log. Such a
+    /// message only makes sense after the one with that entry.
+    pub fn names_entry(&self) -> bool {
+        self.message.msg_type == MessageType::MsgAppend
+    }
+
+    /// Whether it tells its receiver to become a candidate at once.
+    pub fn has_lead_taken(&self) -> bool {
+        self.message.msg_type == MessageType::MsgTimeoutNow
+    }
+
+    /// Term and index of each entry that came with it.
+    pub fn entries(&self) -> impl Iterator<Item = (Term, LogIndex)> {
+        self.message.entries.iter().map(|entry| (Term(entry.term), LogIndex(entry.index)))
+    }
+
+    /// The sender's term.
+    pub fn term(&self) -> Term {
+        Term(self.message.term)
+    }
+}
+
+impl Replica {
+    /// The next message for another member. If the journal hasn't placed all its entries yet, it
+    /// waits, and the messages behind it do, too.
+    pub fn poll_message(&mut self) -> Option<Outgoing> {
+        loop {
+            let message = self.outbox.front()?;
+            let store = self.raw.store();
+            let places: Vec<_> =
+                message.entries.iter().map_while(|entry| store.place_of(entry.index)).collect();
+            if places.len() < message.entries.len() && self.has_unplaced() {
+                return None;
+            }
+            let message = self.outbox.pop_front().expect("it was just seen");
+            // The entries were cut off or compacted meanwhile. Raft will send a newer message.
+            let stale = places.len() < message.entries.len();
+            if let Some(to) = node_of(message.to).filter(|_| !stale) {
+                return Some(Outgoing { to, places, message });
+            }
+        }
+    }
+
+    fn has_unplaced(&self) -> bool {
+        self.persisting.iter().any(|persisting| persisting.unplaced.is_some())
+    }
+
+    /// Hands a message of another member to Raft. All work of the previous message must be done
+    /// first, since the entries of this one come out as work.
+    ///
+    /// # Errors
+    /// If the message shows that one of the two members lacks entries that it should have. Then
+    /// Raft hasn't seen the message.
+    pub fn step(&mut self, incoming: Incoming) -> Result<(), Trouble> {
+        let mut message = incoming.message;
+        if !self.is_sound(&message) {
+            return Ok(());
+        }
+        if let Some(trouble) = self.trouble_in(&message) {
+            return Err(trouble);
+        }
+        let asks_for_vote = matches!(
+            message.msg_type,
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
+        );
+        if asks_for_vote && !self.may_vote_for((message.log_term, message.index)) {
+            return Ok(());
+        }
+        message.to = raft_id(self.node);
+        // Neither of these is used here.
+        (message.priority, message.request_snapshot) = (0, 0);
+        // An error means that the message has no effect now, for example because its sender is no
+        // member.
+        let _ = self.raw.step(message);
+        self.after_call();
+        Ok(())
+    }
+
+    /// Whether this replica may vote for a candidate whose last entry has this term and index.
+    /// After a start it may not vote at first, and then only for a log as long as that of any
+    /// earlier candidate.
+    fn may_vote_for(&mut self, last: (u64, u64)) -> bool {
+        if self.silent > 0 {
+            self.longest_asked = self.longest_asked.max(last);
+        }
+        let may_vote = self.silent == 0 && !self.is_listening();
+        may_vote && (self.aside == 0 || last >= self.longest_asked)
+    }
+
+    /// Another member reports that it knows this term. If the term is later than ours, this replica
+    /// stops leading, and the next leader has a later term than that.
+    pub fn hear_of_term(&mut self, from: NodeId, term: Term) {
+        if self.members.has(from) && term > self.term() && term.0 <= RAFT_NUMBER_MAX {
+            self.step_down(term);
+        }
+    }
+
+    /// Stops leading. This replica becomes a candidate again only after all others had time to.
+    pub fn give_way(&mut self) {
+        self.aside = ASIDE_TICKS;
+        self.step_down(self.term());
+    }
+
+    /// Becomes a follower without a leader, in this term or a later one.
+    pub fn step_down(&mut self, term: Term) {
+        self.raw.raft.become_follower(term.0, INVALID_ID);
+        self.after_call();
+    }
+
+    /// Whether the log has this entry in memory.
+    pub fn has_entry(&self, index: LogIndex, term: Term) -> bool {
+        self.raw.store().term_at(index) == Some(term)
+    }
+
+    /// Whether the log certainly has this entry, or had it before it was trimmed. Not everything is
+    /// known about entries that are older than the process.
+    pub fn has_had_entry(&self, index: LogIndex, term: Term) -> bool {
+        self.raw.store().has_had(index, term)
+    }
+
+    /// The last entry in the log.
+    pub fn last_index(&self) -> LogIndex {
+        LogIndex(self.raw.store().last())
+    }
+
+    /// The members that lack entries before `from`, if this replica leads. The value says whether
+    /// Raft has heard from the member since it last counted who is there. Raft counts once in each
+    /// election timeout, so a member that is there may briefly seem silent.
+    pub fn lagging(&self, from: LogIndex) -> BTreeMap<NodeId, bool> {
+        if !self.is_leader() {
+            return BTreeMap::new();
+        }
+        let progress = self.raw.raft.prs().iter();
+        let lags = progress
+            .filter(|(id, progress)| **id != raft_id(self.node) && progress.matched + 1 < from.0);
+        lags.filter_map(|(id, progress)| Some((node_of(*id)?, progress.recent_active))).collect()
+    }
+
+    /// The last entry that a member is known to have, if this replica leads.
+    pub fn matched(&self, member: NodeId) -> LogIndex {
+        let progress = self.raw.raft.prs().get(raft_id(member)).filter(|_| self.is_leader());
+        LogIndex(progress.map_or(0, |progress| progress.matched))
+    }
+
+    /// An append message for a member that has all entries up to `previous`, with `entries` that
+    /// were read from the journal. It is what Raft would send if its log in memory reached back
+    /// that far. `None` if this replica doesn't lead.
+    pub fn append_message(
+        &self,
+        to: NodeId,
+        previous: (LogIndex, Term),
+        entries: &[(Term, LogIndex, Descriptor)],
+    ) -> Option<Outgoing> {
+        if !self.is_leader() {
+            return None;
+        }
+        let mut message = Message {
+            msg_type: MessageType::MsgAppend,
+            to: raft_id(to),
+            from: raft_id(self.node),
+            term: self.raw.raft.term,
+            index: previous.0.0,
+            log_term: previous.1.0,
+            commit: self.raw.raft.raft_log.committed,
+            ..Message::default()
+        };
+        for (term, index, place) in entries {
+            message.entries.push(Entry {
+                term: term.0,
+                index: index.0,
+                context: place.encode().into(),
+                ..Entry::default()
+            });
+        }
+        let places = entries.iter().map(|(_, _, place)| *place).collect();
+        Some(Outgoing { to, places, message })
+    }
+
+    /// Another node can't be reached, so messages to it may be lost.
+    pub fn unreachable(&mut self, node: NodeId) {
+        self.raw.report_unreachable(raft_id(node));
+        self.after_call();
+    }
+
+    /// Whether a member has nearly all entries, if this replica leads. This doesn't ask whether the
+    /// member was heard lately. Raft forgets that once in each election timeout, and a caller that
+    /// always asks just then would never find anybody.
+    pub fn has_all(&self, node: NodeId) -> bool {
+        let last = self.raw.raft.raft_log.last_index();
+        let progress = self.raw.raft.prs().get(raft_id(node));
+        node != self.node
+            && self.is_leader()
+            // A member that hasn't answered yet may lack everything, even if that is little.
+            && progress.is_some_and(|it| {
+                it.matched > 0 && it.matched + NEARLY_ALL >= last
+            })
+    }
+
+    /// Whether the lead is being handed over.
+    pub fn is_transferring(&self) -> bool {
+        self.raw.raft.lead_transferee.is_some()
+    }
+
+    /// Hands the lead to another member as soon as that member has all entries.
+    pub fn transfer(&mut self, to: NodeId) {
+        self.raw.transfer_leader(raft_id(to));
+        self.after_call();
+    }
+}

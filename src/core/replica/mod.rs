@@ -1,0 +1,483 @@
+//! One Raft group over one journal.
+//!
+//! Consensus is the work of raft-rs, whose types stay within this module. Its log holds small
+//! descriptors (position, size, checksum). The bytes are in the journal, and one disk write stores
+//! them together with their header. An entry holds many requests, so the cost of Raft for a single
+//! request is negligible.
+//!
+//! raft-rs leaves some rules to its user. They are kept in this way:
+//! - Raft isn't called between taking a `Ready` and handing it back. Both happen inside
+//!   `poll_work`.
+//! - Completed disk writes are reported in order and without gaps. `Persisting` holds them, and
+//!   with them the messages that say that something is on disk.
+//! - The messages of a leader leave at once, so that its followers' disks work at the same time as
+//!   its own.
+//! - Clients are answered by the commit index. The list of committed entries isn't used for that,
+//!   since this release of raft-rs only lists entries that are on the local disk.
+//! - A message that would break Raft's assumptions never reaches it (`guard`).
+//! - Its only randomness, the election timeout, is replaced after each call.
+//!
+//! - `log_store`: the Raft log, as the crate reads it
+//! - `guard`: checks the messages of other members before the crate sees them
+//! - `message`, `wire`: Raft's messages for other members, and their bytes
+//! - `members`: which nodes belong to the group, and how that changes
+//! - `received`: up to where a majority has the log in memory
+//! - `vote`: the file with Raft's term and vote. It has two slots, which are written in turn
+//! - `status`: how far each member is, for metrics and tools
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft::eraftpb::{Entry as RaftEntry, HardState, Message, MessageType};
+use raft::{Config, RawNode, StateRole};
+
+use crate::replica::log_store::LogStore;
+use crate::replica::status::Leaderships;
+use hutong_protocol::limits::{RAFT_MESSAGE_BYTES_MAX, RAFT_MESSAGES_IN_FLIGHT_MAX};
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::{LogIndex, Position, Term};
+
+mod guard;
+pub mod log_store;
+pub mod members;
+pub mod message;
+pub mod received;
+pub mod status;
+pub mod vote;
+pub mod wire;
+
+pub use crate::replica::guard::Trouble;
+pub use crate::replica::log_store::Descriptor;
+pub use crate::replica::members::Members;
+pub use crate::replica::message::{Incoming, Outgoing};
+pub use crate::replica::vote::Vote;
+
+/// How many Raft ticks a follower hears nothing before it becomes a candidate. The actual number is
+/// drawn for each group and term, from this to twice as many.
+const ELECTION_TICKS: usize = 10;
+
+// After a restart, a replica gives no vote for `SILENT_TICKS`, and doesn't become a candidate for
+// `ASIDE_TICKS`. See `Replica::silent` and `Replica::aside`.
+const SILENT_TICKS: usize = 2 * ELECTION_TICKS;
+const ASIDE_TICKS: usize = 2 * SILENT_TICKS;
+
+/// How long a replica whose data directory may have been lost waits for other nodes to say so. See
+/// `Replica::listening`. Running nodes connect to a node that was away at least once a second.
+const LISTENING_TICKS: usize = 10 * ELECTION_TICKS;
+
+/// What a replica is made from.
+#[derive(Clone, Debug)]
+pub struct ReplicaStart {
+    pub node: NodeId,
+    /// The members of the group. See [`Members::at_start`].
+    pub members: Members,
+    pub vote: Vote,
+    /// The last entry that is applied and covered by the checkpoint.
+    pub applied: (LogIndex, Term, Position),
+    /// The entries that were recovered behind it, in order.
+    pub entries: Vec<(Term, Descriptor)>,
+    /// Whether other members may know this node by a data directory that was lost.
+    pub may_be_lost: bool,
+    pub seed: u64,
+}
+
+/// Work that Raft needs done. It must be done in the order in which it is returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// Raft has made an entry of its own, for example at an election. Append an entry without runs
+    /// to the journal, and report its place with `placed`.
+    AppendEmpty { term: Term, index: LogIndex },
+    /// Append an entry from the leader. Its bytes came with the message.
+    Append { term: Term, index: LogIndex, place: Descriptor },
+    /// The leader's log differs from the entry `from` on. Cut the journal off at `to`.
+    Truncate { from: LogIndex, to: Position },
+    /// Write this vote to disk before anything that follows takes effect.
+    WriteVote(Vote),
+}
+
+/// A member of a Raft group, as its own node sees it.
+pub struct Replica {
+    raw: RawNode<LogStore>,
+    node: NodeId,
+    persisting: VecDeque<Persisting>,
+    work: VecDeque<Work>,
+    outbox: VecDeque<Message>,
+    vote_writes: u64,
+    votes_written: u64,
+    flushed: Position,
+    seed: u64,
+    /// The other members must be told at once when this entry, or an earlier one, is committed.
+    hurried: LogIndex,
+    /// The term for which `election_ticks` was drawn.
+    drawn_for: u64,
+    election_ticks: usize,
+    members: Members,
+    /// Whether this replica is the only voter.
+    alone: bool,
+    /// For how many more ticks this replica gives no vote. This applies after a restart. Entries
+    /// that were only in memory are lost, and the replica doesn't know which. A member that still
+    /// has them must get the chance to lead first.
+    silent: usize,
+    /// For how many more ticks this replica doesn't become a candidate. After a restart this lasts
+    /// longer than `silent`. In between, every candidate asks for votes at least once more.
+    aside: usize,
+    /// For how many more ticks a replica neither votes nor becomes a candidate because its data
+    /// directory may have been lost. Nodes that know of the lost directory must get the chance to
+    /// say so.
+    listening: usize,
+    /// Term and index of the last entry of the longest log among the candidates that asked during
+    /// the silent ticks. Candidates with a shorter log get no vote until this replica may become a
+    /// candidate itself.
+    longest_asked: (u64, u64),
+    /// The last entry that each other member has in memory, as it has reported in this term.
+    received: BTreeMap<u64, u64>,
+    leaderships: Leaderships,
+}
+
+/// A `Ready` whose writes are under way.
+struct Persisting {
+    number: u64,
+    /// It is persisted once the disk has everything before this position...
+    position: Option<Position>,
+    /// ... and this many votes have been written.
+    votes: u64,
+    /// An entry of Raft's own in it that the journal hasn't placed yet.
+    unplaced: Option<u64>,
+    /// Messages that may leave once it is persisted.
+    held: Vec<Message>,
+}
+
+impl Replica {
+    /// A replica that continues from what is on disk. It is a follower until it wins an election.
+    pub fn new(start: ReplicaStart) -> Replica {
+        let (applied, applied_term, applied_end) = start.applied;
+        let last_term = start.entries.last().map_or(applied_term, |(term, _)| *term);
+        // An entry may reach the disk before the vote of its term. Then the term is known and the
+        // vote isn't. The vote can't have gone to another node (raft thesis, 3.8).
+        let term = start.vote.term.0.max(last_term.0);
+        let voted_for = start.vote.voted_for.filter(|_| term == start.vote.term.0);
+        let vote = voted_for.map_or(0, raft_id);
+        let hard_state = HardState { term, vote, commit: applied.0, ..HardState::default() };
+        let conf_state = start.members.conf_state();
+        let flushed = start.entries.last().map_or(applied_end, |(_, entry)| entry.end());
+        let store = LogStore::new(hard_state, conf_state, start.applied, start.entries);
+        let config = Config {
+            id: raft_id(start.node),
+            election_tick: ELECTION_TICKS,
+            min_election_tick: ELECTION_TICKS,
+            max_election_tick: ASIDE_TICKS + ELECTION_TICKS,
+            heartbeat_tick: 1,
+            applied: applied.0,
+            check_quorum: true,
+            pre_vote: true,
+            max_inflight_msgs: RAFT_MESSAGES_IN_FLIGHT_MAX,
+            max_size_per_msg: RAFT_MESSAGE_BYTES_MAX,
+            ..Config::default()
+        };
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let raw = RawNode::new(&config, store, &logger).expect("the configuration is ours");
+        let is_new = start.vote == Vote::default() && last_term == Term::default();
+        let alone = start.members.is_only_voter(start.node);
+        let mut replica = Replica {
+            raw,
+            node: start.node,
+            persisting: VecDeque::new(),
+            work: VecDeque::new(),
+            outbox: VecDeque::new(),
+            vote_writes: 0,
+            votes_written: 0,
+            flushed,
+            seed: start.seed,
+            hurried: LogIndex(0),
+            drawn_for: u64::MAX,
+            election_ticks: ELECTION_TICKS,
+            members: start.members,
+            alone,
+            silent: if is_new { 0 } else { SILENT_TICKS },
+            aside: if is_new { 0 } else { ASIDE_TICKS },
+            listening: if is_new && start.may_be_lost && !alone { LISTENING_TICKS } else { 0 },
+            longest_asked: (0, 0),
+            received: BTreeMap::new(),
+            leaderships: Leaderships::default(),
+        };
+        replica.after_call();
+        replica
+    }
+
+    /// Becomes a candidate. The only voter of a group wins at once.
+    pub fn campaign(&mut self) {
+        if self.is_alone() {
+            // raft-rs requires that everything is persisted when the only voter becomes leader.
+            assert!(self.persisting.is_empty(), "a lone voter campaigns once, at the start");
+        }
+        self.raw.campaign().expect("a voter may campaign");
+        self.after_call();
+    }
+
+    /// Whether this replica is the only voter of its group.
+    pub fn is_alone(&self) -> bool {
+        self.alone
+    }
+
+    /// Whether it still waits to hear what other nodes know about this node.
+    pub fn is_listening(&self) -> bool {
+        self.listening > 0
+    }
+
+    /// All other nodes were heard, and none knows this node by another data directory.
+    pub fn has_heard_all(&mut self) {
+        self.listening = 0;
+    }
+
+    /// Advances Raft's clock by one tick.
+    pub fn tick(&mut self) {
+        if self.is_alone() && !self.is_leader() {
+            return;
+        }
+        if self.is_listening() {
+            self.listening -= 1;
+            return;
+        }
+        self.silent = self.silent.saturating_sub(1);
+        self.aside = self.aside.saturating_sub(1);
+        self.raw.tick();
+        self.after_call();
+    }
+
+    /// The term and index of the next proposal, if this replica leads.
+    pub fn next_entry(&self) -> Option<(Term, LogIndex)> {
+        let raft = &self.raw.raft;
+        let leads = self.is_leader() && raft.lead_transferee.is_none();
+        leads.then(|| (Term(raft.term), LogIndex(raft.raft_log.last_index() + 1)))
+    }
+
+    /// Proposes an entry that was just appended to the journal, with the term and index that
+    /// `next_entry` returned in this turn. Once it is committed, the other members are told with
+    /// the next message or tick, or at once if it is `hurried`.
+    pub fn propose(&mut self, index: LogIndex, descriptor: Descriptor, hurried: bool) {
+        self.raw.propose(descriptor.encode(), Vec::new()).expect("only a leader proposes");
+        assert_eq!(self.raw.raft.raft_log.last_index(), index.0, "nothing came between");
+        if hurried {
+            self.hurried = index;
+        }
+        self.after_call();
+    }
+
+    /// An entry of Raft's own was appended to the journal.
+    pub fn placed(&mut self, index: LogIndex, descriptor: Descriptor) {
+        self.raw.mut_store().place(index, descriptor);
+        let waiting = self.persisting.iter_mut().find(|it| it.unplaced == Some(index.0));
+        if let Some(waiting) = waiting {
+            waiting.unplaced = None;
+            waiting.position = waiting.position.max(Some(descriptor.end()));
+        }
+        self.report_persisted();
+    }
+
+    /// Everything before `position` is on disk.
+    pub fn on_flushed(&mut self, position: Position) {
+        self.flushed = position;
+        self.report_persisted();
+    }
+
+    /// A requested vote is on disk.
+    pub fn on_vote_written(&mut self) {
+        self.votes_written += 1;
+        self.report_persisted();
+    }
+
+    /// Returns the next work that Raft needs done. It must be done before the next call, so that
+    /// the journal has each entry before the next one.
+    pub fn poll_work(&mut self) -> Option<Work> {
+        while self.raw.has_ready() {
+            self.take_ready();
+        }
+        self.work.pop_front()
+    }
+
+    fn take_ready(&mut self) {
+        let mut ready = self.raw.ready();
+        let mut persisting = Persisting {
+            number: ready.number(),
+            position: None,
+            votes: self.vote_writes,
+            unplaced: None,
+            held: Vec::new(),
+        };
+        if let Some(hard_state) = ready.hs() {
+            if ready.must_sync() && self.raw.store().vote_differs(hard_state) {
+                self.vote_writes += 1;
+                persisting.votes = self.vote_writes;
+                self.work.push_back(Work::WriteVote(vote_of(hard_state)));
+            }
+            self.raw.mut_store().set_hard_state(hard_state.clone());
+        }
+        for entry in ready.take_entries() {
+            self.take_entry(entry, &mut persisting);
+        }
+        self.outbox.extend(ready.take_messages());
+        for message in ready.take_persisted_messages() {
+            // This answer only confirms the term. It is sent early, so that a node with a slow disk
+            // doesn't seem dead.
+            let early = message.msg_type == MessageType::MsgHeartbeatResponse
+                && self.votes_written == self.vote_writes;
+            if early {
+                self.outbox.push_back(message);
+            } else {
+                persisting.held.push(message);
+            }
+        }
+        self.persisting.push_back(persisting);
+        let committed = ready.committed_entries().last().map(|last| last.index);
+        self.raw.advance_append_async(ready);
+        if let Some(index) = committed {
+            self.raw.advance_apply_to(index);
+        }
+        self.after_call();
+        self.report_persisted();
+    }
+
+    fn take_entry(&mut self, entry: RaftEntry, persisting: &mut Persisting) {
+        let index = LogIndex(entry.index);
+        let store = self.raw.store();
+        if entry.index <= store.last() {
+            let to = store.end_of(LogIndex(entry.index - 1));
+            self.work.push_back(Work::Truncate { from: index, to });
+            self.give_up_behind(to);
+        }
+        let term = Term(entry.term);
+        match Descriptor::decode(&entry.context) {
+            Some(place) => {
+                persisting.position = Some(place.end());
+                if !self.is_leader() {
+                    self.work.push_back(Work::Append { term, index, place });
+                }
+            }
+            None => {
+                // The entry has no place yet. It isn't persisted until `placed` has said where it
+                // ends.
+                persisting.unplaced = Some(entry.index);
+                self.work.push_back(Work::AppendEmpty { term, index });
+            }
+        }
+        self.raw.mut_store().append(entry);
+    }
+
+    /// Entries behind a truncation will never be on disk, so the messages that would say so are
+    /// dropped.
+    fn give_up_behind(&mut self, cut: Position) {
+        self.flushed = self.flushed.min(cut);
+        for persisting in &mut self.persisting {
+            let behind = persisting.position.is_some_and(|position| position > cut);
+            if behind || persisting.unplaced.is_some() {
+                persisting.position = None;
+                persisting.unplaced = None;
+                persisting.held.clear();
+            }
+        }
+    }
+
+    fn report_persisted(&mut self) {
+        let mut number = None;
+        while let Some(front) = self.persisting.front() {
+            let flushed = front.position.is_none_or(|position| position <= self.flushed);
+            if !flushed || front.unplaced.is_some() || front.votes > self.votes_written {
+                break;
+            }
+            number = Some(front.number);
+            let persisted = self.persisting.pop_front().expect("it was just seen");
+            self.outbox.extend(persisted.held);
+        }
+        if let Some(number) = number {
+            self.raw.on_persist_ready(number);
+            self.after_call();
+        }
+    }
+
+    /// raft-rs now and then draws a new election timeout from the system's random numbers. This
+    /// replaces it with one that depends only on the seed and the term.
+    fn after_call(&mut self) {
+        let term = self.raw.raft.term;
+        if self.drawn_for != term {
+            self.drawn_for = term;
+            self.received.clear();
+            let drawn = mix(self.seed, term) % ELECTION_TICKS as u64;
+            self.election_ticks = ELECTION_TICKS + drawn as usize;
+        }
+        let stands_aside = self.aside > 0 && !self.alone;
+        let ticks = if stands_aside { ASIDE_TICKS } else { self.election_ticks };
+        self.raw.raft.set_randomized_election_timeout(ticks);
+        let hurried = self.hurried.0 > self.raw.raft.raft_log.committed;
+        self.raw.raft.skip_bcast_commit(!hurried);
+        self.leaderships.note(self.is_leader().then_some(term));
+    }
+
+    /// Raft no longer needs the entries up to `index`. They are applied, and members that lack them
+    /// get them in another way.
+    pub fn compact(&mut self, index: LogIndex) {
+        let applied = self.raw.raft.raft_log.applied;
+        self.raw.mut_store().compact(index.0.min(applied));
+    }
+
+    /// Whether this replica leads its group.
+    pub fn is_leader(&self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+    }
+
+    /// The leader of the group, as far as this replica knows.
+    pub fn leader(&self) -> Option<NodeId> {
+        node_of(self.raw.raft.leader_id)
+    }
+
+    /// This replica's node.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// The nodes that vote, in ascending order.
+    pub fn voters(&self) -> &[NodeId] {
+        &self.members.voters
+    }
+
+    /// The current term.
+    pub fn term(&self) -> Term {
+        Term(self.raw.raft.term)
+    }
+
+    /// The last entry on the disks of a majority.
+    pub fn committed_index(&self) -> LogIndex {
+        LogIndex(self.raw.raft.raft_log.committed)
+    }
+
+    /// The same, with the first position after it.
+    pub fn committed(&self) -> (LogIndex, Position) {
+        let index = self.committed_index();
+        (index, self.raw.store().end_of(index))
+    }
+}
+
+/// Mixes two numbers into a random one, with the finisher of splitmix64.
+fn mix(seed: u64, number: u64) -> u64 {
+    let mut x = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    x ^ (x >> 31)
+}
+
+fn node_of(raft_id: u64) -> Option<NodeId> {
+    (raft_id != 0).then(|| NodeId((raft_id - 1) as u32))
+}
+
+fn raft_id(node: NodeId) -> u64 {
+    // Raft reserves 0 for "nobody".
+    u64::from(node.0) + 1
+}
+
+fn vote_of(hard_state: &HardState) -> Vote {
+    Vote {
+        term: Term(hard_state.term),
+        voted_for: (hard_state.vote != 0).then(|| NodeId((hard_state.vote - 1) as u32)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

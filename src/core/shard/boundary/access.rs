@@ -1,0 +1,46 @@
+//! What a shard is told about security: the node's settings, and the result of a TLS handshake.
+
+use std::time::Duration;
+
+pub use hutong_protocol::security::names::TlsPeer;
+use hutong_protocol::security::names::{Mechanism, PeerSecurity, Protocol};
+use hutong_protocol::security::scram::Credential;
+use hutong_protocol::security::secret::Secret;
+
+/// The node's security settings. The default is a node that is open to everybody.
+#[derive(Clone, Debug, Default)]
+pub struct AccessConfig {
+    /// In the order of `ShardConfig::endpoints`. A listener without an entry is plain text.
+    pub listeners: Vec<ListenerAccess>,
+    /// Principals that may do everything on this node, such as `User:admin`.
+    pub super_users: Vec<String>,
+    pub peers: PeerSecurity,
+    /// The user to create while the cluster has none.
+    pub first_user: Option<FirstUser>,
+    /// Random bytes from the system, different for each shard and start. Nonces are made from them.
+    /// The seed wouldn't do, because hellos tell it.
+    pub secret: Secret,
+    /// Whether the shard returns `Output::Audit`.
+    pub audit: bool,
+    /// How many connections one address may have to each shard.
+    pub connections_per_address_max: Option<u32>,
+    /// The operator has said that secrets may travel in plain text (`--insecure`).
+    pub insecure: bool,
+}
+
+/// How the clients of one listener log in.
+#[derive(Clone, Debug, Default)]
+pub struct ListenerAccess {
+    pub protocol: Protocol,
+    pub mechanisms: Vec<Mechanism>,
+    /// A client must log in again within this time (`connections.max.reauth.ms`).
+    pub session_max: Option<Duration>,
+}
+
+/// The user of `--bootstrap-user`. It becomes a super user.
+#[derive(Clone, Debug)]
+pub struct FirstUser {
+    pub name: String,
+    /// One for each hash.
+    pub credentials: Vec<Credential>,
+}

@@ -1,0 +1,135 @@
+//! The settings of a shard.
+
+use std::time::Duration;
+
+use crate::shard::boundary::access::AccessConfig;
+use crate::shard::boundary::endpoints::Endpoints;
+use hutong_protocol::limits::MemorySizes;
+use hutong_protocol::model::ids::{NodeId, ShardId};
+use hutong_protocol::model::release::{Level, Release};
+
+/// A node of the cluster, and the address of its shard 0. Shard s listens at `port + s`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddress {
+    pub node: NodeId,
+    pub host: String,
+    pub port: u16,
+    /// The random number of its data directory, or 0 if that isn't known.
+    pub directory: u128,
+}
+
+/// What a shard must know from the start.
+#[derive(Clone, Debug)]
+pub struct ShardConfig {
+    pub node: NodeId,
+    pub shard: ShardId,
+    /// The number of this node's shards.
+    pub shards: u16,
+    /// The number of groups that the cluster was formed with.
+    pub groups: u32,
+    /// The cluster's id, as clients see it.
+    pub cluster_id: String,
+    /// The nodes that formed the cluster, in ascending order. A single node is a cluster, too.
+    pub formed: Vec<NodeId>,
+    /// The nodes with known addresses, in ascending order, including this one.
+    pub nodes: Vec<NodeAddress>,
+    /// Second addresses of nodes that may be somewhere else.
+    pub elsewhere: Vec<NodeAddress>,
+    /// The random number of this node's data directory. It tells the directory from others that
+    /// belonged to a node with the same id.
+    pub directory: u128,
+    /// Where clients should connect to.
+    pub endpoints: Endpoints,
+    /// The path of the data directory, for clients that ask for it.
+    pub data_directory: String,
+    pub segment_bytes: u64,
+    /// The memory for journal caches. The shard's groups share it evenly.
+    pub journal_cache_bytes: usize,
+    /// The sizes of its other caches, and of its queues and jobs.
+    pub memory: MemorySizes,
+    /// How many bytes the shard's journals keep together before their records are settled.
+    pub journal_bytes: u64,
+    /// How many keys one round of compaction can know.
+    pub compaction_keys: usize,
+    /// How many journal bytes are read per second to look for damage. 0 turns that off.
+    pub scrub_bytes_per_second: u64,
+    /// The number of journal bytes between two checkpoints of a group.
+    pub checkpoint_bytes: u64,
+    /// Whether a topic is created when a client asks for one that doesn't exist.
+    pub auto_create_topics: bool,
+    /// The number of partitions of a topic that is created without one.
+    pub default_partitions: i32,
+    /// How long an empty consumer group waits for more members, unless the cluster has set that.
+    pub initial_rebalance_delay_ms: u32,
+    /// The connection of a client that sends no request for this long is closed. `None` means
+    /// never.
+    pub connections_max_idle: Option<Duration>,
+    /// The epoch after which a transactional producer gets a new producer id.
+    pub producer_epoch_max: i16,
+    /// The seed of all random numbers of this shard.
+    pub seed: u64,
+    /// The release that this node runs.
+    pub release: Release,
+    /// The level that the cluster was formed at.
+    pub formed_level: Level,
+    /// The level that the data directory is marked for. Releases that don't support it refuse to
+    /// open the directory.
+    pub marked_level: Level,
+    /// How clients and other nodes prove who they are.
+    pub access: AccessConfig,
+}
+
+impl ShardConfig {
+    /// Whether this node knows of no other at its start.
+    pub fn is_alone(&self) -> bool {
+        self.nodes.iter().all(|address| address.node == self.node)
+    }
+
+    /// Whether this node has never seen a layout of its cluster. Then it is new or has lost its
+    /// disk.
+    pub fn knows_no_directory(&self) -> bool {
+        self.nodes.iter().all(|address| address.directory == 0)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use hutong_protocol::limits::{
+        CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX, SEGMENT_BYTES_MIN,
+    };
+
+    /// A single node 0 with one shard, for tests of the shard's parts.
+    pub fn config() -> ShardConfig {
+        ShardConfig {
+            node: NodeId(0),
+            shard: ShardId(0),
+            shards: 1,
+            groups: 1,
+            cluster_id: "test".into(),
+            formed: vec![NodeId(0)],
+            nodes: Vec::new(),
+            elsewhere: Vec::new(),
+            directory: 1,
+            endpoints: Endpoints::unnamed("0", 9092),
+            data_directory: "/data".into(),
+            segment_bytes: SEGMENT_BYTES_MIN,
+            journal_cache_bytes: 1 << 20,
+            memory: MemorySizes::DEFAULT,
+            journal_bytes: u64::MAX,
+            compaction_keys: 1000,
+            scrub_bytes_per_second: 0,
+            checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+            auto_create_topics: false,
+            default_partitions: 1,
+            initial_rebalance_delay_ms: 3000,
+            connections_max_idle: None,
+            producer_epoch_max: PRODUCER_EPOCH_MAX,
+            seed: 7,
+            release: Release::this(),
+            formed_level: Level::NEWEST,
+            marked_level: Level::NEWEST,
+            access: AccessConfig::default(),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Everything that can happen to a shard.
+
+use bytes::Bytes;
+
+use crate::dense::Report;
+use crate::journal::source::GroupFiles;
+use crate::shard::boundary::message::ShardMessage;
+pub use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{
+    ConnectionId, GroupId, ListenerId, ReadId, SegmentId, ShardId, WriteId,
+};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
+use hutong_protocol::security::check::Verdict;
+use hutong_protocol::security::names::TlsPeer;
+
+/// One event. `P` is the page type of the runtime: see [`crate::journal::page::Page`].
+#[derive(Debug)]
+pub enum Input<P> {
+    /// A client has connected from this address, to this listener. Or this node has connected to
+    /// another one, as `Output::Dial` asked for.
+    ConnectionOpened { connection: ConnectionId, host: String, listener: ListenerId },
+    /// The TLS handshake of an accepted connection is done. This comes before its first frames.
+    Secured { connection: ConnectionId, peer: TlsPeer },
+    /// The TLS handshake of an accepted connection has failed, because its certificate is missing
+    /// or isn't valid. The runtime logs that, and closes the connection.
+    CertificateRefused { connection: ConnectionId, why: String },
+    /// `Output::CheckLogin` is done. The connection may be closed by now.
+    LoginChecked { connection: ConnectionId, verdict: Verdict },
+    /// One or more complete Kafka frames from a connection, each with its length in front, in the
+    /// order in which they arrived. The runtime has checked each length against `FRAME_BYTES_MAX`.
+    Frames { connection: ConnectionId, frames: Bytes },
+    /// A part of a frame has arrived, but the rest hasn't. This event is repeated about once a
+    /// second as long as that is so.
+    Receiving { connection: ConnectionId },
+    /// The socket has accepted this many more bytes of `Output::Respond`.
+    Sent { connection: ConnectionId, bytes: usize },
+    /// The client has disconnected, or `Output::CloseConnection` is done. It is the last event of
+    /// this connection.
+    ConnectionClosed { connection: ConnectionId },
+    /// `Output::Dial` has failed: nobody listens there, or the host is unknown. It is the last
+    /// event of this connection. If the dial succeeds, `ConnectionOpened` comes instead.
+    DialFailed { connection: ConnectionId, reason: String },
+    /// A message from another shard of this node. Messages from the same shard arrive in order.
+    FromShard { from: ShardId, message: ShardMessage },
+    /// `Output::WriteJournal` is done. The page is on disk, or the write has failed.
+    JournalWritten { group: GroupId, write: WriteId, result: Result<(), IoFailure> },
+    /// `Output::ReadJournal` is done.
+    JournalRead { group: GroupId, read: ReadId, result: Result<P, IoFailure> },
+    /// `Output::ReadDense` is done.
+    DenseRead { read: u64, result: Result<P, IoFailure> },
+    /// `Output::RunJob` is done.
+    JobDone(Box<Report>),
+    /// `Output::WriteVote` is done. The page is on disk, or the write has failed.
+    VoteWritten { group: GroupId, result: Result<(), IoFailure> },
+    /// `Output::CreateSegment` is done. The file is on disk with its header, zeros and name, or it
+    /// couldn't be created.
+    SegmentCreated { group: GroupId, segment: SegmentId, result: Result<(), IoFailure> },
+    /// `Output::WriteCheckpoint` is done. It has replaced the previous checkpoint, or it couldn't
+    /// be written.
+    CheckpointWritten { group: GroupId, position: Position, result: Result<(), IoFailure> },
+    /// `Output::CreateGroup` is done. The result has the group's files on disk, or the reason why
+    /// it failed.
+    GroupCreated { group: GroupId, result: Result<GroupFiles, IoFailure> },
+    /// `Output::MarkDirectory` is done. The mark is on disk, or it couldn't be written.
+    DirectoryMarked { level: Level, result: Result<(), IoFailure> },
+    /// `Output::MeasureDisk` is done. `space` is `None` if the system doesn't know the size.
+    DiskMeasured { space: Option<DiskSpace> },
+    /// The node stops. The shard must finish everything in progress, and then return
+    /// `Output::Stopped`.
+    Shutdown,
+}
+
+/// The size of the data directory's disk, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    pub total: u64,
+    /// How much of it this process may still use.
+    pub free: u64,
+}

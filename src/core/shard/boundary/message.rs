@@ -1,0 +1,99 @@
+//! The messages between the shards of a node. They are plain values, because they go from thread to
+//! thread.
+//!
+//! They all belong to the control plane. Records never move from one shard to another.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::describe_quorum_response::PartitionData;
+
+use crate::metadata::{Applied, CatalogError, Command};
+use crate::shard::boundary::endpoints::Endpoints;
+use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::position::Term;
+
+/// A message from one shard to another.
+#[derive(Clone, Debug)]
+pub enum ShardMessage {
+    /// From shard 0, sent once: the current catalog.
+    Catalog { snapshot: Vec<u8> },
+    /// From shard 0: the next command, which it has applied to its own catalog.
+    Applied { version: u64, command: Command },
+    /// To shard 0: the sender's catalog has reached this version, too.
+    Acknowledged { version: u64 },
+    /// To shard 0: a command that should be applied.
+    Propose { request: u64, command: Command },
+    /// From shard 0: the command has been applied on every shard, or it was refused.
+    Done { request: u64, result: Result<Applied, CatalogError> },
+    /// A group has this leader.
+    Leads { group: GroupId, leader: Leader },
+    /// This node no longer leads a group, and the sender doesn't know who does.
+    Resigned { group: GroupId },
+    /// The sender has connected to another node or lost the connection.
+    Node { id: NodeId, node: Node },
+    /// A client asks about the state of these groups, which run on the receiver.
+    AskQuorum { request: u64, groups: Vec<GroupId> },
+    /// What the sender knows about these groups, in the form of the client's response.
+    Quorum { request: u64, told: Vec<PartitionData> },
+    /// What the sender's clients have spent of each budget of a quota, since the last such message.
+    QuotasSpent { spent: Vec<(u64, Duration)> },
+    /// The sender has had to do with transactions, for the first time.
+    HasTransactions,
+    /// The sender has got a request for which this node must linger, for the first time.
+    MustLinger,
+    /// Another node stops in order, and needn't linger.
+    Leaves { id: NodeId },
+    /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
+    Transactions { group: GroupId, messages: Bytes },
+}
+
+impl ShardMessage {
+    /// Whether a full mailbox may drop the message. Messages about transactions are repeated until
+    /// they are answered. A quota's debt passes with time, so it is outdated when a shard gets to
+    /// it that late, and would throttle clients for no reason.
+    pub fn may_be_dropped(&self) -> bool {
+        matches!(self, ShardMessage::Transactions { .. } | ShardMessage::QuotasSpent { .. })
+    }
+
+    /// About how much memory the message takes.
+    pub fn bytes(&self) -> usize {
+        let owned = match self {
+            ShardMessage::Catalog { snapshot } => snapshot.len(),
+            ShardMessage::Applied { command, .. } | ShardMessage::Propose { command, .. } => {
+                let mut encoded = Vec::new();
+                command.encode(&mut encoded);
+                encoded.len()
+            }
+            ShardMessage::AskQuorum { groups, .. } => size_of_val(&groups[..]),
+            ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
+            ShardMessage::Transactions { messages, .. } => messages.len(),
+            // These answer the receiver's own requests, so its limits bound them.
+            ShardMessage::Done { .. } | ShardMessage::Quorum { .. } => 0,
+            ShardMessage::Acknowledged { .. }
+            | ShardMessage::Leads { .. }
+            | ShardMessage::Resigned { .. }
+            | ShardMessage::Node { .. }
+            | ShardMessage::MustLinger
+            | ShardMessage::Leaves { .. }
+            | ShardMessage::HasTransactions => 0,
+        };
+        size_of::<ShardMessage>() + owned
+    }
+}
+
+/// The leader of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leader {
+    pub node: NodeId,
+    pub term: Term,
+}
+
+/// What a node has told about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    pub endpoints: Endpoints,
+    pub shards: u16,
+    /// Whether any shard of this node is connected to it.
+    pub is_up: bool,
+}

@@ -1,0 +1,135 @@
+//! Everything that a shard can ask for.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::dense::{Job, Lane};
+use crate::shard::boundary::config::NodeAddress;
+use crate::shard::boundary::message::ShardMessage;
+use hutong_protocol::model::ids::{
+    ConnectionId, DenseId, GroupId, ReadId, SegmentId, ShardId, WriteId,
+};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
+use hutong_protocol::security::audit::AuditEvent;
+use hutong_protocol::security::check::LoginCheck;
+
+/// One action. The runtime may carry out the actions of a turn in any order, and at the same time.
+/// Only actions for the same connection or the same shard must stay in order.
+#[derive(Debug)]
+pub enum Output<P> {
+    /// Send these bytes to a client. They are already in the order of its requests.
+    Respond { connection: ConnectionId, parts: Vec<Part<P>> },
+    /// Close the connection once everything before this has been sent.
+    CloseConnection { connection: ConnectionId },
+    /// Stop reading from this connection until `ResumeReading`.
+    PauseReading { connection: ConnectionId },
+    /// Read from this connection again.
+    ResumeReading { connection: ConnectionId },
+    /// The client has logged in by SASL, so the limits for strangers end for this connection.
+    Admit { connection: ConnectionId },
+    /// Check a password or a token, away from the shard's thread. It gets exactly one
+    /// `Input::LoginChecked`. A shard has up to `LOGIN_CHECKS_MAX` of them under way.
+    CheckLogin { connection: ConnectionId, check: Box<LoginCheck> },
+    /// Write a line into the audit log.
+    Audit(Box<AuditEvent>),
+    /// Connect to a shard of another node. The shard has chosen the connection's id. It has
+    /// `DIALED_CONNECTION` set, which the runtime never uses in its own ids. From then on, it is a
+    /// connection like any other.
+    Dial { connection: ConnectionId, host: String, port: u16 },
+    /// Send a message to another shard of this node.
+    SendShard { to: ShardId, message: ShardMessage },
+    /// Write the whole page at byte `at` of the segment's file, and flush it to disk. A group has
+    /// up to `JOURNAL_WRITES_IN_FLIGHT_MAX` such writes in flight, which never overlap. In
+    /// addition, damaged entries are written again in their places (`WriteFor::Repair`), up to
+    /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
+    WriteJournal { group: GroupId, write: WriteId, segment: SegmentId, at: u64, page: P },
+    /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
+    /// bytes lie within the file.
+    ReadJournal { group: GroupId, read: ReadId, segment: SegmentId, at: u64, bytes: usize },
+    /// Read `bytes` bytes at byte `at` of a dense file. Both numbers are aligned. The file may be
+    /// removed meanwhile, and the read may fail then.
+    ReadDense { group: GroupId, file: DenseId, read: u64, at: u64, bytes: usize },
+    /// Delete a dense file. It does no harm if the file is back after a crash.
+    RemoveDense { group: GroupId, file: DenseId },
+    /// Do the steps of a job, away from the shard's thread. It gets an `Input::JobDone` for each
+    /// of its pieces, in their order, and a last one, unless the node stops. A group has one job of
+    /// each lane at a time.
+    RunJob(Box<Job>),
+    /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
+    HurryJob { group: GroupId, lane: Lane },
+    /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one
+    /// such write at a time.
+    WriteVote { group: GroupId, at: u64, page: P },
+    /// Create the segment's file in its full size, with `header` at its start and zeros after that.
+    /// It must be on disk and have its name. A group creates one segment at a time.
+    CreateSegment { group: GroupId, segment: SegmentId, header: Bytes },
+    /// Reserve disk space for these bytes of the segment's file. They have no entries, and may be
+    /// overwritten with zeros. If they begin at 0, create the file. The result comes as
+    /// `Input::SegmentCreated`.
+    GrowSegment { group: GroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
+    /// Delete the segment's file, or keep it for reuse, because nobody needs the segment any more.
+    /// Segments of a group must be deleted in the order of these actions, the oldest first, so that
+    /// a crash leaves no gap.
+    RemoveSegment { group: GroupId, segment: SegmentId },
+    /// While this is on, the group's files are deleted as soon as they are removed, and none is
+    /// used again. Those that wait for either are deleted now. `RemoveGroup` turns it off.
+    SetErasing { group: GroupId, is_on: bool },
+    /// Replace the group's checkpoint atomically. A group has one such write at a time.
+    WriteCheckpoint { group: GroupId, position: Position, bytes: Bytes },
+    /// Create a group's directory. If it still has files from when this node last had the group,
+    /// they stay. Otherwise it gets an empty vote file and this checkpoint.
+    CreateGroup { group: GroupId, checkpoint: Bytes },
+    /// Delete all files of a group except for its vote file, and replace its checkpoint by this
+    /// one. This node no longer has the group, and nothing of it is in progress.
+    RemoveGroup { group: GroupId, checkpoint: Bytes },
+    /// Store the list of nodes with their addresses for the next start.
+    RememberNodes { nodes: Vec<NodeAddress> },
+    /// Mark the data directory for a level, so that releases that don't support it refuse to open
+    /// it.
+    MarkDirectory { level: Level },
+    /// Find out how large the disk is, and how much of it is free.
+    MeasureDisk,
+    /// Write a line into the log.
+    Log { level: LogLevel, line: String },
+    /// This shard has its groups and its catalog, and serves clients. It says so only once.
+    Ready,
+    /// Everything is on disk after `Input::Shutdown`. This is the last action.
+    Stopped,
+    /// The shard can't continue. Log the reason and end the process.
+    Fatal { reason: String },
+}
+
+/// A part of a response.
+#[derive(Clone, Debug)]
+pub enum Part<P> {
+    /// Bytes that were made for this response.
+    Bytes(Bytes),
+    /// The bytes from `start` to `end` of a journal page. They are sent without a copy.
+    Page { page: P, start: usize, end: usize },
+}
+
+/// How important a log line is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogLevel {
+    Error,
+    Warn,
+    Info,
+    Debug,
+}
+
+impl<P> Part<P> {
+    /// How many bytes it has.
+    pub fn len(&self) -> usize {
+        match self {
+            Part::Bytes(bytes) => bytes.len(),
+            Part::Page { start, end, .. } => end - start,
+        }
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}

@@ -1,0 +1,37 @@
+//! Identifies who waits for an answer. Most code only passes these tickets on.
+
+use hutong_protocol::duplex::Serial;
+use hutong_protocol::model::ids::{ConnectionId, ShardId};
+
+/// A request that needs a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticket {
+    pub connection: ConnectionId,
+    /// The number of the request on its connection.
+    pub sequence: u64,
+}
+
+/// A request of another node or of a tool that needs an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplyTo {
+    pub connection: ConnectionId,
+    pub serial: Serial,
+    /// Somebody waits for the answer. Otherwise it leaves with whatever is sent next.
+    pub at_once: bool,
+}
+
+/// Who asked for a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommandTicket {
+    /// A shard of this node, with its number for it.
+    Shard { from: ShardId, request: u64 },
+    /// Another node.
+    Peer(ReplyTo),
+}
+
+/// The part of a DeleteRecords request that waits until a log start is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogStartRequest {
+    pub request: usize,
+    pub part: usize,
+}

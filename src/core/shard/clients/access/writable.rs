@@ -1,0 +1,99 @@
+//! The rights of Produce requests. A session remembers the topics to which it may write, so ACLs
+//! cost a request the test of one bit.
+
+use super::Sessions;
+use super::rights::Asker;
+use crate::metadata::Catalog;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::produce::PRODUCE_KEY;
+use hutong_protocol::limits::WRITABLE_TOPICS_REMEMBERED;
+
+/// A bit for each slot of a topic in the catalog.
+#[derive(Debug, Default)]
+pub(super) struct Writable {
+    catalog_version: u64,
+    /// The first 64 slots need no memory of their own.
+    first: u64,
+    rest: Vec<u64>,
+}
+
+impl Writable {
+    /// Forgets everything if the catalog has changed. ACLs may differ now, and a slot may belong to
+    /// another topic. Returns the bits of the first 64 slots.
+    #[inline]
+    pub(super) fn follow(&mut self, catalog_version: u64) -> u64 {
+        if self.catalog_version != catalog_version {
+            self.catalog_version = catalog_version;
+            self.first = 0;
+            self.rest.clear();
+        }
+        self.first
+    }
+
+    #[inline]
+    fn contains(&self, slot: u32) -> bool {
+        let word = match slot {
+            0..64 => self.first,
+            _ => self.rest.get(slot as usize / 64 - 1).copied().unwrap_or(0),
+        };
+        word >> (slot % 64) & 1 == 1
+    }
+
+    fn insert(&mut self, slot: u32) {
+        let words = slot as usize / 64;
+        self.rest.resize(self.rest.len().max(words), 0);
+        *self.rest[..words].last_mut().unwrap_or(&mut self.first) |= 1 << (slot % 64);
+    }
+}
+
+impl Sessions {
+    /// Whether the entered session is known to have the right to write to the topic in this slot.
+    #[inline]
+    pub fn is_writable(&self, slot: u32) -> bool {
+        (slot < 64 && self.entered_writable >> slot & 1 == 1)
+            || self.slots.get(self.entered).is_some_and(|session| session.writable.contains(slot))
+    }
+
+    /// Asks the ACLs whether the entered session may write to a topic. `slot` is `None` if the
+    /// topic doesn't exist. `topic` is `None` for an unknown id, which no ACL can be about.
+    ///
+    /// # Errors
+    /// Kafka's code for the denial.
+    #[cold]
+    pub fn may_write(
+        &mut self,
+        catalog: &Catalog,
+        transactional_id: Option<&[u8]>,
+        topic: Option<&[u8]>,
+        slot: Option<u32>,
+    ) -> Result<(), ErrorCode> {
+        let session = self.slots.get(self.entered).ok_or(ErrorCode::TOPIC_AUTHORIZATION_FAILED)?;
+        let asker = Asker { connection: session.connection, api: PRODUCE_KEY };
+        let rights = self.rights(catalog).of(asker);
+        if let Some(id) = transactional_id {
+            rights.transactional_id(&String::from_utf8_lossy(id))?;
+        }
+        if let Some(topic) = topic {
+            rights.topic(&String::from_utf8_lossy(topic))?;
+        }
+        if let Some(slot) = slot.filter(|slot| *slot < WRITABLE_TOPICS_REMEMBERED) {
+            self.slots[self.entered].writable.insert(slot);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_noted_slots_are_writable_and_none_after_a_change() {
+        let mut writable = Writable::default();
+        let slots = |it: &Writable| (0..400).filter(|slot| it.contains(*slot)).collect::<Vec<_>>();
+        [200, 1, 64, 63, 130].into_iter().for_each(|slot| writable.insert(slot));
+        assert_eq!(slots(&writable), [1, 63, 64, 130, 200]);
+        writable.follow(1);
+        assert!(slots(&writable).is_empty());
+    }
+}

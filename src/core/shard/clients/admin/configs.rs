@@ -1,0 +1,405 @@
+//! The requests DescribeConfigs, AlterConfigs and IncrementalAlterConfigs: settings of topics and
+//! of brokers. Groups have no settings of their own, so they are described with the ones that apply
+//! to all groups.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+use kafka_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use kafka_protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, ApiKey, DescribeConfigsRequest,
+    DescribeConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    incremental_alter_configs_response as incremental,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::journal::page::Page;
+use crate::metadata::access::{ACCESS_LEVEL, AccessChange, settings};
+use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
+use crate::metadata::{
+    Asked, BrokerFacts, Command, ConfigChange, ConfigError, ConfigKind, ConfigSource,
+    DescribedConfig, Topic, TopicConfig, default_of_all,
+};
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::admin::{
+    Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, named_twice, split, text,
+};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::model::time::Time;
+use hutong_protocol::security::names::PeerSecurity;
+
+/// Kafka's numbers for the types of resources.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const GROUP: i8 = 32;
+
+/// Kafka's number for the operation that sets a value.
+const SET: i8 = 0;
+
+impl<P: Page> Admin<'_, P> {
+    /// Answers a DescribeConfigs request.
+    pub fn describe_configs(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &DescribeConfigsRequest,
+    ) {
+        // Each resource is described only once, so that a small request can't get a huge response.
+        let mut told = BTreeSet::new();
+        let once = request
+            .resources
+            .iter()
+            .filter(|resource| told.insert((resource.resource_type, &resource.resource_name)));
+        let results = once.map(|resource| {
+            let result = DescribeConfigsResult::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone());
+            match self.describe_resource(resource.resource_type, &resource.resource_name) {
+                Ok(configs) => {
+                    // An empty list asks for all settings, and so does a missing one.
+                    let wanted = resource.configuration_keys.as_deref().unwrap_or_default();
+                    let configs = configs.into_iter().filter(|config| {
+                        wanted.is_empty() || wanted.iter().any(|name| **name == *config.name)
+                    });
+                    let topic = resource.resource_type == TOPIC;
+                    let configs = configs.map(|config| describe_config(config, topic, request));
+                    result.with_configs(configs.collect())
+                }
+                Err((code, message)) => {
+                    result.with_error_code(code.code()).with_error_message(Some(text(&message)))
+                }
+            }
+        });
+        let response = DescribeConfigsResponse::default().with_results(results.collect());
+        self.connections.respond(ticket, &header, &response);
+    }
+
+    /// Checks the request's right on a resource. That comes before anything is looked at.
+    fn may_use(&self, kind: i8, name: &str) -> Result<(), Refusal> {
+        let allowed = match kind {
+            TOPIC => self.rights().topic(name),
+            GROUP => self.rights().group(name),
+            _ => self.rights().cluster(),
+        };
+        self.allowed(allowed)
+    }
+
+    fn describe_resource(&self, kind: i8, name: &str) -> Result<Vec<DescribedConfig>, Refusal> {
+        self.may_use(kind, name)?;
+        match kind {
+            TOPIC => {
+                let all = self.control.catalog.for_all_topics();
+                Ok(self.topic_named(name)?.config.describe(all))
+            }
+            BROKER => {
+                self.check_broker(name)?;
+                let facts = BrokerFacts {
+                    broker_id: self.cluster.own_id(),
+                    advertised_listeners: self.cluster.own_listeners(),
+                    data_directory: self.config.data_directory.clone(),
+                    num_partitions: self.config.default_partitions,
+                    initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
+                    auto_create_topics: self.config.auto_create_topics,
+                };
+                let catalog = &self.control.catalog;
+                let mut all = catalog.broker_config().describe(&facts, catalog.level());
+                if catalog.level() >= ACCESS_LEVEL {
+                    all.extend(catalog.access().describe_settings(&self.config.access.super_users));
+                }
+                Ok(all)
+            }
+            // It doesn't matter whether the group exists, because all groups have the same
+            // settings.
+            GROUP => {
+                check_group(name)?;
+                Ok(self.control.catalog.broker_config().describe_group())
+            }
+            kind => Err(unknown_kind(kind)),
+        }
+    }
+
+    fn topic_named(&self, name: &str) -> Result<&Topic, Refusal> {
+        self.control.catalog.topic(name.as_bytes()).ok_or_else(|| {
+            let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            (code, format!("there is no topic '{name}'"))
+        })
+    }
+
+    /// Checks the name of a broker. Brokers' settings belong to the whole cluster, so any broker's
+    /// name is accepted, and also no name.
+    fn check_broker(&self, name: &str) -> Result<(), Refusal> {
+        let known = |id: i32| self.cluster.broker_ids().any(|broker| broker == id);
+        if name.is_empty() || name.parse().is_ok_and(known) {
+            return Ok(());
+        }
+        Err((ErrorCode::INVALID_REQUEST, format!("there is no broker '{name}'")))
+    }
+
+    /// Handles an AlterConfigs request. Settings that it doesn't name go back to their defaults.
+    pub fn alter_configs(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &AlterConfigsRequest,
+    ) {
+        let mut results = Vec::new();
+        let mut commands = Vec::new();
+        let resources = each_once(&request.resources, |resource| {
+            (resource.resource_type, resource.resource_name.as_str())
+        });
+        for (resource, again) in resources {
+            let changes = resource.configs.iter().map(|config| {
+                let change = config_change(SET, &config.name, config.value.as_deref())?;
+                Ok((config.name.to_string(), change))
+            });
+            let name = &resource.resource_name;
+            // A single broker has no settings of its own, so there is nothing to replace.
+            let replace_all = resource.resource_type != BROKER || name.is_empty();
+            let command = match again {
+                true => Err(named_twice()),
+                false => self.alter_command(resource.resource_type, name, changes, replace_all),
+            };
+            let (command, code, message) = split(command);
+            results.push(
+                AlterConfigsResourceResponse::default()
+                    .with_resource_type(resource.resource_type)
+                    .with_resource_name(name.clone())
+                    .with_error_code(code.code())
+                    .with_error_message(message),
+            );
+            commands.push(command);
+        }
+        let response = AlterConfigsResponse::default().with_responses(results);
+        let response = Response::AlterConfigs(response);
+        let deadline = now + CONFIG_TIMEOUT;
+        self.run(ticket, header, deadline, response, commands, request.validate_only);
+    }
+
+    /// Handles an IncrementalAlterConfigs request.
+    pub fn incremental_alter_configs(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &IncrementalAlterConfigsRequest,
+    ) {
+        let mut results = Vec::new();
+        let mut commands = Vec::new();
+        let resources = each_once(&request.resources, |resource| {
+            (resource.resource_type, resource.resource_name.as_str())
+        });
+        for (resource, again) in resources {
+            let changes = resource.configs.iter().map(|config| {
+                let value = config.value.as_deref();
+                let change = config_change(config.config_operation, &config.name, value)?;
+                Ok((config.name.to_string(), change))
+            });
+            let name = &resource.resource_name;
+            let command = match again {
+                true => Err(named_twice()),
+                false => self.alter_command(resource.resource_type, name, changes, false),
+            };
+            let (command, code, message) = split(command);
+            results.push(
+                incremental::AlterConfigsResourceResponse::default()
+                    .with_resource_type(resource.resource_type)
+                    .with_resource_name(name.clone())
+                    .with_error_code(code.code())
+                    .with_error_message(message),
+            );
+            commands.push(command);
+        }
+        let response = IncrementalAlterConfigsResponse::default().with_responses(results);
+        let response = Response::IncrementalAlterConfigs(response);
+        let deadline = now + CONFIG_TIMEOUT;
+        self.run(ticket, header, deadline, response, commands, request.validate_only);
+    }
+
+    /// The command that makes these changes. `None` if they change nothing.
+    fn alter_command(
+        &mut self,
+        kind: i8,
+        name: &str,
+        changes: impl Iterator<Item = Result<(String, ConfigChange), Refusal>>,
+        replace_all: bool,
+    ) -> Result<Option<Command>, Refusal> {
+        self.may_use(kind, name)?;
+        let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
+        let level = self.control.catalog.level();
+        let asked = match kind {
+            TOPIC => {
+                let (own, blank) = (&self.topic_named(name)?.config, TopicConfig::default());
+                let config = if replace_all { &blank } else { own };
+                Asked::of_topic(config, changes, self.control.catalog.for_all_topics())
+            }
+            BROKER => {
+                self.check_broker(name)?;
+                if let Some(change) = self.access_change(&mut changes)? {
+                    return Ok(Some(Command::Access(change)));
+                }
+                Asked::of_brokers(changes, level)
+            }
+            GROUP => {
+                check_group(name)?;
+                // Groups have no settings of their own, so there is nothing to delete.
+                if changes.iter().all(|(_, change)| *change == ConfigChange::Delete) {
+                    return Ok(None);
+                }
+                Err(ConfigError(GROUPS_ARE_EQUAL.to_owned()))
+            }
+            kind => return Err(unknown_kind(kind)),
+        };
+        let Asked { changes, without_effect } =
+            asked.map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
+        self.log_without_effect(&without_effect);
+        if changes.is_empty() && !replace_all {
+            return Ok(None);
+        }
+        Ok(Some(match kind {
+            TOPIC => {
+                let id = self.topic_named(name)?.id;
+                Command::AlterTopicConfig { id, changes, replace_all }
+            }
+            _ => Command::AlterBrokerConfig { changes, replace_all },
+        }))
+    }
+
+    /// The change of the ACLs' settings, if these changes of broker settings are one.
+    fn access_change(
+        &self,
+        changes: &mut Vec<(String, ConfigChange)>,
+    ) -> Result<Option<AccessChange>, Refusal> {
+        let catalog = &self.control.catalog;
+        if !changes.iter().all(|(name, _)| settings::is_access_setting(name)) {
+            // With AlterConfigs, tools repeat all settings that they want to keep.
+            for current in catalog.access().describe_settings(&[]) {
+                let same = (current.name.to_owned(), ConfigChange::Set(current.value));
+                changes.retain(|change| *change != same);
+            }
+        }
+        if !changes.iter().any(|(name, _)| settings::is_access_setting(name)) {
+            return Ok(None);
+        }
+        // These settings can give any right, just as a new ACL can.
+        let rights = self.rights().for_api(ApiKey::CreateAcls);
+        rights.cluster().map_err(|code| (code, rights.message(code)))?;
+        let refused = |why: &str| (ErrorCode::INVALID_CONFIG, why.to_owned());
+        let change = settings::change_of(changes).map_err(|error| refused(&error.0))?;
+        let turns_on = matches!(change, AccessChange::Settings { authorizer: Some(true), .. })
+            && !catalog.access().authorizer
+            && catalog.level() >= ACCESS_LEVEL;
+        if turns_on && !self.rights().is_super() {
+            return Err(refused(
+                "Only a super user can turn ACLs on, since everybody else is locked out then: log \
+                 in as the user of --bootstrap-user, or as one of super.users.",
+            ));
+        }
+        let is_closed =
+            catalog.layout().nodes.len() == 1 || self.config.access.peers == PeerSecurity::Required;
+        if turns_on && !is_closed {
+            return Err(refused(
+                "ACLs protect nothing while anybody can act as a node: start all nodes with \
+                 --peer-security required first.",
+            ));
+        }
+        Ok(Some(change))
+    }
+}
+
+const GROUPS_ARE_EQUAL: &str = "a group has no settings of its own: set \
+     group.consumer.session.timeout.ms and group.consumer.heartbeat.interval.ms for all groups, as \
+     settings of the brokers";
+
+fn check_group(name: &str) -> Result<(), Refusal> {
+    match name {
+        "" => Err((ErrorCode::INVALID_REQUEST, "a group must be named".to_owned())),
+        _ => Ok(()),
+    }
+}
+
+/// The message for a setting whose value is null.
+pub(super) fn no_value(name: &str) -> String {
+    let name: String = name.chars().take(SETTING_NAME_BYTES_MAX).collect();
+    format!("Null value not supported for configuration {name:?}: give it a value or leave it out")
+}
+
+fn config_change(operation: i8, name: &str, value: Option<&str>) -> Result<ConfigChange, Refusal> {
+    let missing = || (ErrorCode::INVALID_REQUEST, no_value(name));
+    let value = value.map(str::to_owned);
+    match operation {
+        SET => value.map(ConfigChange::Set).ok_or_else(missing),
+        1 => Ok(ConfigChange::Delete),
+        2 => value.map(ConfigChange::Append).ok_or_else(missing),
+        3 => value.map(ConfigChange::Subtract).ok_or_else(missing),
+        operation => {
+            let why = format!("there is no config operation {operation}: 0 to 3 are known");
+            Err((ErrorCode::INVALID_REQUEST, why))
+        }
+    }
+}
+
+fn unknown_kind(kind: i8) -> Refusal {
+    let why = format!(
+        "resources of kind {kind} have no settings here: topics (2), brokers (4) and groups (32) do"
+    );
+    (ErrorCode::INVALID_REQUEST, why)
+}
+
+/// Kafka's number for where a setting comes from: 1 is the topic, 3 is all brokers at run time, 4
+/// is the brokers' start, and 5 is the default.
+pub(super) fn source_number(source: ConfigSource, topic: bool) -> i8 {
+    match source {
+        ConfigSource::Default => 5,
+        ConfigSource::Static => 4,
+        ConfigSource::Dynamic if topic => 1,
+        ConfigSource::Dynamic | ConfigSource::ForAllTopics => 3,
+    }
+}
+
+fn describe_config(
+    config: DescribedConfig,
+    topic: bool,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResourceResult {
+    let config_type = match config.kind {
+        ConfigKind::Boolean => 1,
+        ConfigKind::String => 2,
+        ConfigKind::Int => 3,
+        ConfigKind::Long => 5,
+        ConfigKind::Double => 6,
+        ConfigKind::List => 7,
+    };
+    let name = StrBytes::from_static_str(config.name);
+    let value = StrBytes::from_string(config.value);
+    let mut result = DescribeConfigsResourceResult::default()
+        .with_name(name.clone())
+        .with_value(Some(value.clone()))
+        .with_read_only(config.read_only)
+        .with_config_source(source_number(config.source, topic))
+        .with_is_sensitive(config.sensitive)
+        .with_config_type(config_type);
+    if request.include_synonyms {
+        let below = config.below.into_iter();
+        let below = below.map(|(source, value)| (source, StrBytes::from_string(value)));
+        let all = [(config.source, value)].into_iter().chain(below);
+        let synonyms = all.map(|(source, value)| {
+            let of_all = match source {
+                ConfigSource::ForAllTopics => default_of_all(config.name),
+                _ => None,
+            };
+            DescribeConfigsSynonym::default()
+                .with_name(of_all.map_or(name.clone(), StrBytes::from_static_str))
+                .with_value(Some(value))
+                .with_source(source_number(source, topic))
+        });
+        result.synonyms = synonyms.collect();
+    }
+    if request.include_documentation {
+        result.documentation = Some(StrBytes::from_static_str(config.documentation));
+    }
+    result
+}

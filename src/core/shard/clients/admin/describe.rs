@@ -1,0 +1,373 @@
+//! Requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions, ApiVersions.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use kafka_protocol::messages::describe_topic_partitions_response::{
+    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
+};
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, MetadataRequest,
+    MetadataResponse, TopicName,
+};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::journal::page::Page;
+use crate::metadata::name::is_reserved;
+use crate::metadata::{CatalogError, PartitionPlacement, Topic};
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::admin::{Admin, error_code, text};
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use hutong_protocol::kafka::api::{
+    add_transaction_version, api_versions_response, is_valid_software_name,
+};
+use hutong_protocol::kafka::authorized_operations::{
+    CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if,
+};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::model::ids::{ConnectionId, ListenerId, TopicId};
+use hutong_protocol::model::time::Time;
+use hutong_protocol::security::acl::{CLUSTER_NAME, ResourceKind};
+
+/// How many partitions one DescribeTopicPartitions response has at most. Kafka has the same limit.
+const DESCRIBED_PARTITIONS_MAX: usize = 2000;
+
+/// The first version of Metadata whose response may leave out a topic's name.
+const NO_NAME_FROM: i16 = 12;
+
+/// The first version of ApiVersions whose request names the client's software (KIP-511).
+const SOFTWARE_NAME_FROM: i16 = 3;
+
+/// The first version of Metadata whose clients know LISTENER_NOT_FOUND.
+const LISTENER_ERROR_FROM: i16 = 6;
+
+/// What the description of a partition depends on, besides the partition.
+#[derive(Clone, Copy)]
+struct Asker {
+    /// The client's listener.
+    listener: ListenerId,
+    /// The error if the leader doesn't have that listener.
+    unreached: ErrorCode,
+}
+
+impl<P: Page> Admin<'_, P> {
+    /// Answers an ApiVersions request.
+    pub fn api_versions(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &ApiVersionsRequest,
+    ) {
+        let named = header.api_version < SOFTWARE_NAME_FROM
+            || (is_valid_software_name(&request.client_software_name)
+                && is_valid_software_name(&request.client_software_version));
+        let error = if named { ErrorCode::NONE } else { ErrorCode::INVALID_REQUEST };
+        let level = self.control.has_catalog().then(|| self.control.catalog.level().0);
+        let mut response = api_versions_response(header.api_version, error.code(), level);
+        if level.is_some() {
+            let catalog = &self.control.catalog;
+            let (version, epoch) = (catalog.transaction_version(), catalog.features_epoch());
+            add_transaction_version(&mut response, version, epoch);
+        }
+        self.connections.respond(ticket, &header, &response);
+    }
+
+    /// Answers a Metadata request. If a missing topic may be created automatically, its creation
+    /// has begun by then.
+    pub fn metadata(&mut self, ticket: Ticket, header: RequestHeader, request: MetadataRequest) {
+        let version = header.api_version;
+        let listener = self.connections.listener(ticket.connection);
+        let unreached = match version {
+            LISTENER_ERROR_FROM.. => ErrorCode::LISTENER_NOT_FOUND,
+            _ => ErrorCode::LEADER_NOT_AVAILABLE,
+        };
+        let asker = Asker { listener, unreached };
+        let named = match &request.topics {
+            // In version 0 an empty list asks for all topics. In later versions a missing list
+            // does.
+            None => None,
+            Some(topics) if topics.is_empty() && version == 0 => None,
+            Some(topics) => Some(topics),
+        };
+        let mut topics: Vec<_> = match named {
+            None => self.visible_topics().map(|topic| self.describe_topic(topic, asker)).collect(),
+            Some(topics) => {
+                let create = version < 4 || request.allow_auto_topic_creation;
+                // Each topic is described only once, as by Kafka, so that a small request can't get
+                // a huge response.
+                let mut told = BTreeSet::new();
+                // If there is an id, it decides, whatever the name is. Java's client sends an empty
+                // name with it.
+                let asked = topics.iter().map(|topic| {
+                    let by_name = topic.name.as_ref().filter(|_| topic.topic_id.is_nil());
+                    by_name.ok_or(TopicId(*topic.topic_id.as_bytes()))
+                });
+                let described =
+                    asked.filter(|asked| told.insert(*asked)).map(|asked| match asked {
+                        Ok(name) => self.metadata_by_name(ticket.connection, name, create, asker),
+                        Err(id) => self.metadata_by_id(id, version, asker),
+                    });
+                described.collect()
+            }
+        };
+        for topic in topics.iter_mut().filter(|_| request.include_topic_authorized_operations) {
+            let name = topic.name.as_ref().map_or("", |name| name.as_str());
+            topic.topic_authorized_operations = self.topic_operations(name);
+        }
+        // Tools that go on to ask every broker name no topic. A lost node would make them fail.
+        let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
+        let at = if names_topics { self.connections.now() } else { Time::NEVER };
+        let brokers = self.cluster.brokers_at(listener, at).map(|broker| {
+            MetadataResponseBroker::default()
+                .with_node_id(BrokerId(broker.id))
+                .with_host(StrBytes::from_string(broker.host.to_string()))
+                .with_port(broker.port)
+        });
+        let response = MetadataResponse::default()
+            .with_brokers(brokers.collect())
+            .with_cluster_id(Some(StrBytes::from_string(self.cluster.id().to_string())))
+            .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
+            .with_cluster_authorized_operations(
+                self.cluster_operations(request.include_cluster_authorized_operations),
+            )
+            .with_topics(topics);
+        self.connections.respond(ticket, &header, &response);
+    }
+
+    /// The topics that the client may know of.
+    fn visible_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.control.catalog.topics().filter(|topic| self.rights().sees_topic(&topic.name))
+    }
+
+    fn topic_operations(&self, name: &str) -> i32 {
+        self.rights().authorized(TOPIC_OPERATIONS, ResourceKind::Topic, name)
+    }
+
+    fn cluster_operations(&self, asked: bool) -> i32 {
+        let rights = self.rights();
+        told_if(asked, rights.authorized(CLUSTER_OPERATIONS, ResourceKind::Cluster, CLUSTER_NAME))
+    }
+
+    fn metadata_by_name(
+        &mut self,
+        connection: ConnectionId,
+        name: &TopicName,
+        create: bool,
+        asker: Asker,
+    ) -> MetadataResponseTopic {
+        let missing = MetadataResponseTopic::default().with_name(Some(name.clone()));
+        if let Err(code) = self.rights().topic(name) {
+            return missing.with_error_code(code.code());
+        }
+        if let Some(topic) = self.control.catalog.topic(name.as_bytes()) {
+            return self.describe_topic(topic, asker);
+        }
+        let allowed = self.control.catalog.broker_config().auto_create_topics;
+        let command = self.auto_create(name);
+        let error = match self.control.catalog.check(&command) {
+            Err(error @ CatalogError::InvalidName(_)) => error_code(&error),
+            Ok(()) if is_reserved(name) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            Ok(()) if create && allowed.unwrap_or(self.config.auto_create_topics) => {
+                if let Err(code) = self.rights().for_api(ApiKey::CreateTopics).topic(name) {
+                    return missing.with_error_code(code.code());
+                }
+                // A client that is over its quota asks again after this error, too.
+                if self.spend_partitions(connection, &command, true).is_ok() {
+                    let waiter = CommandWaiter::Nobody;
+                    self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
+                }
+                ErrorCode::LEADER_NOT_AVAILABLE
+            }
+            _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        };
+        missing.with_error_code(error.code())
+    }
+
+    fn metadata_by_id(&self, id: TopicId, version: i16, asker: Asker) -> MetadataResponseTopic {
+        let topic = self.control.catalog.topic_by_id(&id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
+        match topic.and_then(|topic| self.rights().topic(&topic.name).map(|()| topic)) {
+            Ok(topic) => self.describe_topic(topic, asker),
+            Err(code) => MetadataResponseTopic::default()
+                .with_name((version < NO_NAME_FROM).then(TopicName::default))
+                .with_topic_id(Uuid::from_bytes(id.0))
+                .with_error_code(code.code()),
+        }
+    }
+
+    fn describe_topic(&self, topic: &Topic, asker: Asker) -> MetadataResponseTopic {
+        let partitions = (0..).zip(&topic.partitions).map(|(number, placement)| {
+            let (error, leader, epoch) = self.leader_of(placement, asker);
+            let (replicas, in_sync, offline) = self.replicas_of(placement);
+            MetadataResponsePartition::default()
+                .with_error_code(error.code())
+                .with_partition_index(number)
+                .with_leader_id(leader)
+                .with_leader_epoch(epoch)
+                .with_replica_nodes(replicas)
+                .with_isr_nodes(in_sync)
+                .with_offline_replicas(offline)
+        });
+        MetadataResponseTopic::default()
+            .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
+            .with_topic_id(Uuid::from_bytes(topic.id.0))
+            .with_partitions(partitions.collect())
+    }
+
+    /// All replicas of a partition, then the ones that can be reached, and the ones that can't.
+    /// Kafka calls the second list "in sync". Here, any majority of the replicas can acknowledge a
+    /// record.
+    fn replicas_of(
+        &self,
+        placement: &PartitionPlacement,
+    ) -> (Vec<BrokerId>, Vec<BrokerId>, Vec<BrokerId>) {
+        let (up, down) = self.cluster.replicas(placement.group);
+        let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        let all = [brokers(&up), brokers(&down)].concat();
+        (all, brokers(&up), brokers(&down))
+    }
+
+    fn leader_of(
+        &self,
+        placement: &PartitionPlacement,
+        asker: Asker,
+    ) -> (ErrorCode, BrokerId, i32) {
+        match self.cluster.leader(placement.group) {
+            Some((leader, _)) if !self.cluster.has_listener(leader, asker.listener) => {
+                (asker.unreached, BrokerId(-1), -1)
+            }
+            Some((leader, epoch)) => (ErrorCode::NONE, BrokerId(leader), epoch),
+            None => (ErrorCode::LEADER_NOT_AVAILABLE, BrokerId(-1), -1),
+        }
+    }
+
+    /// Answers a DescribeCluster request.
+    pub fn describe_cluster(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &DescribeClusterRequest,
+    ) {
+        /// Kafka's number for brokers. 2 would mean Kafka's separate controllers.
+        const BROKERS: i8 = 1;
+        let listener = self.connections.listener(ticket.connection);
+        let mut response = DescribeClusterResponse::default()
+            .with_cluster_id(StrBytes::from_string(self.cluster.id().to_string()))
+            .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
+            .with_cluster_authorized_operations(
+                self.cluster_operations(request.include_cluster_authorized_operations),
+            );
+        if header.api_version >= 1 && request.endpoint_type != BROKERS {
+            response.error_code = ErrorCode::UNSUPPORTED_ENDPOINT_TYPE.code();
+            response.error_message = Some(text(&"only brokers can be described"));
+            response.endpoint_type = request.endpoint_type;
+        } else {
+            // Kafka calls a broker "fenced" if it is known but can't be reached.
+            let fenced_too = request.include_fenced_brokers;
+            let brokers = self.cluster.all_brokers(listener);
+            let brokers =
+                brokers.filter(|(_, is_up)| *is_up || fenced_too).map(|(broker, is_up)| {
+                    DescribeClusterBroker::default()
+                        .with_broker_id(BrokerId(broker.id))
+                        .with_host(StrBytes::from_string(broker.host.to_string()))
+                        .with_port(broker.port)
+                        .with_is_fenced(!is_up)
+                });
+            response.brokers = brokers.collect();
+        }
+        self.connections.respond(ticket, &header, &response);
+    }
+
+    /// Answers a DescribeTopicPartitions request with as many partitions as fit.
+    pub fn describe_topic_partitions(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &DescribeTopicPartitionsRequest,
+    ) {
+        let mut names: Vec<String> = match request.topics.as_slice() {
+            [] => self.visible_topics().map(|topic| topic.name.to_string()).collect(),
+            topics => topics.iter().map(|topic| topic.name.to_string()).collect(),
+        };
+        names.sort_unstable();
+        names.dedup();
+        let mut from = 0;
+        if let Some(cursor) = &request.cursor {
+            names.retain(|name| name.as_str() >= &**cursor.topic_name);
+            let resumes = names.first().is_some_and(|name| name.as_str() == &**cursor.topic_name);
+            from = if resumes { usize::try_from(cursor.partition_index).unwrap_or(0) } else { 0 };
+        }
+        let listener = self.connections.listener(ticket.connection);
+        let asker = Asker { listener, unreached: ErrorCode::LISTENER_NOT_FOUND };
+        let asked = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
+        let mut room = asked.min(DESCRIBED_PARTITIONS_MAX);
+        let mut response = DescribeTopicPartitionsResponse::default();
+        for name in names {
+            if room == 0 {
+                response.next_cursor = Some(cursor(&name, 0));
+                break;
+            }
+            let from = std::mem::take(&mut from);
+            let (topic, left) = self.topic_partitions(&name, from, room, asker);
+            room -= topic.partitions.len();
+            response.topics.push(topic);
+            if let Some(next) = left {
+                response.next_cursor = Some(cursor(&name, next));
+                break;
+            }
+        }
+        self.connections.respond(ticket, &header, &response);
+    }
+
+    fn topic_partitions(
+        &self,
+        name: &str,
+        from: usize,
+        room: usize,
+        asker: Asker,
+    ) -> (DescribeTopicPartitionsResponseTopic, Option<i32>) {
+        // This request can't say whether it wants the authorized operations, so the response always
+        // has them.
+        let described = DescribeTopicPartitionsResponseTopic::default()
+            .with_name(Some(TopicName(StrBytes::from_string(name.to_string()))))
+            .with_topic_authorized_operations(self.topic_operations(name));
+        if let Err(code) = self.rights().topic(name) {
+            return (described.with_error_code(code.code()), None);
+        }
+        let Some(topic) = self.control.catalog.topic(name.as_bytes()) else {
+            let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code();
+            return (described.with_error_code(code), None);
+        };
+        let partitions = topic.partitions.iter().enumerate().skip(from).take(room);
+        let partitions = partitions.map(|(number, placement)| {
+            let (error, leader, epoch) = self.leader_of(placement, asker);
+            let (replicas, in_sync, offline) = self.replicas_of(placement);
+            DescribeTopicPartitionsResponsePartition::default()
+                .with_error_code(error.code())
+                .with_partition_index(number as i32)
+                .with_leader_id(leader)
+                .with_leader_epoch(epoch)
+                .with_replica_nodes(replicas)
+                .with_isr_nodes(in_sync)
+                .with_offline_replicas(offline)
+                // The Java admin client can't handle null here.
+                .with_eligible_leader_replicas(Some(Vec::new()))
+                .with_last_known_elr(Some(Vec::new()))
+        });
+        let end = from + room;
+        let left = (end < topic.partitions.len()).then_some(end as i32);
+        let described = described.with_topic_id(Uuid::from_bytes(topic.id.0));
+        (described.with_partitions(partitions.collect()), left)
+    }
+}
+
+fn cursor(topic: &str, partition: i32) -> Cursor {
+    Cursor::default()
+        .with_topic_name(TopicName(StrBytes::from_string(topic.to_string())))
+        .with_partition_index(partition)
+}

@@ -1,0 +1,93 @@
+//! The request DescribeLogDirs: what the data directory holds, and how large its disk is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::input::DiskSpace;
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::admin::Admin;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+
+impl<P: Page> Admin<'_, P> {
+    /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
+    pub fn describe_log_dirs(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: DescribeLogDirsRequest,
+    ) {
+        if let Err(code) = self.rights().cluster() {
+            let response = DescribeLogDirsResponse::default().with_error_code(code.code());
+            return self.connections.respond(ticket, &header, &response);
+        }
+        self.connections.hold(ticket);
+        let waiting = &mut self.requests.log_dirs;
+        if waiting.is_empty() {
+            self.outputs.push_back(Output::MeasureDisk);
+        }
+        waiting.push((ticket, header, request));
+    }
+
+    /// Answers all requests that wait for the size of the disk. `space` is `None` if the system
+    /// doesn't know it.
+    pub fn disk_measured(&mut self, space: Option<DiskSpace>) {
+        for (ticket, header, request) in std::mem::take(&mut self.requests.log_dirs) {
+            let mut result = self.log_dir(&request);
+            if let Some(DiskSpace { total, free }) = space {
+                result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
+                result.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
+            }
+            let response = DescribeLogDirsResponse::default().with_results(vec![result]);
+            self.connections.respond(ticket, &header, &response);
+        }
+    }
+
+    /// The partitions of this shard with their sizes, and an error if the disk is full.
+    fn log_dir(&self, request: &DescribeLogDirsRequest) -> DescribeLogDirsResult {
+        let mut topics = Vec::new();
+        // `hutong topic describe` names every topic, so a search in the list would be quadratic.
+        let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+        for topic in request.topics.iter().flatten() {
+            named.entry(topic.topic.as_str()).or_default().extend(&topic.partitions);
+        }
+        for topic in self.control.catalog.topics() {
+            let asked = named.get(&*topic.name);
+            if asked.is_none() && request.topics.is_some() {
+                continue;
+            }
+            let mine = (0..)
+                .zip(&topic.partitions)
+                .filter(|(number, _)| asked.is_none_or(|numbers| numbers.contains(number)));
+            let partitions = mine.filter_map(|(number, placement)| {
+                let log = &self.groups.get(placement.group)?.log;
+                let bytes = log.kept(log.partitions.by_key(placement.key)?).bytes;
+                Some(
+                    DescribeLogDirsPartition::default()
+                        .with_partition_index(number)
+                        .with_partition_size(bytes as i64),
+                )
+            });
+            let partitions: Vec<_> = partitions.collect();
+            if !partitions.is_empty() {
+                let name = TopicName(StrBytes::from_string(topic.name.to_string()));
+                let described = DescribeLogDirsTopic::default().with_name(name);
+                topics.push(described.with_partitions(partitions));
+            }
+        }
+        let directory = StrBytes::from_string(self.config.data_directory.clone());
+        let is_full = self.groups.iter().any(|group| group.suffers_from_full_disk());
+        let code = if is_full { ErrorCode::KAFKA_STORAGE_ERROR } else { ErrorCode::NONE };
+        DescribeLogDirsResult::default()
+            .with_error_code(code.code())
+            .with_log_dir(directory)
+            .with_topics(topics)
+    }
+}

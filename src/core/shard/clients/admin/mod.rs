@@ -1,0 +1,443 @@
+//! Requests about topics, settings and the cluster. This module translates between Kafka's protocol
+//! and the catalog.
+//!
+//! Requests that only read are answered at once (`describe`). Requests that change the catalog, or
+//! the start of a partition's log, are *admin requests*. They have a part for each topic, setting
+//! or partition that they name. The response is sent when every part is done, or at the request's
+//! deadline.
+//!
+//! If a request names a thing twice, the response has a single error for it. Clients discard a
+//! response that has two entries for one name.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use kafka_protocol::messages::{
+    AlterClientQuotasResponse, AlterConfigsResponse, AlterUserScramCredentialsResponse,
+    CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse,
+    DeleteRecordsResponse, DeleteTopicsResponse, DescribeLogDirsRequest,
+    IncrementalAlterConfigsResponse, UpdateFeaturesResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::journal::page::Page;
+use crate::metadata::access::AccessFault;
+use crate::metadata::{Applied, CatalogError, Command};
+use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::access::quotas::Quotas;
+use crate::shard::clients::access::rights::{Allowed, Rights};
+use crate::shard::clients::admin::quorum::QuorumRequests;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::random::Random;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
+use crate::shard::peers::Peers;
+use crate::shard::replication::groups::Groups;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::limits::ACCESS_CHANGES_PER_REQUEST_MAX;
+use hutong_protocol::model::time::Time;
+
+pub mod acls;
+pub mod configs;
+pub mod describe;
+pub mod features;
+pub mod log_dirs;
+pub mod quorum;
+pub mod quotas;
+pub mod reassignments;
+pub mod records;
+pub mod topics;
+pub mod users;
+
+/// The parts of the shard that admin handlers need.
+pub struct Admin<'a, P> {
+    pub config: &'a ShardConfig,
+    pub control: &'a mut CatalogControl,
+    pub cluster: &'a Cluster,
+    pub peers: &'a Peers<P>,
+    pub groups: &'a mut Groups<P>,
+    pub connections: &'a mut Connections<P>,
+    pub sessions: &'a mut Sessions,
+    pub quotas: &'a mut Quotas,
+    pub requests: &'a mut AdminRequests,
+    pub random: &'a mut Random,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+}
+
+/// The admin requests in progress.
+#[derive(Debug, Default)]
+pub struct AdminRequests {
+    /// Each request has a number that is never used again. A part may be done long after its
+    /// request's deadline, and must not be counted for another request.
+    requests: BTreeMap<usize, AdminRequest>,
+    next: usize,
+    deadlines: BTreeSet<(Time, usize)>,
+    /// Settings without effect that have already been logged. There are only as many as a fixed
+    /// table has.
+    logged: BTreeSet<&'static str>,
+    /// DescribeLogDirs requests that wait for the size of the disk. Each connection has one at
+    /// most.
+    log_dirs: Vec<(Ticket, RequestHeader, DescribeLogDirsRequest)>,
+    quorum: QuorumRequests,
+}
+
+#[derive(Debug)]
+struct AdminRequest {
+    ticket: Ticket,
+    header: RequestHeader,
+    deadline: Time,
+    /// It is filled in part by part. Parts that aren't done yet have the error REQUEST_TIMED_OUT.
+    response: Response,
+    missing: usize,
+}
+
+/// The response to an admin request.
+#[derive(Debug)]
+pub enum Response {
+    CreateTopics(CreateTopicsResponse),
+    DeleteTopics(DeleteTopicsResponse),
+    CreatePartitions(CreatePartitionsResponse),
+    AlterConfigs(AlterConfigsResponse),
+    IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
+    DeleteRecords(DeleteRecordsResponse),
+    UpdateFeatures(UpdateFeaturesResponse),
+    CreateAcls(CreateAclsResponse),
+    DeleteAcls(DeleteAclsResponse),
+    AlterUsers(AlterUserScramCredentialsResponse),
+    AlterQuotas(AlterClientQuotasResponse),
+}
+
+/// The timeout for changes of settings, because these requests have no field for it.
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl AdminRequests {
+    /// Begins a request with `missing` parts in progress. If there are none, the caller must call
+    /// `settle` to send the response.
+    fn begin<P>(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        deadline: Time,
+        response: Response,
+        missing: usize,
+        connections: &mut Connections<P>,
+    ) -> usize {
+        connections.hold(ticket);
+        let request = AdminRequest { ticket, header, deadline, response, missing };
+        let id = self.next;
+        self.next += 1;
+        self.requests.insert(id, request);
+        self.deadlines.insert((deadline, id));
+        id
+    }
+
+    /// Answers a request if none of its parts is in progress any more.
+    fn settle<P>(&mut self, id: usize, connections: &mut Connections<P>) {
+        if self.requests.get(&id).is_some_and(|request| request.missing == 0) {
+            self.finish(id, connections);
+        }
+    }
+
+    /// Notes that a part is done.
+    fn done<P>(
+        &mut self,
+        id: usize,
+        connections: &mut Connections<P>,
+        fill: impl FnOnce(&mut Response),
+    ) {
+        // If the request is gone, it was answered at its deadline. Its command was carried out
+        // anyway.
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        fill(&mut request.response);
+        request.missing -= 1;
+        self.settle(id, connections);
+    }
+
+    /// Notes that the command for a part is done.
+    pub fn command_done<P>(
+        &mut self,
+        id: usize,
+        part: usize,
+        result: &Result<Applied, CatalogError>,
+        connections: &mut Connections<P>,
+    ) {
+        self.done(id, connections, |response| match response {
+            Response::CreateTopics(response) => topics::fill_created(response, part, result),
+            response => response.fill(part, result),
+        });
+    }
+
+    /// Notes that a partition's log start has moved for a part.
+    pub fn log_start_done<P>(
+        &mut self,
+        id: usize,
+        part: usize,
+        log_start: Option<i64>,
+        connections: &mut Connections<P>,
+    ) {
+        self.done(id, connections, |response| {
+            if let Response::DeleteRecords(response) = response {
+                records::fill(response, part, log_start);
+            }
+        });
+    }
+
+    /// Notes that this node can't move a partition's log start any more.
+    pub fn log_start_lost<P>(&mut self, id: usize, part: usize, connections: &mut Connections<P>) {
+        self.done(id, connections, |response| {
+            if let Response::DeleteRecords(response) = response {
+                records::fail(response, part, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            }
+        });
+    }
+
+    fn finish<P>(&mut self, id: usize, connections: &mut Connections<P>) {
+        let Some(request) = self.requests.remove(&id) else { return };
+        let AdminRequest { ticket, header, deadline, response, .. } = request;
+        self.deadlines.remove(&(deadline, id));
+        match &response {
+            Response::CreateTopics(response) => connections.respond(ticket, &header, response),
+            Response::DeleteTopics(response) => connections.respond(ticket, &header, response),
+            Response::CreatePartitions(response) => connections.respond(ticket, &header, response),
+            Response::AlterConfigs(response) => connections.respond(ticket, &header, response),
+            Response::IncrementalAlterConfigs(response) => {
+                connections.respond(ticket, &header, response);
+            }
+            Response::DeleteRecords(response) => connections.respond(ticket, &header, response),
+            Response::CreateAcls(response) => connections.respond(ticket, &header, response),
+            Response::DeleteAcls(response) => connections.respond(ticket, &header, response),
+            Response::AlterUsers(response) => connections.respond(ticket, &header, response),
+            Response::AlterQuotas(response) => connections.respond(ticket, &header, response),
+            Response::UpdateFeatures(response) => {
+                let response = features::in_version(response, header.api_version);
+                connections.respond(ticket, &header, &response);
+            }
+        }
+    }
+
+    /// Answers the requests whose deadlines have passed.
+    pub fn expire<P>(&mut self, now: Time, connections: &mut Connections<P>) {
+        while let Some((deadline, id)) = self.deadlines.first().copied()
+            && deadline <= now
+        {
+            self.finish(id, connections);
+        }
+    }
+
+    /// The next deadline of a request.
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.deadlines.first().map(|(deadline, _)| *deadline)
+    }
+}
+
+impl<P: Page> Admin<'_, P> {
+    /// Checks the commands, one for each part, and proposes the valid ones. `None` stands for a
+    /// part that has already been refused.
+    fn run(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        deadline: Time,
+        mut response: Response,
+        commands: Vec<Option<Command>>,
+        validate_only: bool,
+    ) {
+        let may_refuse = quotas::knows_quota_error(&response, header.api_version);
+        let mut proposed = Vec::new();
+        for (part, command) in commands.into_iter().enumerate() {
+            let Some(command) = command else { continue };
+            let mut checked = self.control.catalog.check(&command);
+            if checked.is_ok() && !validate_only {
+                checked = self.spend_partitions(ticket.connection, &command, may_refuse);
+            }
+            if checked.is_ok() && !validate_only {
+                proposed.push((part, command));
+            } else {
+                response.fill(part, &checked);
+            }
+        }
+        self.tell_throttle(ticket.connection, &mut response);
+        let missing = proposed.len();
+        let requests = &mut *self.requests;
+        let id = requests.begin(ticket, header, deadline, response, missing, self.connections);
+        for (part, command) in proposed {
+            let waiter = CommandWaiter::Admin { request: id, part };
+            self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
+        }
+        self.requests.settle(id, self.connections);
+    }
+}
+
+impl<P> Admin<'_, P> {
+    /// The rights of the request that is being handled.
+    fn rights(&self) -> Rights<'_> {
+        self.sessions.rights(&self.control.catalog)
+    }
+
+    /// Turns a denial into the refusal of a part.
+    fn allowed(&self, allowed: Allowed) -> Result<(), Refusal> {
+        allowed.map_err(|code| (code, self.rights().message(code)))
+    }
+
+    /// Logs that a client has set settings which have no effect. Each is logged only once.
+    fn log_without_effect(&mut self, names: &[&'static str]) {
+        for name in names {
+            if self.requests.logged.insert(name) {
+                let line = format!(
+                    "a client sets {name}, which is taken for compatibility and has no effect"
+                );
+                self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+            }
+        }
+    }
+}
+
+impl Response {
+    /// Fills in the result of a part's command, or of its check.
+    fn fill<T>(&mut self, part: usize, result: &Result<T, CatalogError>) {
+        let (code, message) = match self {
+            Response::CreateTopics(response) => {
+                let topic = &mut response.topics[part];
+                (&mut topic.error_code, &mut topic.error_message)
+            }
+            Response::DeleteTopics(response) => {
+                let topic = &mut response.responses[part];
+                (&mut topic.error_code, &mut topic.error_message)
+            }
+            Response::CreatePartitions(response) => {
+                let topic = &mut response.results[part];
+                (&mut topic.error_code, &mut topic.error_message)
+            }
+            Response::AlterConfigs(response) => {
+                let resource = &mut response.responses[part];
+                (&mut resource.error_code, &mut resource.error_message)
+            }
+            Response::IncrementalAlterConfigs(response) => {
+                let resource = &mut response.responses[part];
+                (&mut resource.error_code, &mut resource.error_message)
+            }
+            Response::UpdateFeatures(response) => {
+                let feature = &mut response.results[part];
+                (&mut feature.error_code, &mut feature.error_message)
+            }
+            Response::AlterUsers(response) => {
+                let user = &mut response.results[part];
+                (&mut user.error_code, &mut user.error_message)
+            }
+            Response::AlterQuotas(response) => {
+                let entry = &mut response.entries[part];
+                (&mut entry.error_code, &mut entry.error_message)
+            }
+            Response::CreateAcls(response) => {
+                return acls::fill_created(response, &outcome(result));
+            }
+            Response::DeleteAcls(response) => {
+                return acls::fill_deleted(response, &outcome(result));
+            }
+            // The parts of this request are log starts and not commands. See `records`.
+            Response::DeleteRecords(_) => return,
+        };
+        (*code, *message) = outcome(result);
+    }
+}
+
+/// The distinct items of a request in their order, each with whether it occurs more than once.
+/// Items with the same `key` are the same.
+fn each_once<T, K: Ord>(
+    asked: impl IntoIterator<Item = T>,
+    key: impl Fn(&T) -> K,
+) -> Vec<(T, bool)> {
+    let mut places = BTreeMap::new();
+    let mut once: Vec<(T, bool)> = Vec::new();
+    for item in asked {
+        match places.entry(key(&item)) {
+            Entry::Vacant(place) => {
+                place.insert(once.len());
+                once.push((item, false));
+            }
+            Entry::Occupied(place) => once[*place.get()].1 = true,
+        }
+    }
+    once
+}
+
+/// Why a part of a request was refused.
+type Refusal = (ErrorCode, String);
+
+fn named_twice() -> Refusal {
+    let why = "the request names this more than once: name it once";
+    (ErrorCode::INVALID_REQUEST, why.to_owned())
+}
+
+/// Whether a request may change this many credentials or quotas.
+fn within_limit(changes: usize) -> Result<(), Refusal> {
+    let why = || format!("at most {ACCESS_CHANGES_PER_REQUEST_MAX} changes in a request");
+    match changes <= ACCESS_CHANGES_PER_REQUEST_MAX {
+        true => Ok(()),
+        false => Err((ErrorCode::INVALID_REQUEST, why())),
+    }
+}
+
+/// A part's command, and what the response says of the part until the command is done.
+fn split(
+    command: Result<Option<Command>, Refusal>,
+) -> (Option<Command>, ErrorCode, Option<StrBytes>) {
+    match command {
+        Ok(Some(command)) => (Some(command), ErrorCode::REQUEST_TIMED_OUT, None),
+        Ok(None) => (None, ErrorCode::NONE, None),
+        Err((code, message)) => (None, code, Some(text(&message))),
+    }
+}
+
+/// The error code and message of a part, in the form that most responses have.
+fn outcome<T>(result: &Result<T, CatalogError>) -> (i16, Option<StrBytes>) {
+    match result {
+        Ok(_) => (ErrorCode::NONE.code(), None),
+        Err(error) => (error_code(error).code(), Some(text(error))),
+    }
+}
+
+/// Kafka's error code for an error of the catalog.
+pub fn error_code(error: &CatalogError) -> ErrorCode {
+    match error {
+        CatalogError::TopicExists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
+        CatalogError::UnknownTopic(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        CatalogError::InvalidName(_) | CatalogError::CollidingName(_) => {
+            ErrorCode::INVALID_TOPIC_EXCEPTION
+        }
+        CatalogError::InvalidTopicId(_) | CatalogError::InvalidProducerIds(_) => {
+            ErrorCode::UNKNOWN_SERVER_ERROR
+        }
+        CatalogError::InvalidPartitions(_) => ErrorCode::INVALID_PARTITIONS,
+        CatalogError::LayoutChanged | CatalogError::InvalidLayout(_) => {
+            ErrorCode::UNKNOWN_SERVER_ERROR
+        }
+        CatalogError::HeldUp(_) => ErrorCode::INVALID_UPDATE_VERSION,
+        CatalogError::InvalidReplicationFactor(_) => ErrorCode::INVALID_REPLICATION_FACTOR,
+        CatalogError::InvalidConfig(_) => ErrorCode::INVALID_CONFIG,
+        CatalogError::NoLeader => ErrorCode::NOT_CONTROLLER,
+        CatalogError::TooManyPartitions(_) => ErrorCode::POLICY_VIOLATION,
+        CatalogError::Throttled => ErrorCode::THROTTLING_QUOTA_EXCEEDED,
+        CatalogError::Access(fault, _) => match fault {
+            AccessFault::Level => ErrorCode::UNSUPPORTED_VERSION,
+            AccessFault::Invalid => ErrorCode::INVALID_REQUEST,
+            AccessFault::Credential => ErrorCode::UNACCEPTABLE_CREDENTIAL,
+            AccessFault::Duplicate => ErrorCode::DUPLICATE_RESOURCE,
+            AccessFault::NotFound => ErrorCode::RESOURCE_NOT_FOUND,
+            AccessFault::Full => ErrorCode::POLICY_VIOLATION,
+        },
+    }
+}
+
+fn text(message: &impl ToString) -> StrBytes {
+    StrBytes::from_string(message.to_string())
+}
+
+fn deadline_after(now: Time, timeout_ms: i32) -> Time {
+    now + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
+}

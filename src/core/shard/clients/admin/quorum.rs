@@ -1,0 +1,290 @@
+//! The request DescribeQuorum: which node leads a group, and how far the group's members are.
+//!
+//! Kafka's clients ask this about the only partition of `__cluster_metadata`, which is the topic of
+//! Kafka's own Raft group. Hutong has several groups, so partition g of that topic stands for group
+//! g. The topic can't be read. The offsets in the response are indexes in the Raft log.
+//!
+//! A request that names partitions can go to any broker, as in Kafka. If a shard doesn't run the
+//! group, it asks the shard of its node that does. Only the group's leader knows how far all
+//! members are. Another node can only name the leader and the members, and say what is committed
+//! and how far it is itself. A request without partitions asks for all groups. Each broker then
+//! describes only the groups that it leads, and names the leaders of the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
+use kafka_protocol::messages::describe_quorum_response::{
+    Listener, Node, PartitionData, ReplicaState, TopicData,
+};
+use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::journal::page::Page;
+use crate::replica::status::Member;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::admin::Admin;
+use crate::shard::replication::Group;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::model::ids::{GroupId, ListenerId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::time::Now;
+
+/// The topic whose partitions stand for the groups.
+const GROUPS_TOPIC: &str = "__cluster_metadata";
+
+/// Kafka's value for an unknown number.
+const UNKNOWN: i64 = -1;
+
+/// The first version whose response has the addresses of the replicas.
+const NODES_FROM: i16 = 2;
+
+/// Requests that wait for other shards of this node.
+#[derive(Debug, Default)]
+pub struct QuorumRequests {
+    /// Each request has a number that is never used again. A client has one request at a time.
+    waiting: BTreeMap<u64, QuorumRequest>,
+    next: u64,
+}
+
+#[derive(Debug)]
+struct QuorumRequest {
+    ticket: Ticket,
+    header: RequestHeader,
+    topics: Vec<TopicData>,
+    /// How many shards haven't replied yet.
+    missing: usize,
+}
+
+impl<P: Page> Admin<'_, P> {
+    /// Answers a DescribeQuorum request, either at once or when other shards have replied.
+    pub fn describe_quorum(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &DescribeQuorumRequest,
+    ) {
+        if let Err(code) = self.rights().cluster() {
+            let response = DescribeQuorumResponse::default().with_error_code(code.code());
+            return self.connections.respond(ticket, &header, &response);
+        }
+        let mut elsewhere = BTreeMap::<ShardId, BTreeSet<GroupId>>::new();
+        let topics = request.topics.iter().map(|asked| {
+            let is_named = !asked.partitions.is_empty();
+            let partitions = self.asked_groups(asked).into_iter();
+            let described = partitions.map(|number| match (&**asked.topic_name, is_named) {
+                (GROUPS_TOPIC, false) => self.describe_if_led(number, now),
+                (GROUPS_TOPIC, true) => {
+                    if let Some((shard, group)) = self.place_elsewhere(number) {
+                        elsewhere.entry(shard).or_default().insert(group);
+                    }
+                    self.describe_known(number, now)
+                }
+                _ => failed(number, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            });
+            TopicData::default()
+                .with_topic_name(asked.topic_name.clone())
+                .with_partitions(described.collect())
+        });
+        let topics: Vec<TopicData> = topics.collect();
+        if elsewhere.is_empty() {
+            return self.answer_quorum(ticket, &header, topics);
+        }
+        self.connections.hold(ticket);
+        let request = self.requests.quorum.next;
+        self.requests.quorum.next += 1;
+        let waiting = QuorumRequest { ticket, header, topics, missing: elsewhere.len() };
+        self.requests.quorum.waiting.insert(request, waiting);
+        for (to, groups) in elsewhere {
+            let message = ShardMessage::AskQuorum { request, groups: groups.into_iter().collect() };
+            self.outputs.push_back(Output::SendShard { to, message });
+        }
+    }
+
+    /// Another shard of this node asks what this shard knows about its groups.
+    pub fn tell_quorum(&mut self, to: ShardId, request: u64, groups: &[GroupId], now: Now) {
+        let told = groups.iter().map(|group| self.describe_known(group.0 as i32, now)).collect();
+        let message = ShardMessage::Quorum { request, told };
+        self.outputs.push_back(Output::SendShard { to, message });
+    }
+
+    /// Another shard has replied.
+    pub fn on_quorum(&mut self, request: u64, told: &[PartitionData]) {
+        let requests = &mut self.requests.quorum.waiting;
+        let Some(waiting) = requests.get_mut(&request) else { return };
+        let topics = waiting.topics.iter_mut().filter(|it| &**it.topic_name == GROUPS_TOPIC);
+        for partition in topics.flat_map(|topic| &mut topic.partitions) {
+            let better = told.iter().find(|it| it.partition_index == partition.partition_index);
+            if let Some(better) = better {
+                partition.clone_from(better);
+            }
+        }
+        waiting.missing -= 1;
+        if waiting.missing == 0
+            && let Some(QuorumRequest { ticket, header, topics, .. }) = requests.remove(&request)
+        {
+            self.answer_quorum(ticket, &header, topics);
+        }
+    }
+}
+
+impl<P: Page> Admin<'_, P> {
+    fn answer_quorum(&mut self, ticket: Ticket, header: &RequestHeader, topics: Vec<TopicData>) {
+        let mut response = DescribeQuorumResponse::default();
+        if header.api_version >= NODES_FROM {
+            let listener = self.connections.listener(ticket.connection);
+            response.nodes = self.nodes_of(&topics, listener);
+        }
+        self.connections.respond(ticket, header, &response.with_topics(topics));
+    }
+
+    /// The groups that a request asks for. Each is described only once, so that a small request
+    /// can't get a huge response.
+    fn asked_groups(&self, asked: &AskedTopic) -> BTreeSet<i32> {
+        match asked.partitions.as_slice() {
+            [] if &**asked.topic_name == GROUPS_TOPIC => {
+                let layout = self.control.catalog.layout();
+                let groups = (0..self.control.catalog.groups()).map(GroupId);
+                groups.filter(|it| !layout.is_given_up(*it)).map(|it| it.0 as i32).collect()
+            }
+            partitions => partitions.iter().map(|asked| asked.partition_index).collect(),
+        }
+    }
+
+    /// The group that a partition stands for.
+    fn group_of(&self, number: i32) -> Option<GroupId> {
+        let groups = self.control.catalog.groups();
+        u32::try_from(number).ok().filter(|number| *number < groups).map(GroupId)
+    }
+
+    /// The group that a partition stands for, if it belongs to another shard of this node.
+    fn place_elsewhere(&self, number: i32) -> Option<(ShardId, GroupId)> {
+        let group = self.group_of(number)?;
+        let shard = shard_of_group(group, self.config.shards);
+        (shard != self.config.shard).then_some((shard, group))
+    }
+
+    /// Describes a group if this shard leads it. Otherwise only names its leader.
+    fn describe_if_led(&self, number: i32, now: Now) -> PartitionData {
+        let Some(id) = self.group_of(number) else {
+            return failed(number, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        };
+        if let Some(group) = self.groups.get(id).filter(|group| group.is_serving()) {
+            return self.describe_led(number, group, now);
+        }
+        let unserved = failed(number, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        match self.cluster.other_leader(id) {
+            Some((leader, epoch)) => {
+                unserved.with_leader_id(BrokerId(leader)).with_leader_epoch(epoch)
+            }
+            None => unserved,
+        }
+    }
+
+    /// Everything that this shard knows about a group, whichever node leads it. If no leader is
+    /// known, there is an error, and clients ask again.
+    fn describe_known(&self, number: i32, now: Now) -> PartitionData {
+        let described = self.describe_if_led(number, now);
+        let is_led_elsewhere = described.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER.code()
+            && described.leader_id.0 >= 0;
+        let Some(id) = self.group_of(number).filter(|_| is_led_elsewhere) else {
+            return described;
+        };
+        let held = self.groups.get(id).filter(|group| !group.is_filling());
+        let (voters, learners) = match held.map(|group| group.replica.group_members()) {
+            Some(members) => (&members.voters[..], &members.learners[..]),
+            None => (self.cluster.holders(id), &[][..]),
+        };
+        // The leader has at least the entries that it has sent.
+        let last = held.map_or(UNKNOWN, |group| group.replica.last_index().0 as i64);
+        let leader = described.leader_id;
+        let state = |node: &NodeId| {
+            let state = self.replica_state(id, *node);
+            let is_known = *node == self.config.node || state.replica_id == leader;
+            state
+                .with_log_end_offset(if is_known { last } else { UNKNOWN })
+                .with_last_fetch_timestamp(UNKNOWN)
+                .with_last_caught_up_timestamp(UNKNOWN)
+        };
+        let committed = held.map_or(UNKNOWN, |group| group.replica.committed().0.0 as i64);
+        described
+            .with_error_code(ErrorCode::NONE.code())
+            .with_high_watermark(committed)
+            .with_current_voters(voters.iter().map(state).collect())
+            .with_observers(learners.iter().map(state).collect())
+    }
+
+    fn describe_led(&self, number: i32, group: &Group<P>, now: Now) -> PartitionData {
+        let last = group.replica.last_index().0 as i64;
+        let mut described = PartitionData::default()
+            .with_partition_index(number)
+            .with_leader_id(BrokerId(self.cluster.own_id()))
+            .with_leader_epoch(group.replica.term().0 as i32)
+            .with_high_watermark(group.replica.committed().0.0 as i64);
+        for member in group.replica.members() {
+            let mut state = match member.node == self.config.node {
+                true => self
+                    .replica_state(group.id, member.node)
+                    .with_log_end_offset(last)
+                    .with_last_fetch_timestamp(UNKNOWN)
+                    .with_last_caught_up_timestamp(now.wallclock.0),
+                false => self.describe_member(group.id, member, last, now),
+            };
+            if let Some(progress) = group.snapshot_progress(member.node) {
+                progress.add_to(&mut state);
+            }
+            let list = match member.votes {
+                true => &mut described.current_voters,
+                false => &mut described.observers,
+            };
+            list.push(state);
+        }
+        described
+    }
+
+    /// Describes another member of a group that this shard leads. If the member has all entries, it
+    /// was caught up when it was last heard. If not, nobody knows when it last was.
+    fn describe_member(&self, group: GroupId, member: Member, last: i64, now: Now) -> ReplicaState {
+        let matched = member.matched.map_or(UNKNOWN, |index| index.0 as i64);
+        let heard = self.peers.last_heard(member.node);
+        let ago = heard.map(|heard| now.time.since(heard).as_millis() as i64);
+        let heard = ago.map_or(UNKNOWN, |ago| now.wallclock.0 - ago);
+        self.replica_state(group, member.node)
+            .with_log_end_offset(matched)
+            .with_last_fetch_timestamp(heard)
+            .with_last_caught_up_timestamp(if matched == last { heard } else { UNKNOWN })
+    }
+
+    fn replica_state(&self, group: GroupId, node: NodeId) -> ReplicaState {
+        ReplicaState::default().with_replica_id(BrokerId(self.cluster.replica_of(group, node)))
+    }
+
+    /// The addresses of all replicas in the response.
+    fn nodes_of(&self, topics: &[TopicData], listener: ListenerId) -> Vec<Node> {
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let states =
+            partitions.flat_map(|group| group.current_voters.iter().chain(&group.observers));
+        let named: BTreeSet<i32> = states.map(|state| state.replica_id.0).collect();
+        let brokers = self.cluster.all_brokers(listener).map(|(broker, _)| broker);
+        let name = self.cluster.listener_name(listener);
+        let nodes = brokers.filter(|broker| named.contains(&broker.id)).map(|broker| {
+            let listener = Listener::default()
+                .with_name(StrBytes::from_string(name.to_string()))
+                .with_host(StrBytes::from_string(broker.host.to_string()))
+                .with_port(broker.port as u16);
+            Node::default().with_node_id(BrokerId(broker.id)).with_listeners(vec![listener])
+        });
+        nodes.collect()
+    }
+}
+
+fn failed(number: i32, error: ErrorCode) -> PartitionData {
+    PartitionData::default()
+        .with_partition_index(number)
+        .with_error_code(error.code())
+        .with_leader_id(BrokerId(-1))
+        .with_leader_epoch(-1)
+        .with_high_watermark(UNKNOWN)
+}

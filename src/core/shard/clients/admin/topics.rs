@@ -1,0 +1,346 @@
+//! The requests CreateTopics, DeleteTopics and CreatePartitions.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult,
+};
+use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
+use kafka_protocol::messages::{
+    ApiKey, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
+    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
+};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::journal::page::Page;
+use crate::metadata::name::is_reserved;
+use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::admin::configs::{no_value, source_number};
+use crate::shard::clients::admin::{
+    Admin, Refusal, Response, deadline_after, each_once, named_twice, outcome, text,
+};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::time::Time;
+use hutong_protocol::security::acl::ResourceKind;
+
+/// The first version of CreateTopics whose response has the topic's settings.
+const CREATED_SETTINGS_FROM: i16 = 5;
+/// The first version of DeleteTopics that can name topics by their ids.
+const DELETE_BY_ID_FROM: i16 = 6;
+
+impl<P: Page> Admin<'_, P> {
+    /// Handles a CreateTopics request.
+    pub fn create_topics(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: CreateTopicsRequest,
+    ) {
+        let mut results = Vec::new();
+        let mut commands = Vec::new();
+        for (topic, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
+            let command = match again {
+                true => Err(named_twice()),
+                false => self.create_command(topic),
+            };
+            let mut result = CreatableTopicResult::default()
+                .with_name(topic.name.clone())
+                .with_error_code(ErrorCode::REQUEST_TIMED_OUT.code());
+            match command {
+                Ok(command) => {
+                    if !request.validate_only {
+                        self.log_fewer_copies(topic, &command);
+                        self.log_assignment(&topic.name, &topic.assignments, &command);
+                    }
+                    let copies = self.control.catalog.layout().copies_default();
+                    let all = self.control.catalog.for_all_topics();
+                    describe_created(&mut result, &command, copies as i16, all);
+                    let rights = self.rights().for_api(ApiKey::DescribeConfigs);
+                    if header.api_version >= CREATED_SETTINGS_FROM
+                        && !rights.has(ResourceKind::Topic, &topic.name)
+                    {
+                        result.configs = Some(Vec::new());
+                        (result.num_partitions, result.replication_factor) = (-1, -1);
+                        result.topic_config_error_code =
+                            ErrorCode::TOPIC_AUTHORIZATION_FAILED.code();
+                    }
+                    commands.push(Some(command));
+                }
+                Err((code, message)) => {
+                    result.error_code = code.code();
+                    result.error_message = Some(text(&message));
+                    commands.push(None);
+                }
+            }
+            results.push(result);
+        }
+        let response = CreateTopicsResponse::default().with_topics(results);
+        let response = Response::CreateTopics(response);
+        let deadline = deadline_after(now, request.timeout_ms);
+        self.run(ticket, header, deadline, response, commands, request.validate_only);
+    }
+
+    fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
+        self.allowed(self.rights().topic(&topic.name))?;
+        if is_reserved(&topic.name) && self.control.catalog.topic(topic.name.as_bytes()).is_none() {
+            let why = "Kafka's clients take this name for an internal topic: choose another one";
+            return Err((ErrorCode::INVALID_REQUEST, why.to_owned()));
+        }
+        let config = topic.configs.iter().map(|config| {
+            let value = config.value.as_ref();
+            let value = value.ok_or_else(|| (ErrorCode::INVALID_CONFIG, no_value(&config.name)))?;
+            Ok((config.name.to_string(), value.to_string()))
+        });
+        let config = config.collect::<Result<_, Refusal>>()?;
+        let (config, without_effect) =
+            Asked::of_new_topic(config, self.control.catalog.for_all_topics())
+                .map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
+        self.log_without_effect(&without_effect);
+        let mut partitions = topic.num_partitions;
+        if !topic.assignments.is_empty() {
+            // The catalog decides where partitions are, so only the number of partitions is used.
+            if topic.num_partitions != -1 || topic.replication_factor != -1 {
+                let why = "with an assignment, partitions and replication factor must be -1";
+                return Err((ErrorCode::INVALID_REQUEST, why.to_owned()));
+            }
+            let mut numbers: Vec<i32> =
+                topic.assignments.iter().map(|assignment| assignment.partition_index).collect();
+            numbers.sort_unstable();
+            if !numbers.iter().copied().eq(0..numbers.len() as i32) {
+                let why = "an assignment must name partitions 0, 1, 2 and so on, each once";
+                return Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why.to_owned()));
+            }
+            partitions = numbers.len() as i32;
+        } else if partitions == -1 {
+            partitions = self.default_partitions();
+        }
+        Ok(Command::CreateTopic {
+            name: topic.name.to_string(),
+            id: TopicId(self.random.uuid()),
+            partitions,
+            replication_factor: if topic.assignments.is_empty() {
+                self.copies_for(topic.replication_factor)
+            } else {
+                -1
+            },
+            config,
+            down: Some(self.cluster.down()),
+        })
+    }
+
+    /// The number of copies for a replication factor. Clients count the brokers to find out how
+    /// many copies are possible. But all brokers of a node use the same disk, so they can only have
+    /// one copy together.
+    fn copies_for(&self, factor: i16) -> i16 {
+        let nodes = self.control.catalog.layout().count_members();
+        let asked = usize::try_from(factor).unwrap_or(0);
+        match asked > nodes && asked <= self.cluster.broker_ids().count() {
+            true => nodes as i16,
+            false => factor,
+        }
+    }
+
+    /// Logs that a new topic gets fewer copies than the client asked for.
+    fn log_fewer_copies(&mut self, topic: &CreatableTopic, command: &Command) {
+        let Command::CreateTopic { replication_factor: copies, .. } = command else { return };
+        if *copies > 0
+            && topic.replication_factor > *copies
+            && self.control.catalog.check(command).is_ok()
+        {
+            let line = format!(
+                "topic {}: of {} copies asked for there will be {copies}, one on each node: \
+                 brokers of the same node share its disk",
+                &**topic.name, topic.replication_factor
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+        }
+    }
+
+    /// Logs that the brokers which a client has named for new partitions aren't used.
+    fn log_assignment<T>(&mut self, topic: &str, assignments: &[T], command: &Command) {
+        if !assignments.is_empty() && self.control.catalog.check(command).is_ok() {
+            let line = format!(
+                "topic {topic}: the replica assignment has no effect, since partitions share the \
+                 replicas of their groups: 'hutong topic describe' shows where they are"
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+        }
+    }
+
+    /// The command that creates a missing topic because a client asked for its metadata.
+    pub fn auto_create(&mut self, name: &str) -> Command {
+        Command::CreateTopic {
+            name: name.to_string(),
+            id: TopicId(self.random.uuid()),
+            partitions: self.default_partitions(),
+            replication_factor: -1,
+            config: BTreeMap::new(),
+            down: Some(self.cluster.down()),
+        }
+    }
+
+    fn default_partitions(&self) -> i32 {
+        let altered = self.control.catalog.broker_config().num_partitions;
+        altered.unwrap_or(self.config.default_partitions)
+    }
+
+    /// Handles a DeleteTopics request.
+    pub fn delete_topics(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: DeleteTopicsRequest,
+    ) {
+        let by_name = |name: &TopicName| (Some(name.clone()), TopicId(*Uuid::nil().as_bytes()));
+        let wanted: Vec<(Option<TopicName>, TopicId)> = if header.api_version >= DELETE_BY_ID_FROM {
+            let states = request.topics.iter();
+            states.map(|t| (t.name.clone(), TopicId(*t.topic_id.as_bytes()))).collect()
+        } else {
+            request.topic_names.iter().map(by_name).collect()
+        };
+        // A topic that is named once by its name and once by its id is named twice.
+        let found = wanted.into_iter().map(|(name, id)| {
+            let topic = match &name {
+                Some(name) => self.control.catalog.topic(name.as_bytes()),
+                None => self.control.catalog.topic_by_id(&id),
+            };
+            let known = topic.map(|topic| &*topic.name).or(name.as_ref().map(|it| it.as_str()));
+            let allowed = known.map_or(Ok(()), |name| self.rights().topic(name));
+            // The response must not tell the id or the name of a topic that the client can't see.
+            let topic = topic.filter(|it| {
+                allowed.is_ok() || name.is_none() && self.rights().sees_topic(&it.name)
+            });
+            (topic, name, id, allowed.is_ok())
+        });
+        let found = each_once(found, |(topic, name, id, _)| match topic {
+            Some(topic) => (None, topic.id.0),
+            None => (name.clone(), id.0),
+        });
+        let mut results = Vec::new();
+        let mut commands = Vec::new();
+        for ((topic, name, id, is_allowed), again) in found {
+            let (code, message) = match (topic, &name) {
+                _ if !is_allowed => (ErrorCode::TOPIC_AUTHORIZATION_FAILED, None),
+                _ if again => (ErrorCode::INVALID_REQUEST, Some(text(&named_twice().1))),
+                (Some(_), _) => (ErrorCode::REQUEST_TIMED_OUT, None),
+                (None, Some(_)) => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
+                (None, None) => (ErrorCode::UNKNOWN_TOPIC_ID, None),
+            };
+            let id = topic.map_or(id, |topic| topic.id);
+            let name = topic
+                .map(|topic| TopicName(StrBytes::from_string(topic.name.to_string())))
+                .or(name);
+            results.push(
+                DeletableTopicResult::default()
+                    .with_name(name)
+                    .with_topic_id(Uuid::from_bytes(id.0))
+                    .with_error_code(code.code())
+                    .with_error_message(message),
+            );
+            let topic = topic.filter(|_| is_allowed && !again);
+            commands.push(topic.map(|topic| Command::DeleteTopic { id: topic.id }));
+        }
+        let response = DeleteTopicsResponse::default().with_responses(results);
+        let response = Response::DeleteTopics(response);
+        let deadline = deadline_after(now, request.timeout_ms);
+        self.run(ticket, header, deadline, response, commands, false);
+    }
+
+    /// Handles a CreatePartitions request.
+    pub fn create_partitions(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: CreatePartitionsRequest,
+    ) {
+        let mut results = Vec::new();
+        let mut commands = Vec::new();
+        for (wanted, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
+            let topic = self.control.catalog.topic(wanted.name.as_bytes());
+            let is_allowed = self.rights().topic(&wanted.name).is_ok();
+            let (code, message) = match topic {
+                _ if !is_allowed => (ErrorCode::TOPIC_AUTHORIZATION_FAILED, None),
+                _ if again => (ErrorCode::INVALID_REQUEST, Some(text(&named_twice().1))),
+                Some(_) => (ErrorCode::REQUEST_TIMED_OUT, None),
+                None => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
+            };
+            let topic = topic.filter(|_| is_allowed && !again);
+            results.push(
+                CreatePartitionsTopicResult::default()
+                    .with_name(wanted.name.clone())
+                    .with_error_code(code.code())
+                    .with_error_message(message),
+            );
+            let command = topic.map(|topic| Command::CreatePartitions {
+                id: topic.id,
+                total: wanted.count,
+                down: Some(self.cluster.down()),
+            });
+            if let (Some(command), Some(assignments)) = (&command, &wanted.assignments)
+                && !request.validate_only
+            {
+                self.log_assignment(&wanted.name, assignments, command);
+            }
+            commands.push(command);
+        }
+        let response = CreatePartitionsResponse::default().with_results(results);
+        let response = Response::CreatePartitions(response);
+        let deadline = deadline_after(now, request.timeout_ms);
+        self.run(ticket, header, deadline, response, commands, request.validate_only);
+    }
+}
+
+/// Describes the topic that a command creates. If the command succeeds, the response keeps this
+/// description.
+fn describe_created(
+    result: &mut CreatableTopicResult,
+    command: &Command,
+    copies: i16,
+    all: ForAllTopics<'_>,
+) {
+    let Command::CreateTopic { id, partitions, replication_factor, config, .. } = command else {
+        return;
+    };
+    result.topic_id = Uuid::from_bytes(id.0);
+    result.num_partitions = *partitions;
+    result.replication_factor = if *replication_factor < 0 { copies } else { *replication_factor };
+    let described = TopicConfig::from_map(config, all).unwrap_or_default().describe(all);
+    let configs = described.into_iter().map(|config| {
+        CreatableTopicConfigs::default()
+            .with_name(StrBytes::from_static_str(config.name))
+            .with_value(Some(StrBytes::from_string(config.value)))
+            .with_read_only(config.read_only)
+            .with_config_source(source_number(config.source, true))
+            .with_is_sensitive(config.sensitive)
+    });
+    result.configs = Some(configs.collect());
+}
+
+/// Fills in the result of a command.
+pub fn fill_created(
+    response: &mut CreateTopicsResponse,
+    part: usize,
+    result: &Result<Applied, CatalogError>,
+) {
+    let topic = &mut response.topics[part];
+    (topic.error_code, topic.error_message) = outcome(result);
+    if let Ok(Applied::TopicCreated { keys, .. }) = result {
+        topic.num_partitions = keys.len() as i32;
+    }
+    if result.is_err() {
+        topic.topic_id = Uuid::nil();
+        topic.num_partitions = -1;
+        topic.replication_factor = -1;
+        topic.configs = Some(Vec::new());
+    }
+}

@@ -1,0 +1,617 @@
+//! The client connections of a shard: their requests, and the responses in the right order.
+//!
+//! The requests of a connection are numbered as they arrive. They can be answered in any order, but
+//! the responses are sent in the order of the requests. Some requests wait for something other than
+//! the journal, such as a long poll or a change of the catalog. As in Kafka, these hold up all
+//! later requests of the connection. Produce requests don't, so a connection can have thousands of
+//! them in progress.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hdrhistogram::Histogram;
+use kafka_protocol::protocol::{Encodable, HeaderVersion};
+use rustc_hash::FxHashMap;
+use slab::Slab;
+
+use crate::shard::boundary::output::{Output, Part};
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::counters::{Traffic, durations};
+use hutong_protocol::kafka::api::{
+    FETCH_INDEX, PRODUCE_INDEX, SASL_AUTHENTICATE_INDEX, api_index, encode_response,
+};
+use hutong_protocol::kafka::frame::frame_at;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::response_errors::ErrorCodes;
+use hutong_protocol::limits::CONNECTION_UNSENT_BYTES_MAX;
+use hutong_protocol::model::ids::{ConnectionId, ListenerId};
+use hutong_protocol::model::time::Time;
+
+mod throttle;
+
+pub use throttle::throttle_ms;
+
+/// Received bytes with complete frames, and how far these have been handled.
+#[derive(Clone, Debug)]
+pub struct Read {
+    pub bytes: Bytes,
+    at: usize,
+}
+
+impl Read {
+    fn has_frame(&self) -> bool {
+        frame_at(&self.bytes, self.at).is_some()
+    }
+}
+
+/// How much memory is reserved for the responses of a turn at most, before there are any.
+const TAIL_BYTES_RESERVED_MAX: usize = 64 << 10;
+
+/// How often connections are checked within the time after which an idle one is closed.
+const LOOKS_FOR_IDLE: u32 = 16;
+
+/// All client connections of a shard.
+#[derive(Debug)]
+pub struct Connections<P> {
+    slots: Slab<Connection<P>>,
+    by_id: FxHashMap<ConnectionId, usize>,
+    /// The connection that was looked up last, and its slot.
+    last: Option<(ConnectionId, usize)>,
+    /// Connections that have responses to send at the end of the turn.
+    dirty: Vec<ConnectionId>,
+    /// Connections whose backlog may be handled now.
+    runnable: Vec<ConnectionId>,
+    /// Connections that are over a quota, by the time when they may go on.
+    throttled: BTreeSet<(Time, ConnectionId)>,
+    faults: Vec<String>,
+    /// How many bytes the sockets of all connections still have to accept.
+    unsent_bytes: usize,
+    /// The requests and responses of each API.
+    pub traffic: Traffic,
+    order: Order,
+    /// Connections that are idle for this long are closed. `None` means that none are.
+    idle_max: Option<Duration>,
+    /// When connections are next checked for that.
+    next_look: Time,
+}
+
+/// How long responses had to wait for those of earlier requests on the same connection.
+#[derive(Debug)]
+struct Order {
+    /// When this turn began.
+    now: Time,
+    waited: Histogram<u64>,
+}
+
+/// A response that waits for earlier ones.
+#[derive(Debug)]
+struct Early<P> {
+    since: Time,
+    parts: Vec<Part<P>>,
+}
+
+#[derive(Debug)]
+struct Connection<P> {
+    id: ConnectionId,
+    /// The client's address in the form that Kafka uses.
+    host: Rc<str>,
+    /// The listener to which the client has connected.
+    listener: ListenerId,
+    next_request: u64,
+    next_answer: u64,
+    /// Responses that wait for earlier ones.
+    early: BTreeMap<u64, Early<P>>,
+    /// Responses in the right order, which are sent at the end of the turn.
+    parts: Vec<Part<P>>,
+    /// The last part of them, to which more responses are appended.
+    tail: Vec<u8>,
+    /// The size of the previous tail in bytes. The next one will probably be as large.
+    last_tail_bytes: usize,
+    dirty: bool,
+    unsent_bytes: usize,
+    /// Frames that have been received but not handled yet.
+    backlog: VecDeque<Read>,
+    /// The request that holds up all later ones.
+    held_by: Option<u64>,
+    throttled_until: Option<Time>,
+    paused: bool,
+    closing: bool,
+    /// The number of the next request when the connection was last checked, and since when it has
+    /// been idle.
+    looked_at: Option<(u64, Time)>,
+    /// Whether a part of a request has arrived since that check.
+    is_sending: bool,
+}
+
+impl<P> Connections<P> {
+    /// Starts without connections. A client that sends no request for `idle_max` will be
+    /// disconnected.
+    pub fn new(idle_max: Option<Duration>) -> Self {
+        Connections {
+            slots: Slab::new(),
+            by_id: FxHashMap::default(),
+            last: None,
+            dirty: Vec::new(),
+            runnable: Vec::new(),
+            throttled: BTreeSet::new(),
+            faults: Vec::new(),
+            unsent_bytes: 0,
+            traffic: Traffic::default(),
+            order: Order { now: Time(0), waited: durations() },
+            idle_max,
+            next_look: Time(0),
+        }
+    }
+
+    /// Begins a turn. `now` is used to measure how long responses wait for earlier ones.
+    pub fn begin_turn(&mut self, now: Time) {
+        self.order.now = now;
+        self.end_throttles(now);
+        if now >= self.next_look {
+            self.close_idle(now);
+        }
+    }
+
+    /// When this turn began.
+    pub fn now(&self) -> Time {
+        self.order.now
+    }
+
+    /// When connections are next checked for whether they are idle, or a throttled one may go on.
+    pub fn next_deadline(&self) -> Option<Time> {
+        let look = (self.idle_max.is_some() && !self.slots.is_empty()).then_some(self.next_look);
+        let Some((until, _)) = self.throttled.first() else { return look };
+        Some(look.map_or(*until, |look| look.min(*until)))
+    }
+
+    /// Closes connections that have had no request and no pending response for a long time. It
+    /// compares the requests' numbers with those at the last check, so requests themselves cost
+    /// nothing extra.
+    fn close_idle(&mut self, now: Time) {
+        let Some(idle_max) = self.idle_max else { return };
+        self.next_look = now + idle_max / LOOKS_FOR_IDLE;
+        let connections = self.slots.iter_mut().map(|(_, connection)| connection);
+        let idle = connections.filter_map(|it| (it.silence(now) >= idle_max).then_some(it.id));
+        for id in idle.collect::<Vec<_>>() {
+            self.close(id);
+        }
+    }
+
+    /// How long responses waited for those of earlier requests, in nanoseconds.
+    pub fn order_stage(&self) -> &Histogram<u64> {
+        &self.order.waited
+    }
+
+    /// Adds the connection of a new client.
+    pub fn open(&mut self, id: ConnectionId, host: String, listener: ListenerId) {
+        let connection = Connection::new(id, Rc::from(format!("/{host}")), listener);
+        let slot = self.slots.insert(connection);
+        self.by_id.insert(id, slot);
+    }
+
+    /// A client's address in the form that Kafka uses.
+    pub fn host(&self, id: ConnectionId) -> Rc<str> {
+        let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
+        connection.map_or_else(|| Rc::from(""), |it| it.host.clone())
+    }
+
+    /// The listener to which a client has connected.
+    pub fn listener(&self, id: ConnectionId) -> ListenerId {
+        let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
+        connection.map_or_else(ListenerId::default, |it| it.listener)
+    }
+
+    fn remove(&mut self, id: ConnectionId) -> Option<Connection<P>> {
+        self.last = None;
+        let slot = self.by_id.remove(&id)?;
+        let connection = self.slots.remove(slot);
+        if let Some(until) = connection.throttled_until {
+            self.throttled.remove(&(until, id));
+        }
+        Some(connection)
+    }
+
+    /// Removes a closed connection and drops its pending responses.
+    pub fn closed(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.remove(id) {
+            self.unsent_bytes -= connection.unsent_bytes;
+        }
+    }
+
+    /// Removes a connection that turned out to come from another node and not from a client.
+    pub fn hand_over(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
+        if self.find(id).is_some_and(|connection| connection.paused) {
+            outputs.push_back(Output::ResumeReading { connection: id });
+        }
+        self.closed(id);
+    }
+
+    /// How many bytes all clients together still have to read.
+    pub fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes
+    }
+
+    /// Whether a client is still connected.
+    pub fn is_open(&self, id: ConnectionId) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    /// The connection that was opened last.
+    pub fn newest(&self) -> Option<ConnectionId> {
+        self.slots.iter().map(|(_, connection)| connection.id).max()
+    }
+
+    /// How many clients are connected.
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Adds received frames. They wait until `next_frame` takes them.
+    pub fn received(&mut self, id: ConnectionId, frames: Bytes) {
+        if let Some(connection) = self.find(id)
+            && !connection.closing
+        {
+            connection.backlog.push_back(Read { bytes: frames, at: 0 });
+            self.runnable.push(id);
+        }
+    }
+
+    /// Notes that a part of a request has arrived.
+    pub fn receiving(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.find(id) {
+            connection.is_sending = true;
+        }
+    }
+
+    /// Lets the connection handle its backlog.
+    pub fn run(&mut self, id: ConnectionId) {
+        self.runnable.push(id);
+    }
+
+    /// Whether a connection may handle its backlog.
+    pub fn has_runnable(&self) -> bool {
+        !self.runnable.is_empty()
+    }
+
+    /// Takes the oldest received bytes of a connection, if they may be handled now. Whatever is
+    /// left of them must be put back.
+    pub fn take_read(&mut self, id: ConnectionId) -> Option<Read> {
+        let connection = self.find(id)?;
+        if !connection.may_go_on() {
+            return None;
+        }
+        connection.backlog.pop_front()
+    }
+
+    /// Puts back received bytes. What isn't handled yet will be handled first.
+    pub fn put_back(&mut self, id: ConnectionId, read: Read) {
+        if read.has_frame()
+            && let Some(connection) = self.find(id)
+            && !connection.closing
+        {
+            connection.backlog.push_front(read);
+        }
+    }
+
+    /// The next request in the received bytes and its place there, if it may be handled now.
+    #[inline]
+    pub fn next_frame(
+        &mut self,
+        id: ConnectionId,
+        read: &mut Read,
+    ) -> Option<(Ticket, Range<usize>)> {
+        let connection = self.find(id)?;
+        if !connection.may_go_on() {
+            return None;
+        }
+        let frame = frame_at(&read.bytes, read.at)?;
+        read.at = frame.end;
+        let sequence = connection.next_request;
+        connection.next_request += 1;
+        Some((Ticket { connection: id, sequence }, frame))
+    }
+
+    /// The place of the next request in the received bytes. The request isn't taken, so it needs no
+    /// response yet.
+    pub fn peek_frame(read: &Read) -> Option<Range<usize>> {
+        frame_at(&read.bytes, read.at)
+    }
+
+    /// The slot of a connection. Requests of one connection often follow each other, and so do
+    /// their responses. So the connection that was found last is checked first.
+    #[inline]
+    fn slot_of(&mut self, id: ConnectionId) -> Option<usize> {
+        if let Some((last, slot)) = self.last
+            && last == id
+        {
+            return Some(slot);
+        }
+        let slot = *self.by_id.get(&id)?;
+        self.last = Some((id, slot));
+        Some(slot)
+    }
+
+    #[inline]
+    fn find(&mut self, id: ConnectionId) -> Option<&mut Connection<P>> {
+        let slot = self.slot_of(id)?;
+        self.slots.get_mut(slot)
+    }
+
+    /// Holds up all later requests of the connection until this one has its response.
+    pub fn hold(&mut self, ticket: Ticket) {
+        if let Some(connection) = self.find(ticket.connection) {
+            connection.held_by = Some(ticket.sequence);
+        }
+    }
+
+    /// Lets the later requests of a connection go on, although this one has no response yet.
+    pub fn release(&mut self, ticket: Ticket) {
+        if let Some(connection) = self.find(ticket.connection)
+            && connection.held_by.take_if(|by| *by == ticket.sequence).is_some()
+            && !connection.backlog.is_empty()
+        {
+            self.runnable.push(ticket.connection);
+        }
+    }
+
+    /// Whether a request of the connection holds up the later ones.
+    pub fn is_held(&mut self, id: ConnectionId) -> bool {
+        self.find(id).is_some_and(|connection| connection.held_by.is_some())
+    }
+
+    /// Stops reading from the socket while there is a backlog, and resumes it afterwards.
+    pub fn settle_reading(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
+        let Some(connection) = self.find(id) else { return };
+        let wanted = !connection.backlog.is_empty();
+        if wanted != connection.paused {
+            connection.paused = wanted;
+            outputs.push_back(if wanted {
+                Output::PauseReading { connection: id }
+            } else {
+                Output::ResumeReading { connection: id }
+            });
+        }
+    }
+
+    /// Answers a Produce request. `encode` appends the frame to the connection's output.
+    pub fn answer(&mut self, ticket: Ticket, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.answer_of(PRODUCE_INDEX, ticket, encode);
+    }
+
+    /// Answers a SASL token that came without a header.
+    pub fn answer_bare(&mut self, ticket: Ticket, token: &[u8]) {
+        self.answer_of(SASL_AUTHENTICATE_INDEX, ticket, |out| {
+            out.extend((token.len() as u32).to_be_bytes());
+            out.extend(token);
+        });
+    }
+
+    #[inline(always)]
+    fn answer_of(&mut self, api: usize, ticket: Ticket, encode: impl FnOnce(&mut Vec<u8>)) {
+        let Some(slot) = self.slot_of(ticket.connection) else { return };
+        let connection = &mut self.slots[slot];
+        if ticket.sequence == connection.next_answer {
+            let before = connection.tail.len();
+            if before == 0 {
+                connection.tail.reserve(connection.last_tail_bytes);
+            }
+            encode(&mut connection.tail);
+            self.traffic.response(api, connection.tail.len() - before);
+            connection.next_answer += 1;
+            if !connection.early.is_empty() {
+                connection.follow_up(&mut self.order);
+            }
+        } else {
+            let mut bytes = Vec::new();
+            encode(&mut bytes);
+            self.traffic.response(api, bytes.len());
+            let parts = vec![Part::Bytes(bytes.into())];
+            connection.early.insert(ticket.sequence, Early { since: self.order.now, parts });
+        }
+        connection.answered(ticket, &mut self.dirty, &mut self.runnable);
+    }
+
+    /// Answers a request with a message of the protocol.
+    ///
+    /// If the message can't be encoded in the request's version, that is a bug in the broker. The
+    /// connection is closed then, so that the client doesn't wait for a response.
+    pub fn respond<M: Encodable + HeaderVersion + ErrorCodes>(
+        &mut self,
+        ticket: Ticket,
+        header: &RequestHeader,
+        response: &M,
+    ) {
+        let mut bytes = Vec::new();
+        match encode_response(&mut bytes, header, response) {
+            Ok(()) => {
+                let api = api_index(header.api_key).expect("what isn't offered isn't answered");
+                self.traffic.errors_of(api, response);
+                self.answer_of(api, ticket, |out| out.extend_from_slice(&bytes));
+            }
+            Err(fault) => {
+                self.close(ticket.connection);
+                self.faults.push(fault.to_string());
+            }
+        }
+    }
+
+    /// Responses that couldn't be encoded since the last call. These are bugs in the broker.
+    pub fn take_faults(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.faults)
+    }
+
+    /// Answers a Fetch request with these parts. Without any parts, it ends a Produce request that
+    /// gets no response.
+    pub fn answer_parts(&mut self, ticket: Ticket, parts: Vec<Part<P>>) {
+        let Some(slot) = self.slot_of(ticket.connection) else { return };
+        let connection = &mut self.slots[slot];
+        self.traffic.response(FETCH_INDEX, parts.iter().map(Part::len).sum());
+        if ticket.sequence == connection.next_answer {
+            connection.take_parts(parts);
+            connection.next_answer += 1;
+            connection.follow_up(&mut self.order);
+        } else {
+            connection.early.insert(ticket.sequence, Early { since: self.order.now, parts });
+        }
+        connection.answered(ticket, &mut self.dirty, &mut self.runnable);
+    }
+
+    /// Notes that the socket has accepted bytes.
+    pub fn sent(&mut self, id: ConnectionId, bytes: usize) {
+        let Some(slot) = self.slot_of(id) else { return };
+        let connection = &mut self.slots[slot];
+        let was_over = connection.unsent_bytes > CONNECTION_UNSENT_BYTES_MAX;
+        let bytes = bytes.min(connection.unsent_bytes);
+        connection.unsent_bytes -= bytes;
+        self.unsent_bytes -= bytes;
+        if was_over && connection.unsent_bytes <= CONNECTION_UNSENT_BYTES_MAX {
+            self.runnable.push(id);
+        }
+    }
+
+    /// Closes the connection once all responses so far have been sent. Requests that are still in
+    /// progress get no response.
+    pub fn close(&mut self, id: ConnectionId) {
+        let Some(slot) = self.slot_of(id) else { return };
+        let connection = &mut self.slots[slot];
+        connection.closing = true;
+        connection.backlog.clear();
+        if !connection.dirty {
+            connection.dirty = true;
+            self.dirty.push(id);
+        }
+    }
+
+    /// Takes the connections that may handle their backlog now.
+    pub fn take_runnable(&mut self) -> Vec<ConnectionId> {
+        std::mem::take(&mut self.runnable)
+    }
+
+    /// Takes back the list of `take_runnable`, so that the next turn needn't allocate one.
+    pub fn reuse(&mut self, mut list: Vec<ConnectionId>) {
+        if self.runnable.is_empty() {
+            list.clear();
+            self.runnable = list;
+        }
+    }
+
+    /// Sends all responses that are next in order.
+    pub fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+        let mut closed = Vec::new();
+        for id in self.dirty.drain(..) {
+            let Some(slot) = self.by_id.get(&id) else { continue };
+            let connection = &mut self.slots[*slot];
+            connection.dirty = false;
+            connection.settle_tail();
+            let parts = std::mem::take(&mut connection.parts);
+            if !parts.is_empty() {
+                let bytes = parts.iter().map(Part::len).sum::<usize>();
+                connection.unsent_bytes += bytes;
+                self.unsent_bytes += bytes;
+                outputs.push_back(Output::Respond { connection: id, parts });
+            }
+            if connection.closing {
+                self.unsent_bytes -= connection.unsent_bytes;
+                closed.push(id);
+                outputs.push_back(Output::CloseConnection { connection: id });
+            }
+        }
+        for id in closed {
+            self.remove(id);
+        }
+    }
+}
+
+impl<P> Connection<P> {
+    fn new(id: ConnectionId, host: Rc<str>, listener: ListenerId) -> Connection<P> {
+        Connection {
+            id,
+            host,
+            listener,
+            next_request: 0,
+            next_answer: 0,
+            early: BTreeMap::new(),
+            parts: Vec::new(),
+            tail: Vec::new(),
+            last_tail_bytes: 0,
+            dirty: false,
+            unsent_bytes: 0,
+            backlog: VecDeque::new(),
+            held_by: None,
+            throttled_until: None,
+            paused: false,
+            closing: false,
+            looked_at: None,
+            is_sending: false,
+        }
+    }
+
+    /// How long the connection has been idle: no new request, and no pending response. The result
+    /// may be too short, but never too long.
+    fn silence(&mut self, now: Time) -> Duration {
+        let rests = self.next_request == self.next_answer
+            && self.backlog.is_empty()
+            && self.unsent_bytes == 0
+            && !std::mem::take(&mut self.is_sending);
+        let since = match self.looked_at {
+            Some((requests, since)) if rests && requests == self.next_request => since,
+            _ => now,
+        };
+        self.looked_at = Some((self.next_request, since));
+        now.since(since)
+    }
+
+    fn may_go_on(&self) -> bool {
+        self.held_by.is_none()
+            && !self.closing
+            && self.throttled_until.is_none()
+            && self.unsent_bytes + self.tail.len() <= CONNECTION_UNSENT_BYTES_MAX
+    }
+
+    /// Notes that a request of this connection has its response.
+    fn answered(
+        &mut self,
+        ticket: Ticket,
+        dirty: &mut Vec<ConnectionId>,
+        runnable: &mut Vec<ConnectionId>,
+    ) {
+        if !self.dirty {
+            self.dirty = true;
+            dirty.push(ticket.connection);
+        }
+        if self.held_by == Some(ticket.sequence) {
+            self.held_by = None;
+            // Without a backlog, another turn would have nothing to do.
+            if !self.backlog.is_empty() {
+                runnable.push(ticket.connection);
+            }
+        }
+    }
+
+    /// Adds the responses that were waiting for the one that was just added.
+    fn follow_up(&mut self, order: &mut Order) {
+        while let Some(early) = self.early.remove(&self.next_answer) {
+            order.waited.saturating_record(order.now.since(early.since).as_nanos() as u64);
+            self.take_parts(early.parts);
+            self.next_answer += 1;
+        }
+    }
+
+    fn take_parts(&mut self, parts: Vec<Part<P>>) {
+        if !parts.is_empty() {
+            self.settle_tail();
+            self.parts.extend(parts);
+        }
+    }
+
+    fn settle_tail(&mut self) {
+        if !self.tail.is_empty() {
+            let tail = std::mem::take(&mut self.tail);
+            self.last_tail_bytes = tail.len().min(TAIL_BYTES_RESERVED_MAX);
+            self.parts.push(Part::Bytes(tail.into()));
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! The requests OffsetCommit, OffsetFetch and OffsetDelete.
+//!
+//! Offsets are stored by partition key. So the offsets of a deleted topic can't be mistaken for
+//! those of a new topic with the same name.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
+use kafka_protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use kafka_protocol::messages::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    OffsetFetchRequest,
+};
+use uuid::Uuid;
+
+use super::{Coordination, Reply, code_of, group_of};
+use crate::coordinator::classic::{Caller, ClassicGroup, Context, Fault, MemberRef, State};
+use crate::coordinator::modern::ModernState;
+use crate::coordinator::modern::embedded::{self, CONSUMER};
+use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
+use crate::journal::page::Page;
+use crate::metadata::Topic;
+use crate::shard::boundary::tickets::Ticket;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
+use hutong_protocol::limits::{
+    COMMIT_METADATA_BYTES_MAX, COORDINATOR_UNAPPLIED_BYTES_MAX, OFFSET_METADATA_CHARS_MAX,
+};
+use hutong_protocol::model::ids::{GroupId, PartitionKey, TopicId};
+
+/// `Ok`, or one error for all partitions of a request.
+type Refused = Result<(), ErrorCode>;
+
+impl<P: Page> Coordination<'_, P> {
+    /// Handles an OffsetCommit request.
+    pub fn commit_offsets(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &OffsetCommitRequest,
+    ) {
+        let by_id = header.api_version >= TOPIC_IDS_FROM;
+        let allowed = self.rights.group(&request.group_id);
+        let mut offsets = Vec::new();
+        let topics = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|partition| {
+                let number = partition.partition_index;
+                let key = allowed.and_then(|()| match by_id {
+                    true => self.key_of_id(topic.topic_id, number),
+                    false => self.key_of(&topic.name, number),
+                });
+                let offset = self.to_offset(request.retention_time_ms, partition);
+                let code = match (key, offset) {
+                    (Ok(key), Ok(offset)) => {
+                        offsets.push((key, offset));
+                        ErrorCode::NONE
+                    }
+                    (Err(code), _) | (_, Err(code)) => code,
+                };
+                OffsetCommitResponsePartition::default()
+                    .with_partition_index(number)
+                    .with_error_code(code.code())
+            });
+            OffsetCommitResponseTopic::default()
+                .with_name(topic.name.clone())
+                .with_topic_id(topic.topic_id)
+                .with_partitions(partitions.collect())
+        });
+        let mut response = OffsetCommitResponse::default().with_topics(topics.collect());
+        let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
+        let refused = match allowed.and_then(|()| self.may_commit(header.api_version, request)) {
+            Ok(_) if offsets.is_empty() => Ok(()),
+            Ok(_) if metadata_bytes > COMMIT_METADATA_BYTES_MAX => {
+                Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
+            }
+            Ok(home) => return self.commit(ticket, header, request, home, offsets, response),
+            Err(code) => Err(code),
+        };
+        refuse_commit(&mut response, refused);
+        self.connections.respond(ticket, &header, &response);
+    }
+
+    fn may_commit(
+        &mut self,
+        version: i16,
+        request: &OffsetCommitRequest,
+    ) -> Result<GroupId, ErrorCode> {
+        // An empty id is accepted, too, because old simple consumers have no other.
+        let home = self.route_recorded(&request.group_id)?;
+        let member = MemberRef {
+            group: request.group_id.to_string(),
+            generation: request.generation_id_or_member_epoch,
+            member_id: request.member_id.to_string(),
+            instance_id: request.group_instance_id.as_deref().map(str::to_owned),
+        };
+        let may = self
+            .with(home, |coordinator, context| coordinator.may_commit(context, &member, version));
+        may.map_err(code_of)?;
+        Ok(home)
+    }
+
+    fn commit(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &OffsetCommitRequest,
+        home: GroupId,
+        offsets: Vec<(PartitionKey, CommittedOffset)>,
+        response: OffsetCommitResponse,
+    ) {
+        let caller = self.wait(ticket, header, Reply::Commit(response), vec![home]);
+        let group = request.group_id.to_string();
+        self.record_offsets(ticket, home, caller, |coordinator, context| {
+            coordinator.commit(context, caller, group, offsets)
+        });
+    }
+
+    /// Lets a coordinator record the offsets of a waiting request, or refuse them.
+    pub(super) fn record_offsets(
+        &mut self,
+        ticket: Ticket,
+        home: GroupId,
+        caller: Caller,
+        record: impl FnOnce(&mut Coordinator, Context<'_>) -> Result<(), Fault>,
+    ) {
+        let (result, unapplied) = self.with(home, |coordinator, context| {
+            let result = record(coordinator, context);
+            (result, coordinator.unapplied_bytes())
+        });
+        match result {
+            // Many commits of one connection can be in progress at the same time, but not without
+            // limit.
+            Ok(()) if unapplied > COORDINATOR_UNAPPLIED_BYTES_MAX => self.connections.hold(ticket),
+            Ok(()) => {}
+            Err(fault) => {
+                if let Some(waiting) = self.state.waiting.remove(&caller) {
+                    self.refuse(waiting, code_of(fault));
+                }
+            }
+        }
+    }
+
+    fn to_offset(
+        &self,
+        retention_ms: i64,
+        partition: &OffsetCommitRequestPartition,
+    ) -> Result<CommittedOffset, ErrorCode> {
+        let now = self.now.wallclock.0;
+        Ok(CommittedOffset {
+            offset: partition.committed_offset,
+            leader_epoch: partition.committed_leader_epoch,
+            metadata: checked_metadata(partition.committed_metadata.as_deref())?,
+            committed_at: now,
+            expires_at: (retention_ms >= 0).then(|| now.saturating_add(retention_ms)),
+        })
+    }
+
+    pub(super) fn key_of(&self, topic: &str, partition: i32) -> Result<PartitionKey, ErrorCode> {
+        self.rights.topic(topic)?;
+        let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        partition_of(self.catalog.topic(topic.as_bytes()).ok_or(unknown)?, partition)
+    }
+
+    pub(super) fn key_of_id(&self, id: Uuid, partition: i32) -> Result<PartitionKey, ErrorCode> {
+        let topic = self.catalog.topic_by_id(&TopicId(*id.as_bytes()));
+        let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        self.rights.topic(&topic.name)?;
+        partition_of(topic, partition)
+    }
+
+    /// Handles an OffsetFetch request. The response waits until all earlier decisions have been
+    /// recorded. So it includes everything that was committed before, on any connection.
+    pub fn fetch_offsets(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: OffsetFetchRequest,
+    ) {
+        let mut groups: BTreeSet<&str> =
+            request.groups.iter().map(|g| g.group_id.as_str()).collect();
+        if header.api_version < super::fetch::MANY_GROUPS_FROM {
+            groups.insert(&request.group_id);
+        }
+        let homes: BTreeSet<GroupId> =
+            groups.into_iter().filter_map(|group| self.route(group).ok()).collect();
+        let settled = |home: &GroupId| {
+            let is_settled = self.state.coordinator(*home).is_none_or(|it| it.is_settled());
+            // Decisions that wait for room on a full disk haven't been acknowledged to anybody, so
+            // they can be ignored.
+            is_settled || group_of(self.groups, *home).refuses_decisions()
+        };
+        let missing: Vec<GroupId> = homes.into_iter().filter(|home| !settled(home)).collect();
+        if missing.is_empty() {
+            return self.answer_fetch(ticket, header, &request);
+        }
+        self.connections.hold(ticket);
+        let caller = self.wait(ticket, header, Reply::Fetch(request), missing.clone());
+        for home in missing {
+            self.with(home, |coordinator, _| coordinator.answer_when_settled(caller));
+        }
+    }
+
+    /// Handles an OffsetDelete request.
+    pub fn delete_offsets(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &OffsetDeleteRequest,
+    ) {
+        let named = self.route_named(&request.group_id);
+        let routed = named.and_then(|_| self.route_recorded(&request.group_id));
+        let subscribed = routed.and_then(|home| self.subscribed(home, &request.group_id));
+        let (home, subscribed) = match (routed, subscribed) {
+            (Ok(home), Ok(subscribed)) => (home, subscribed),
+            (Err(code), _) | (_, Err(code)) => {
+                let response = OffsetDeleteResponse::default().with_error_code(code.code());
+                return self.connections.respond(ticket, &header, &response);
+            }
+        };
+        let mut keys = Vec::new();
+        let topics = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|partition| {
+                let number = partition.partition_index;
+                let code = match self.key_of(&topic.name, number) {
+                    Err(code) => code,
+                    Ok(_) if subscribed.contains(topic.name.as_str()) => {
+                        ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
+                    }
+                    Ok(key) => {
+                        keys.push(key);
+                        ErrorCode::NONE
+                    }
+                };
+                OffsetDeleteResponsePartition::default()
+                    .with_partition_index(number)
+                    .with_error_code(code.code())
+            });
+            OffsetDeleteResponseTopic::default()
+                .with_name(topic.name.clone())
+                .with_partitions(partitions.collect())
+        });
+        let response = OffsetDeleteResponse::default().with_topics(topics.collect());
+        if keys.is_empty() {
+            return self.connections.respond(ticket, &header, &response);
+        }
+        self.connections.hold(ticket);
+        let caller = self.wait(ticket, header, Reply::DeleteOffsets(response), vec![home]);
+        let group = request.group_id.to_string();
+        self.with(home, |coordinator, _| coordinator.delete_offsets(caller, group, keys));
+    }
+
+    /// The topics that a group's members subscribe to.
+    fn subscribed(&self, home: GroupId, id: &str) -> Result<Subscribed<'_>, ErrorCode> {
+        let coordinator = self.state.coordinator(home).ok_or(ErrorCode::NOT_COORDINATOR)?;
+        match coordinator.group(id) {
+            Some(LiveGroup::Modern(group)) => Ok(Subscribed::As(group.state())),
+            Some(LiveGroup::Classic(group)) if group.state != State::Empty => {
+                if group.protocol_type == CONSUMER {
+                    Ok(Subscribed::of(group))
+                } else {
+                    Err(ErrorCode::NON_EMPTY_GROUP)
+                }
+            }
+            Some(_) => Ok(Subscribed::To(BTreeSet::new())),
+            None if group_of(self.groups, home).consumer_groups.group(id).is_some() => {
+                Ok(Subscribed::To(BTreeSet::new()))
+            }
+            None => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+        }
+    }
+}
+
+/// The topics that a group's members subscribe to.
+pub(super) enum Subscribed<'a> {
+    To(BTreeSet<String>),
+    /// Names and regular expressions.
+    As(&'a ModernState),
+    /// A member's subscription can't be decoded, so it may include any topic.
+    Unknown,
+}
+
+impl Subscribed<'_> {
+    pub(super) fn of(group: &ClassicGroup) -> Subscribed<'static> {
+        let protocol = group.protocol.clone().or_else(|| group.elect_protocol());
+        let mut topics = BTreeSet::new();
+        for member in group.members().values() {
+            match embedded::subscription(&member.metadata(protocol.as_deref())) {
+                Some(said) => topics.extend(said.topics.into_iter().map(str::to_owned)),
+                None => return Subscribed::Unknown,
+            }
+        }
+        Subscribed::To(topics)
+    }
+
+    pub(super) fn contains(&self, topic: &str) -> bool {
+        match self {
+            Subscribed::To(topics) => topics.contains(topic),
+            Subscribed::As(state) => state.reads(topic),
+            Subscribed::Unknown => true,
+        }
+    }
+}
+
+/// The text to store with an offset, unless it is too long.
+pub(super) fn checked_metadata(metadata: Option<&str>) -> Result<String, ErrorCode> {
+    let metadata = metadata.unwrap_or_default();
+    if metadata.chars().nth(OFFSET_METADATA_CHARS_MAX).is_some() {
+        return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
+    }
+    Ok(metadata.to_owned())
+}
+
+fn partition_of(topic: &Topic, number: i32) -> Result<PartitionKey, ErrorCode> {
+    let number = usize::try_from(number).ok();
+    let placement = number.and_then(|number| topic.partitions.get(number));
+    placement.map(|placement| placement.key).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+}
+
+fn refuse_commit(response: &mut OffsetCommitResponse, refused: Refused) {
+    let Err(code) = refused else { return };
+    let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    for partition in partitions.filter(|partition| partition.error_code == 0) {
+        partition.error_code = code.code();
+    }
+}

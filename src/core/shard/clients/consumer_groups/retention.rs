@@ -1,0 +1,110 @@
+//! Deletes committed offsets that nobody needs any more.
+//!
+//! The leader checks its offsets soon after its election, and every ten minutes. They expire
+//! after `offsets.retention.minutes`. If a group has no members, that time begins when the last one
+//! left. It begins at the commit for consumers that never were members, and for groups of the new
+//! protocol. It also begins at the commit for topics that a group's members no longer read. Offsets
+//! of deleted topics are deleted at the next check. A group is deleted, too, once nothing is left
+//! of it. The store keeps the offset of a partition for which a transaction has staged another one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::offsets::Subscribed;
+use super::{ConsumerGroups, Coordination, group_of};
+use crate::coordinator::classic::State;
+use crate::coordinator::modern::embedded::CONSUMER;
+use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
+use crate::journal::page::Page;
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::time::Time;
+
+/// The same as the default of Kafka's `offsets.retention.check.interval.ms`.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+impl ConsumerGroups {
+    /// Whether it is time for `retire_offsets`.
+    pub fn is_retention_due(&self, now: Time) -> bool {
+        now >= self.next_retention
+    }
+}
+
+impl<P: Page> Coordination<'_, P> {
+    /// Records that old offsets have expired. Nothing expires while this node's clock is far from
+    /// the others' (`is_astray`).
+    pub fn retire_offsets(&mut self, is_astray: bool) {
+        self.state.next_retention = self.now.time + CHECK_INTERVAL;
+        if is_astray {
+            return;
+        }
+        // If the disk is full, the next check will do it.
+        let has_room = |home: &GroupId| !group_of(self.groups, *home).refuses_records(0);
+        let coordinators = self.state.coordinators().filter(|(home, _)| has_room(home));
+        let records = coordinators.map(|(home, coordinator)| {
+            let stored = group_of(self.groups, home).consumer_groups.groups();
+            let retire = |(id, stored)| self.retire_group(coordinator, id, stored);
+            (home, stored.filter_map(retire).collect())
+        });
+        for (home, records) in records.collect::<Vec<(GroupId, Vec<Record>)>>() {
+            self.with(home, |coordinator, _| {
+                records.into_iter().for_each(|record| coordinator.expire_offsets(record));
+            });
+        }
+    }
+
+    fn retire_group(
+        &self,
+        coordinator: &Coordinator,
+        id: &str,
+        stored: &StoredGroup,
+    ) -> Option<Record> {
+        // A group that has no recorded state, or that is rebalancing, can wait until a later check.
+        let live = coordinator.group(id);
+        let read_by = |subscribed: &Subscribed<'_>| {
+            self.old(&stored.offsets, |key, offset| {
+                let topic = self.catalog.partition(*key);
+                let read = topic.is_some_and(|(topic, _)| subscribed.contains(&topic.name));
+                !read && self.is_past(offset, offset.committed_at)
+            })
+        };
+        let old = match live {
+            None => self.old_of_empty(stored),
+            Some(LiveGroup::Modern(group)) => read_by(&Subscribed::As(group.state())),
+            Some(LiveGroup::Classic(group))
+                if group.state == State::Stable && group.protocol_type == CONSUMER =>
+            {
+                read_by(&Subscribed::of(group))
+            }
+            Some(LiveGroup::Classic(_)) => return None,
+        };
+        let over = live.is_none() && stored.is_unused();
+        (over || !old.is_empty())
+            .then(|| Record::OffsetsExpired { group: id.to_owned(), offsets: old })
+    }
+
+    fn old_of_empty(&self, stored: &StoredGroup) -> Vec<(PartitionKey, i64)> {
+        let empty_since = stored.classic().map(|state| state.changed_at);
+        self.old(&stored.offsets, |_, offset| {
+            // An administrator may have committed the offset after the last member left. Then the
+            // commit counts.
+            let since = empty_since.map_or(offset.committed_at, |at| at.max(offset.committed_at));
+            self.is_past(offset, since)
+        })
+    }
+
+    fn old(
+        &self,
+        offsets: &BTreeMap<PartitionKey, CommittedOffset>,
+        is_old: impl Fn(&PartitionKey, &CommittedOffset) -> bool,
+    ) -> Vec<(PartitionKey, i64)> {
+        let gone = |key: &PartitionKey| self.catalog.was_deleted(*key);
+        let old = offsets.iter().filter(|(key, offset)| gone(key) || is_old(key, offset));
+        old.map(|(key, offset)| (*key, offset.committed_at)).collect()
+    }
+
+    fn is_past(&self, offset: &CommittedOffset, since: i64) -> bool {
+        let minutes = self.catalog.broker_config().consumer_groups.offsets_retention_minutes;
+        let until = offset.expires_at.unwrap_or(since.saturating_add(minutes * 60_000));
+        self.now.wallclock.0 >= until
+    }
+}

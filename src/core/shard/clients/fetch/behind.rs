@@ -1,0 +1,145 @@
+//! The partitions of a fetch whose records are no longer in the journal cache, and must be read
+//! from the journal.
+//!
+//! Many partitions share a journal, so a chunk of it has records for most of them. If sixteen
+//! partitions were read one after another, each chunk would be read sixteen times. Here, the
+//! partition that is furthest behind always gets its next chunk first. So all of them reach each
+//! chunk together, and it is read once.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
+
+/// A group, the position in its journal where a part continues, and the part's index.
+type Place = (GroupId, Position, usize);
+
+/// The parts of a fetch that are behind the cache.
+#[derive(Debug, Default)]
+pub struct Behind {
+    /// Parts whose next chunk may be in memory.
+    moving: BinaryHeap<Reverse<Place>>,
+    /// Parts whose next chunk must be read first.
+    waiting: Vec<Place>,
+    /// The chunk that is being read.
+    reading: Option<(GroupId, Position)>,
+    chunks_read: u32,
+    /// Whether a part has all the bytes that it may have, although there are more records.
+    is_full: bool,
+}
+
+impl Behind {
+    /// Whether there are no such parts.
+    pub fn is_empty(&self) -> bool {
+        self.moving.is_empty() && self.waiting.is_empty()
+    }
+
+    /// Adds a part that needs the chunk at a position. `in_memory` says whether that chunk may be
+    /// in memory.
+    pub fn put(&mut self, part: usize, group: GroupId, position: Position, in_memory: bool) {
+        let place = (group, position, part);
+        match in_memory {
+            true => self.moving.push(Reverse(place)),
+            false => self.waiting.push(place),
+        }
+    }
+
+    /// Takes the part that is furthest behind, out of those that needn't wait for a read.
+    pub fn furthest(&mut self) -> Option<usize> {
+        self.moving.pop().map(|Reverse((_, _, part))| part)
+    }
+
+    /// Notes that a part needs no more chunks. If it `is_full`, the other parts stop as well and
+    /// continue with the next request. Parts that stay together share their chunks.
+    pub fn done(&mut self, is_full: bool) {
+        self.is_full |= is_full;
+    }
+
+    /// Whether a fetch that has some records should be answered now, and not wait for another
+    /// chunk.
+    pub fn is_enough(&self, chunks_max: u32) -> bool {
+        self.is_full || self.chunks_read >= chunks_max
+    }
+
+    /// The chunk to read next for the waiting parts. `None` if no part waits.
+    pub fn next_read(&mut self) -> Option<(GroupId, Position)> {
+        // The first chunk is for the first part of the request. Clients put the partitions first
+        // from which they got nothing last time. Such a partition must not wait until the others
+        // have caught up with it.
+        let next = match self.chunks_read {
+            0 => self.waiting.iter().min_by_key(|(_, _, part)| *part),
+            _ => self.waiting.iter().min(),
+        };
+        self.reading = next.map(|&(group, position, _)| (group, position));
+        self.chunks_read += u32::from(self.reading.is_some());
+        self.reading
+    }
+
+    /// The chunk that is being read. Afterwards, all parts check again what they need.
+    pub fn reading(&self) -> Option<(GroupId, Position)> {
+        self.reading
+    }
+
+    /// Notes that the read is done, so all waiting parts check again what they need.
+    pub fn go_on(&mut self) {
+        self.reading = None;
+        self.moving.extend(self.waiting.drain(..).map(Reverse));
+    }
+
+    /// The parts that needed the chunk whose read has failed.
+    pub fn failed(&self) -> Vec<usize> {
+        let needed = |place: &&Place| Some((place.0, place.1)) == self.reading;
+        self.waiting.iter().filter(needed).map(|(_, _, part)| *part).collect()
+    }
+
+    /// Removes and returns all waiting parts. They get nothing in this response.
+    pub fn give_up(&mut self) -> Vec<usize> {
+        self.waiting.drain(..).map(|(_, _, part)| part).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_protocol::limits::FETCH_CHUNKS_MAX;
+
+    const GROUP: GroupId = GroupId(0);
+
+    #[test]
+    fn the_furthest_behind_goes_first_and_the_first_read_is_for_the_first_asked() {
+        let mut behind = Behind::default();
+        for (part, position) in [(0, 300), (1, 100), (2, 200)] {
+            behind.put(part, GROUP, Position(position), true);
+        }
+        let order: Vec<usize> = std::iter::from_fn(|| behind.furthest()).collect();
+        assert_eq!(order, [1, 2, 0]);
+        for (part, position) in [(0, 300), (1, 100), (2, 200)] {
+            behind.put(part, GROUP, Position(position), false);
+        }
+        assert_eq!(behind.next_read(), Some((GROUP, Position(300))));
+        assert_eq!(behind.failed(), [0]);
+        behind.go_on();
+        assert_eq!(behind.furthest(), Some(1));
+        behind.put(1, GROUP, Position(100), false);
+        assert_eq!(behind.next_read(), Some((GROUP, Position(100))));
+    }
+
+    #[test]
+    fn a_fetch_ends_when_a_part_is_full_or_enough_was_read() {
+        let mut behind = Behind::default();
+        assert_eq!(behind.next_read(), None);
+        for _ in 0..FETCH_CHUNKS_MAX {
+            assert!(!behind.is_enough(FETCH_CHUNKS_MAX));
+            behind.put(0, GROUP, Position(1), false);
+            assert!(behind.next_read().is_some());
+            assert_eq!(behind.give_up(), [0]);
+        }
+        assert!(behind.is_enough(FETCH_CHUNKS_MAX));
+        let mut behind = Behind::default();
+        behind.done(false);
+        assert!(!behind.is_enough(FETCH_CHUNKS_MAX));
+        behind.done(true);
+        assert!(behind.is_enough(FETCH_CHUNKS_MAX));
+    }
+}

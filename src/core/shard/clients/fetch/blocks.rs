@@ -1,0 +1,158 @@
+//! Blocks of dense files that are read for consumers, and those that were read last.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::dense::Block;
+use crate::dense::gather::Read;
+use crate::journal::page::Page;
+use crate::shard::boundary::output::Output;
+use crate::shard::clients::fetch::sweeps::Sweeps;
+use hutong_protocol::limits::DENSE_BLOCK_BYTES;
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+
+/// A block of a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockOf {
+    pub group: GroupId,
+    pub key: PartitionKey,
+    pub block: Block,
+}
+
+type Place = (GroupId, (DenseId, u64));
+
+/// A job, and the index of its part.
+pub type Waiter = (usize, usize);
+
+impl BlockOf {
+    fn place(&self) -> Place {
+        (self.group, self.block.place())
+    }
+}
+
+/// The purpose of a read.
+#[derive(Debug)]
+enum Reading {
+    /// A block, or the list of a scattered one.
+    Extent(BlockOf),
+    /// Some runs of the sweep with this number.
+    Runs(u64, Read),
+}
+
+/// The blocks in a shard's memory, and the reads in progress.
+#[derive(Debug)]
+pub struct Blocks<P> {
+    kept: BTreeMap<Place, P>,
+    /// The kept blocks, oldest first.
+    order: VecDeque<Place>,
+    kept_bytes: usize,
+    kept_bytes_max: usize,
+    reads_max: usize,
+    waiters: BTreeMap<Place, Vec<Waiter>>,
+    queued: VecDeque<BlockOf>,
+    sweeps: Sweeps<P>,
+    reads: BTreeMap<u64, Reading>,
+    last_read: u64,
+}
+
+impl<P> Blocks<P> {
+    /// Keeps this many bytes, and reads as many at the same time.
+    pub fn new(bytes_max: usize) -> Self {
+        Blocks {
+            kept: BTreeMap::new(),
+            order: VecDeque::new(),
+            kept_bytes: 0,
+            kept_bytes_max: bytes_max,
+            reads_max: bytes_max.div_ceil(DENSE_BLOCK_BYTES),
+            waiters: BTreeMap::new(),
+            queued: VecDeque::new(),
+            sweeps: Sweeps::new(bytes_max),
+            reads: BTreeMap::new(),
+            last_read: 0,
+        }
+    }
+}
+
+impl<P: Page> Blocks<P> {
+    /// The intact bytes of a block, if it is in memory.
+    pub fn get(&self, of: &BlockOf) -> Option<&P> {
+        self.kept.get(&of.place())
+    }
+
+    /// Reads a block. Without a waiter it is read ahead, but only if the disk isn't busy.
+    pub fn read(&mut self, of: BlockOf, waiter: Option<Waiter>, outputs: &mut VecDeque<Output<P>>) {
+        let is_busy = self.waiters.len() >= self.reads_max.div_ceil(4);
+        if waiter.is_none() && (is_busy || self.get(&of).is_some()) {
+            return;
+        }
+        if !self.waiters.contains_key(&of.place()) {
+            self.queued.push_back(of);
+            if of.block.is_scattered() {
+                self.sweeps.expect(&of);
+            }
+        }
+        self.waiters.entry(of.place()).or_default().extend(waiter);
+        self.begin_reads(outputs);
+    }
+
+    fn begin_reads(&mut self, outputs: &mut VecDeque<Output<P>>) {
+        while self.reads.len() < self.reads_max {
+            let ((group, file), (at, bytes), reading) = match self.sweeps.next_read() {
+                Some((name, sweep, read)) => {
+                    (name, (read.at, read.bytes), Reading::Runs(sweep, read))
+                }
+                None => {
+                    let Some(of) = self.queued.pop_front() else { return };
+                    ((of.group, of.block.file), of.block.extent(), Reading::Extent(of))
+                }
+            };
+            self.last_read += 1;
+            self.reads.insert(self.last_read, reading);
+            outputs.push_back(Output::ReadDense { group, file, read: self.last_read, at, bytes });
+        }
+    }
+
+    /// A read is over. Returns the blocks that it completes, each with its bytes if it is intact.
+    pub fn on_read(
+        &mut self,
+        read: u64,
+        page: Option<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) -> impl Iterator<Item = (BlockOf, Option<P>)> + use<P> {
+        let (mut whole, mut gathered) = (None, Vec::new());
+        match self.reads.remove(&read) {
+            Some(Reading::Extent(of)) => {
+                let page = page.filter(|page| of.block.is_intact(of.key, page.bytes()));
+                if of.block.is_scattered() {
+                    self.sweeps.on_list(of, page.clone());
+                }
+                whole = (!of.block.is_scattered() || page.is_none()).then_some((of, page));
+            }
+            Some(Reading::Runs(sweep, read)) => gathered = self.sweeps.on_read(sweep, &read, page),
+            None => {}
+        }
+        self.begin_reads(outputs);
+        whole.into_iter().chain(gathered)
+    }
+
+    /// Keeps a block that was read. Returns who has waited for it.
+    pub fn arrive(&mut self, of: &BlockOf, page: Option<P>) -> Vec<Waiter> {
+        if let Some(page) = page {
+            self.kept_bytes += page.bytes().len();
+            while self.kept_bytes > self.kept_bytes_max
+                && let Some(oldest) = self.order.pop_front()
+            {
+                self.kept_bytes -= self.kept.remove(&oldest).map_or(0, |it| it.bytes().len());
+            }
+            self.order.push_back(of.place());
+            self.kept.insert(of.place(), page);
+        }
+        self.waiters.remove(&of.place()).unwrap_or_default()
+    }
+
+    /// Drops the blocks in memory. A group that returns to this node numbers its files anew.
+    pub fn forget(&mut self) {
+        self.kept.clear();
+        self.order.clear();
+        self.kept_bytes = 0;
+    }
+}

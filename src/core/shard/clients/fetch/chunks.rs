@@ -1,0 +1,285 @@
+//! Pieces of the journal that are read from disk for consumers that lag behind.
+//!
+//! A chunk begins at an entry and holds complete entries. Each is checked once. Readers that follow
+//! one another through the journal ask for chunks at the same positions, so one read serves them
+//! all. When a reader moves on from one chunk to the next, the next few chunks are read ahead.
+//! There are only a few, because chunks that are read too early would push out others that are
+//! still needed.
+
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
+
+use crate::journal::Journal;
+use crate::journal::format::Entry;
+use crate::journal::page::Page;
+use crate::journal::reader::{Behind, scan};
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::output::Output;
+use hutong_protocol::limits::{
+    ENTRY_ALIGN_BYTES, READ_AHEAD_CHUNKS, READ_CHUNK_BYTES, READ_CHUNKS_KEPT,
+};
+use hutong_protocol::model::ids::{GroupId, ReadFor, ReadId};
+use hutong_protocol::model::position::Position;
+
+/// Journal entries in memory, from `start` on.
+#[derive(Clone, Debug)]
+pub struct Chunk<P> {
+    pub group: GroupId,
+    pub start: Position,
+    pub page: P,
+    /// Where the last complete entry ends.
+    pub end: Position,
+    pub then: Then,
+    /// How far this chunk was read ahead of one that is in use, counted in chunks. It is 0 once the
+    /// chunk itself is in use.
+    ahead: u32,
+}
+
+/// What follows the complete entries of a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Then {
+    /// Another chunk, which must have at least this many bytes.
+    More { bytes: usize },
+    /// Nothing more in this segment.
+    NextSegment,
+    /// An entry with a wrong checksum. It may also be the remains of an older entry, if it doesn't
+    /// follow the entry before it.
+    Damaged(Damaged),
+}
+
+/// The fields of a damaged entry, which may be wrong: its own checksum, the previous entry's, and
+/// its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Damaged {
+    pub previous_crc: u32,
+    pub crc: u32,
+    pub end: Position,
+}
+
+/// The job of a reader that waits for a chunk.
+pub type JobId = usize;
+
+/// The chunks in a shard's memory, and the reads in progress.
+#[derive(Debug)]
+pub struct Chunks<P> {
+    /// The least recently used chunk comes first.
+    kept: VecDeque<Chunk<P>>,
+    kept_max: usize,
+    reads: FxHashMap<(GroupId, ReadId), Reading>,
+    next_read: u64,
+    /// Chunks that should be read ahead.
+    wanted: Vec<Ahead>,
+}
+
+/// A chunk that no reader needs yet.
+#[derive(Clone, Copy, Debug)]
+pub struct Ahead {
+    pub group: GroupId,
+    pub position: Position,
+    /// How far it is ahead of a chunk that is in use, counted in chunks.
+    ahead: u32,
+}
+
+/// What a chunk is read for.
+#[derive(Clone, Copy, Debug)]
+pub enum For {
+    Job(JobId),
+    Later(Ahead),
+}
+
+#[derive(Debug)]
+struct Reading {
+    start: Position,
+    /// No entry that begins in the chunk ends after this position.
+    until: Position,
+    readers: Vec<JobId>,
+    ahead: u32,
+    /// The journal was cut off during the read, so the bytes may be from before the cut.
+    stale: bool,
+}
+
+impl<P> Default for Chunks<P> {
+    fn default() -> Self {
+        let (kept, reads) = (VecDeque::new(), FxHashMap::default());
+        Chunks { kept, kept_max: READ_CHUNKS_KEPT, reads, next_read: 1, wanted: Vec::new() }
+    }
+}
+
+impl<P: Page> Chunks<P> {
+    /// The chunk that has a complete entry at `position`. It may also be the chunk that ends there,
+    /// if the reason isn't that more must be read.
+    pub fn find(&mut self, group: GroupId, position: Position) -> Option<&Chunk<P>> {
+        let at = self.kept.iter().position(|chunk| {
+            let within = chunk.start <= position && position < chunk.end;
+            let ends = position == chunk.end && !matches!(chunk.then, Then::More { .. });
+            chunk.group == group && (within || ends)
+        })?;
+        let mut chunk = self.kept.remove(at)?;
+        if std::mem::take(&mut chunk.ahead) > 0 {
+            self.want_ahead(&chunk);
+        }
+        self.kept.push_back(chunk);
+        self.kept.back()
+    }
+
+    /// Reads further ahead after a reader has moved on to the next chunk.
+    fn want_ahead(&mut self, used: &Chunk<P>) {
+        let (group, mut last) = (used.group, used);
+        for ahead in 1..=READ_AHEAD_CHUNKS {
+            if !matches!(last.then, Then::More { .. }) {
+                return;
+            }
+            let position = last.end;
+            match self.kept.iter().find(|kept| kept.group == group && kept.start == position) {
+                Some(next) => last = next,
+                None => return self.wanted.push(Ahead { group, position, ahead }),
+            }
+        }
+    }
+
+    /// Takes a chunk that should be read ahead.
+    pub fn next_ahead(&mut self) -> Option<Ahead> {
+        self.wanted.pop()
+    }
+
+    /// How many bytes a chunk at `position` must have to hold a complete entry, as far as that is
+    /// known.
+    pub fn bytes_needed(&self, group: GroupId, position: Position) -> usize {
+        let before = |chunk: &&Chunk<P>| chunk.group == group && chunk.end == position;
+        match self.kept.iter().rev().find(before).map(|chunk| chunk.then) {
+            Some(Then::More { bytes }) => bytes,
+            _ => ENTRY_ALIGN_BYTES,
+        }
+    }
+
+    /// Requests the chunk at `position`. `on_read` tells the readers when it is there. If the end
+    /// of the chunk is already known, the next one can be read ahead at the same time.
+    pub fn read(
+        &mut self,
+        journal: &Journal<P>,
+        group: GroupId,
+        position: Position,
+        bytes_min: usize,
+        wanted_by: For,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        // A node with a small cache is meant to take little memory.
+        let like_cache = journal.cache_bytes_max() / READ_CHUNK_BYTES;
+        self.kept_max = like_cache.clamp(READ_CHUNKS_KEPT / 2, READ_CHUNKS_KEPT);
+        let (reader, ahead) = match wanted_by {
+            For::Job(reader) => (Some(reader), 0),
+            For::Later(later) => (None, later.ahead),
+        };
+        let end = journal.chunk_end(position).filter(|end| {
+            // If the known end is nearer than that, no entry begins there any more.
+            end.0 - position.0 >= bytes_min as u64
+        });
+        if let (For::Later(later), Some(position)) = (wanted_by, end)
+            && ahead < READ_AHEAD_CHUNKS
+            && !self.holds(group, position)
+        {
+            self.wanted.push(Ahead { position, ahead: ahead + 1, ..later });
+        }
+        let under_way = self
+            .reads
+            .iter_mut()
+            .find(|((of, _), reading)| *of == group && reading.start == position && !reading.stale);
+        if let Some((_, reading)) = under_way {
+            reading.readers.extend(reader);
+            reading.ahead = reading.ahead.min(ahead);
+            return;
+        }
+        let (segment, at) = journal.locate(position);
+        let until = journal.readable_until(position);
+        let left = until.0 - position.0;
+        let bytes = match end {
+            Some(end) => end.0 - position.0,
+            None => (bytes_min.max(READ_CHUNK_BYTES) as u64).min(left),
+        } as usize;
+        let read = ReadId { purpose: ReadFor::Fetch, number: self.next_read };
+        self.next_read += 1;
+        let readers = reader.into_iter().collect();
+        let reading = Reading { start: position, until, readers, ahead, stale: false };
+        self.reads.insert((group, read), reading);
+        outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
+    }
+
+    /// Handles a finished read and returns the readers that waited for it. If it failed, it also
+    /// returns where the read began and the system's error.
+    pub fn on_read(
+        &mut self,
+        group: GroupId,
+        read: ReadId,
+        result: Result<P, IoFailure>,
+    ) -> (Vec<JobId>, Result<(), (Position, IoFailure)>) {
+        let Some(reading) = self.reads.remove(&(group, read)) else {
+            return (Vec::new(), Ok(()));
+        };
+        let page = match result {
+            Ok(page) => page,
+            Err(failure) => return (reading.readers, Err((reading.start, failure))),
+        };
+        if reading.stale {
+            return (reading.readers, Ok(()));
+        }
+        let chunk = Chunk::check(group, reading.start, reading.until, reading.ahead, page);
+        let follows = self.kept.iter().any(|kept| kept.group == group && kept.end == chunk.start);
+        let more = matches!(chunk.then, Then::More { .. }) && follows;
+        if more && chunk.ahead < READ_AHEAD_CHUNKS && !self.holds(group, chunk.end) {
+            let (position, ahead) = (chunk.end, chunk.ahead + 1);
+            self.wanted.push(Ahead { group, position, ahead });
+        }
+        if self.kept.len() >= self.kept_max {
+            self.kept.pop_front();
+        }
+        self.kept.push_back(chunk);
+        (reading.readers, Ok(()))
+    }
+
+    /// Drops chunks with bytes after the cut when a group's journal is cut off, because these
+    /// entries no longer exist.
+    pub fn truncate(&mut self, group: GroupId, cut: Position) {
+        self.kept.retain(|chunk| {
+            let read_to = chunk.start.0 + chunk.page.bytes().len() as u64;
+            chunk.group != group || read_to <= cut.0
+        });
+        for ((of, _), reading) in &mut self.reads {
+            reading.stale |= *of == group;
+        }
+        self.wanted.retain(|ahead| ahead.group != group);
+    }
+
+    fn holds(&self, group: GroupId, start: Position) -> bool {
+        self.kept.iter().any(|chunk| chunk.group == group && chunk.start == start)
+    }
+}
+
+impl<P: Page> Chunk<P> {
+    /// Checks the entries of a page that was read from `start`. None of them ends after `until`.
+    fn check(group: GroupId, start: Position, until: Position, ahead: u32, page: P) -> Chunk<P> {
+        let (end, behind) = scan(page.bytes(), start, until, |_| true);
+        let then = match behind {
+            Behind::More(bytes) => Then::More { bytes },
+            Behind::Nothing | Behind::Refused(_) => Then::NextSegment,
+            Behind::Damaged(head) => {
+                let previous_crc = head.header.previous_crc;
+                Then::Damaged(Damaged { previous_crc, crc: head.crc, end: head.end() })
+            }
+        };
+        Chunk { group, start, page, end, then, ahead }
+    }
+
+    /// The entry at a position in the chunk, and where it begins in the page. The position may come
+    /// from a damaged entry. Then it isn't `sure` that an entry begins there.
+    pub fn entry(&self, position: Position, sure: bool) -> Option<(Entry<'_>, usize)> {
+        let at = (position.0 - self.start.0) as usize;
+        let bytes = &self.page.bytes()[at..];
+        let entry = match sure {
+            // Its checksum was checked when the chunk was read.
+            true => Entry::of_page(bytes, position),
+            false => Entry::read(bytes, position)?,
+        };
+        Some((entry, at))
+    }
+}

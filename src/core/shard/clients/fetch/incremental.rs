@@ -1,0 +1,207 @@
+//! Fetch requests that open, continue or close a session (KIP-227), and the jobs of sessions.
+//!
+//! The first request of a session is like any later one: it adds partitions, of which the client
+//! knows nothing yet. A job begins with the partitions that are awake. A partition that wakes
+//! later is added to the job, which then waits for it like any long poll.
+
+use kafka_protocol::messages::FetchRequest;
+
+use crate::journal::page::Page;
+use crate::metadata::PartitionPlacement;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
+use crate::shard::clients::fetch::session::FetchSession;
+use crate::shard::clients::fetch::{Fetches, Parts};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::fetch::{
+    FETCH_TOPIC_IDS_FROM, FIRST_SESSION_EPOCH, NO_SESSION, NO_SESSION_EPOCH, next_session_epoch,
+};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::limits::TOPIC_NAME_BYTES_MAX;
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::time::Time;
+
+/// The ways in which a request is answered.
+#[derive(Clone, Copy, Debug)]
+pub enum Route {
+    /// Its partitions are read, without a session.
+    Alone,
+    /// The partitions of this session are read.
+    Session(i32),
+    /// It is answered at once, with this code, and without partitions and session.
+    Empty(ErrorCode),
+}
+
+impl<P: Page> Fetches<P> {
+    /// Does what a request asks of its session. A throttled request opens none, as in Kafka.
+    pub(super) fn route(
+        &mut self,
+        now: Time,
+        (ticket, header): (Ticket, &RequestHeader),
+        request: &FetchRequest,
+        is_throttled: bool,
+        parts: &Parts<'_, P>,
+    ) -> Route {
+        let (id, epoch) = (request.session_id, request.session_epoch);
+        if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
+            return Route::Alone;
+        }
+        let owner = parts.sessions.client(ticket.connection).map_or("", |it| &it.principal);
+        let by_id = header.api_version >= FETCH_TOPIC_IDS_FROM;
+        let slots = parts.catalog.broker_config().fetch_session_slots();
+        // No topic has a longer name, and a session would have to keep it.
+        let has_names = request.topics.iter().all(|it| it.topic.len() <= TOPIC_NAME_BYTES_MAX);
+        let cache = &mut self.session_cache;
+        let found = cache.get_mut(id).filter(|(session, _)| session.owner == owner);
+        let found = found.map(|(session, _)| (session.epoch, session.by_id));
+        let mut session = if epoch == FIRST_SESSION_EPOCH || epoch == NO_SESSION_EPOCH {
+            if found.is_some() {
+                cache.close(id);
+            }
+            let size: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
+            if size == 0 && id != NO_SESSION {
+                // Java's consumer waits for this response when it is closed.
+                return Route::Empty(ErrorCode::NONE);
+            }
+            let opens = epoch == FIRST_SESSION_EPOCH && size > 0 && has_names && !is_throttled;
+            if !opens || !cache.make_room(size, slots, now) {
+                return Route::Alone;
+            }
+            FetchSession::new(cache.new_id(), owner, by_id, now)
+        } else {
+            match found {
+                None => return Route::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND),
+                Some((expected, _)) if expected != epoch => {
+                    return Route::Empty(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+                }
+                Some((_, had_ids)) if had_ids != by_id => {
+                    return Route::Empty(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
+                }
+                Some(_) => self.metrics.incremental += 1,
+            }
+            cache.take(id)
+        };
+        session.update(request, &mut cache.sleepers);
+        if session.size() == 0 {
+            cache.end(session);
+            return Route::Empty(ErrorCode::NONE);
+        }
+        if !has_names || !cache.make_room(session.size(), slots, now) {
+            cache.end(session);
+            cache.evictions += 1;
+            return Route::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+        }
+        session.epoch = next_session_epoch(epoch);
+        session.check_again(ticket.connection, request, parts, &mut cache.sleepers);
+        let id = session.id;
+        cache.put(session, now);
+        Route::Session(id)
+    }
+
+    /// Ends the waits of jobs that have lost their sessions. Sleeping partitions can't wake them.
+    pub(super) fn end_detached(&mut self, now: Time) {
+        while let Some(id) = self.session_cache.detached.pop() {
+            if self.jobs[id].parked {
+                self.end_by(id, now);
+            } else if let Purpose::Fetch(fetch) = &mut self.jobs[id].purpose {
+                fetch.deadline = now;
+            }
+        }
+    }
+
+    /// Gives a new job the partitions of a session that are awake.
+    pub(super) fn attach(
+        &mut self,
+        id: usize,
+        session_id: i32,
+        request: &FetchRequest,
+        parts: &Parts<'_, P>,
+    ) {
+        let (session, _) = self.session_cache.get_mut(session_id).expect("it was just put");
+        session.job = Some(id);
+        let job = &mut self.jobs[id];
+        let awake: Vec<_> = session.awake().collect();
+        for of_topic in awake.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
+            let ((named, _), _) = of_topic[0];
+            let partitions = of_topic.iter().map(|((_, partition), wanted)| (*partition, *wanted));
+            job.add_topic(named.clone(), partitions, request, parts);
+        }
+        if let Purpose::Fetch(fetch) = &mut job.purpose {
+            fetch.session_id = session_id;
+            fetch.opens_session = request.session_epoch == FIRST_SESSION_EPOCH;
+        }
+    }
+
+    /// Wakes a partition in all sessions in which it sleeps, and adds it to their jobs.
+    #[inline]
+    pub(super) fn rouse(&mut self, key: PartitionKey) {
+        // Each commit comes here, so a shard without sleepers must only pay for this comparison.
+        if !self.session_cache.sleepers.is_empty() {
+            self.rouse_sleepers(key);
+        }
+    }
+
+    #[inline(never)]
+    fn rouse_sleepers(&mut self, key: PartitionKey) {
+        while let Some((&(_, session_id), (name, group))) =
+            self.session_cache.sleepers.range((key, 0)..).next().filter(|(at, _)| at.0 == key)
+        {
+            let (name, placement) = (name.clone(), PartitionPlacement { key, group: *group });
+            let (session, sleepers) = self.session_cache.get_mut(session_id).expect("a session");
+            let part = session.rouse(&name, placement, sleepers);
+            let Some(id) = session.job else { continue };
+            let job = &mut self.jobs[id];
+            if let Purpose::Fetch(fetch) = &mut job.purpose {
+                push_partition(&mut fetch.topics, &name.0);
+                job.parts.push(part);
+                self.park_last_part(id);
+            }
+        }
+    }
+
+    /// Wakes all partitions of a group.
+    pub(super) fn rouse_group(&mut self, group: GroupId) {
+        let sleepers = self.session_cache.sleepers.iter().filter(|(_, (_, of))| *of == group);
+        let keys: Vec<PartitionKey> = sleepers.map(|((key, _), _)| *key).collect();
+        keys.into_iter().for_each(|key| self.rouse(key));
+    }
+
+    /// Leaves only the news for its session in a finished job.
+    ///
+    /// # Errors
+    /// The code for the response, if the session has ended or has gone on with a later request.
+    pub(super) fn keep_news(
+        &mut self,
+        id: usize,
+        job: &mut Job<P>,
+        parts: &Parts<'_, P>,
+    ) -> Result<(), ErrorCode> {
+        let Purpose::Fetch(fetch) = &mut job.purpose else { return Ok(()) };
+        if fetch.session_id == NO_SESSION {
+            return Ok(());
+        }
+        match self.session_cache.get_mut(fetch.session_id) {
+            Some((session, sleepers)) if session.job == Some(id) => {
+                session.job = None;
+                session.keep_news(&mut fetch.topics, &mut job.parts, parts, sleepers);
+            }
+            Some(_) => return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH),
+            // The first job has all partitions, so it can do without the session.
+            None if fetch.opens_session => fetch.session_id = NO_SESSION,
+            None => return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND),
+        }
+        Ok(())
+    }
+
+    /// Notes that a job gets no response, because its client is gone. The session stays for the
+    /// client's next connection, unless the client has never learnt its id.
+    pub(super) fn abandon(&mut self, id: usize, job: &Job<P>) {
+        if let Purpose::Fetch(fetch) = &job.purpose
+            && let Some((session, _)) = self.session_cache.get_mut(fetch.session_id)
+            && session.job.take_if(|own| *own == id).is_some()
+            && fetch.opens_session
+        {
+            self.session_cache.close(fetch.session_id);
+        }
+    }
+}

@@ -1,0 +1,372 @@
+//! The progress of a request that reads partitions.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::FetchPartition;
+
+use crate::journal::page::Page;
+use crate::metadata::{PartitionPlacement, Topic};
+use crate::partition::Partition;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::fetch::behind::Behind;
+use crate::shard::clients::fetch::list_offsets::ListOffsets;
+use crate::shard::clients::fetch::reader::{Goal, PartitionReader};
+use crate::shard::clients::fetch::settled::Reads;
+use crate::shard::clients::fetch::{Cursors, Parts, check_leader, place};
+use crate::shard::replication::groups::Groups;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX};
+use hutong_protocol::model::ids::{GroupId, PartitionKey, TopicId};
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::time::Time;
+
+/// A request that reads partitions.
+#[derive(Debug)]
+pub struct Job<P> {
+    pub ticket: Ticket,
+    pub header: RequestHeader,
+    pub purpose: Purpose,
+    pub parts: Vec<JobPart<P>>,
+    /// The first part that hasn't begun yet.
+    pub at: usize,
+    /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
+    /// partitions.
+    pub taken: usize,
+    /// The first part that has something to read. As in Kafka, it gets a batch of any size.
+    pub first: usize,
+    /// The parts whose records aren't in the cache, and how far they are.
+    pub behind: Behind,
+    /// The blocks of dense files that it reads.
+    pub reads: Reads,
+    /// How many parts wait for a damaged entry to be repaired.
+    pub lacking: usize,
+    /// Whether the request waits until more records are committed.
+    pub parked: bool,
+}
+
+/// What the records are read for.
+#[derive(Debug)]
+pub enum Purpose {
+    Fetch(Fetch),
+    ListOffsets(ListOffsets),
+}
+
+/// The limits of a whole fetch.
+#[derive(Debug)]
+pub struct Fetch {
+    /// Each topic with its number of partitions, in the order of the job's parts.
+    pub topics: Vec<(Named, usize)>,
+    /// Its fetch session, or `NO_SESSION`.
+    pub session_id: i32,
+    /// Whether it is the first request of that session.
+    pub opens_session: bool,
+    pub bytes_max: usize,
+    pub bytes_min: usize,
+    pub deadline: Time,
+    /// How many more bytes must be committed before it is worth checking again.
+    pub missing: i64,
+}
+
+/// A topic as a fetch names it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Named {
+    Name(Rc<str>),
+    Id(TopicId),
+}
+
+impl Named {
+    /// The one of the two fields that the request's version has.
+    pub fn new(by_id: bool, name: &str, id: &[u8; 16]) -> Named {
+        if by_id { Named::Id(TopicId(*id)) } else { Named::Name(name.into()) }
+    }
+
+    /// The topic, if it exists and the client of the request may read it.
+    fn find<'a, P>(
+        &self,
+        request: &FetchRequest,
+        parts: &Parts<'a, P>,
+    ) -> Result<&'a Topic, ErrorCode> {
+        let rights = parts.sessions.rights(parts.catalog);
+        let (topic, name, missing) = match self {
+            Named::Name(name) => {
+                let topic = parts.catalog.topic(name.as_bytes());
+                (topic, Some(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            }
+            Named::Id(id) => {
+                let topic = parts.catalog.topic_by_id(id);
+                (topic, topic.map(|topic| &topic.name), ErrorCode::UNKNOWN_TOPIC_ID)
+            }
+        };
+        if is_follower(request) {
+            rights.cluster().or(Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED))?;
+        } else if let Some(name) = name {
+            rights.topic(name)?;
+        }
+        topic.ok_or(missing)
+    }
+}
+
+/// Nodes never fetch like Kafka's followers. A client that does needs their right.
+pub fn is_follower(request: &FetchRequest) -> bool {
+    request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0
+}
+
+/// Counts one more partition of a topic, at the end of a list like [`Fetch::topics`].
+pub fn push_partition(topics: &mut Vec<(Named, usize)>, named: &Named) {
+    match topics.last_mut() {
+        Some((last, count)) if last == named => *count += 1,
+        _ => topics.push((named.clone(), 1)),
+    }
+}
+
+/// The fields of a partition in a request.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted {
+    offset: Offset,
+    bytes_max: i32,
+    leader_epoch: i32,
+}
+
+impl Wanted {
+    /// Copies them from a request.
+    pub fn of(partition: &FetchPartition) -> Wanted {
+        Wanted {
+            offset: Offset(partition.fetch_offset),
+            bytes_max: partition.partition_max_bytes,
+            leader_epoch: partition.current_leader_epoch,
+        }
+    }
+
+    fn asked(self, key: PartitionKey, committed_only: bool) -> Asked {
+        let bytes_max = usize::try_from(self.bytes_max).unwrap_or(0);
+        Asked { key, offset: self.offset, bytes_max, committed_only }
+    }
+}
+
+/// One partition of a request.
+#[derive(Debug)]
+pub struct JobPart<P> {
+    pub partition: i32,
+    pub group: Option<GroupId>,
+    pub error: ErrorCode,
+    /// The reader is only created when there is something to read. A long poll may name 100,000
+    /// partitions, and needs none.
+    pub reader: Option<Box<PartitionReader<P>>>,
+    /// The position of the damaged entry that it waits for.
+    pub lacks: Option<Position>,
+    /// The position of the last damaged entry that it waited for.
+    pub lacked: Option<Position>,
+    /// Whether a block is being read for it.
+    pub needs_block: bool,
+    /// The stable offset at its last step, if that kept records from it.
+    pub held_at: Option<Offset>,
+    pub asked: Asked,
+}
+
+impl<P: Page> JobPart<P> {
+    /// A partition of a fetch. `error` says what is wrong with it, if anything is.
+    pub(super) fn of_fetch(
+        partition: i32,
+        placement: Option<PartitionPlacement>,
+        error: ErrorCode,
+        asked: Asked,
+    ) -> JobPart<P> {
+        let group = placement.map(|placement| placement.group);
+        JobPart {
+            partition,
+            group,
+            error,
+            reader: None,
+            lacks: None,
+            lacked: None,
+            needs_block: false,
+            held_at: None,
+            asked,
+        }
+    }
+
+    /// A partition of a fetch that has passed its checks before.
+    pub(super) fn of_checked(
+        partition: i32,
+        placement: PartitionPlacement,
+        wanted: Wanted,
+        committed_only: bool,
+    ) -> JobPart<P> {
+        let asked = wanted.asked(placement.key, committed_only);
+        JobPart::of_fetch(partition, Some(placement), ErrorCode::NONE, asked)
+    }
+
+    /// A partition of a ListOffsets request, where records are searched from `offset` on.
+    pub fn of_lookup(placement: PartitionPlacement, goal: Goal, offset: Offset) -> JobPart<P> {
+        let key = placement.key;
+        JobPart {
+            partition: 0,
+            group: Some(placement.group),
+            error: ErrorCode::NONE,
+            reader: Some(Box::new(PartitionReader::new(key, goal, offset, None))),
+            lacks: None,
+            lacked: None,
+            needs_block: false,
+            held_at: None,
+            asked: Asked { key, offset, bytes_max: usize::MAX, committed_only: false },
+        }
+    }
+
+    /// Its partition, if this shard has that.
+    pub fn partition_in<'a>(&self, groups: &'a Groups<P>) -> Option<&'a Partition> {
+        groups.get(self.group?)?.partitions.by_key(self.asked.key)
+    }
+
+    /// The first offset to read.
+    pub fn from(&self) -> Offset {
+        self.asked.offset
+    }
+
+    /// Creates the reader if there is none and there is something to read. Returns the offset
+    /// before which the reader must stop, if there is a reader.
+    pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
+        let Asked { key, offset, committed_only, .. } = self.asked;
+        let end = readable_end(partition, committed_only);
+        self.held_at = (end < partition.high_watermark()).then_some(end);
+        if self.reader.is_some() {
+            return Some(end);
+        }
+        if offset < partition.log_start() || offset > partition.log_end() {
+            self.error = ErrorCode::OFFSET_OUT_OF_RANGE;
+            return None;
+        }
+        // A producer may know the offset of a record before it is committed. A fetch from there
+        // waits for the commit.
+        if offset >= end {
+            return None;
+        }
+        let cursor = cursors.remove(&(key, offset));
+        self.reader = Some(Box::new(PartitionReader::new(key, Goal::Batches, offset, cursor)));
+        Some(end)
+    }
+}
+
+/// The offset behind the last record that a client of this isolation level may see.
+pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
+    if committed_only { partition.stable_offset() } else { partition.high_watermark() }
+}
+
+/// What the client requests from a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Asked {
+    pub key: PartitionKey,
+    pub offset: Offset,
+    pub bytes_max: usize,
+    /// Whether records of open and aborted transactions are kept from it.
+    pub committed_only: bool,
+}
+
+impl<P> Job<P> {
+    /// A job that reads these parts.
+    pub fn new(
+        ticket: Ticket,
+        header: RequestHeader,
+        purpose: Purpose,
+        parts: Vec<JobPart<P>>,
+    ) -> Job<P> {
+        let behind = Behind::default();
+        Job {
+            ticket,
+            header,
+            purpose,
+            parts,
+            at: 0,
+            taken: 0,
+            first: usize::MAX,
+            behind,
+            reads: Reads::default(),
+            lacking: 0,
+            parked: false,
+        }
+    }
+}
+
+impl<P: Page> Job<P> {
+    /// Takes back the records of the other parts if the first one has filled the response. They may
+    /// have come from the cache while the disk was read for it.
+    pub fn make_way_for_first(&mut self) {
+        if !matches!(&self.purpose, Purpose::Fetch(fetch) if self.taken > fetch.bytes_max) {
+            return;
+        }
+        for part in &mut self.parts[self.first + 1..] {
+            if let Some(reader) = &mut part.reader {
+                self.taken -= reader.bytes;
+                reader.begin_again(part.asked.offset);
+            }
+        }
+    }
+
+    /// The job of a Fetch request, still without partitions.
+    pub fn of_fetch(
+        now: Time,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &FetchRequest,
+        parts: &Parts<'_, P>,
+    ) -> Job<P> {
+        // Clients that don't read their responses still take up memory. So when the unread
+        // responses of all clients are large, new responses become smaller. That limits the memory,
+        // however many clients there are.
+        let crowded = parts.connections.unsent_bytes() > parts.memory.unsent;
+        let allowed =
+            if crowded { FETCH_RESPONSE_BYTES_SHORT } else { parts.memory.fetch_response };
+        let allowed = allowed.min(parts.quotas.fetch_bytes_max(ticket.connection));
+        let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
+        let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
+        let purpose = Purpose::Fetch(Fetch {
+            topics: Vec::new(),
+            session_id: NO_SESSION,
+            opens_session: false,
+            bytes_max,
+            // It is limited to what fits into a response, because more could never come together.
+            // One batch always fits.
+            bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max.max(1)),
+            deadline: now + Duration::from_millis(wait_ms),
+            missing: 0,
+        });
+        Job::new(ticket, header, purpose, Vec::new())
+    }
+
+    /// Adds the partitions that its request names.
+    pub fn add_request(&mut self, request: &FetchRequest, parts: &Parts<'_, P>) {
+        let by_id = self.header.api_version >= FETCH_TOPIC_IDS_FROM;
+        for topic in &request.topics {
+            let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
+            let partitions = topic.partitions.iter().map(|it| (it.partition, Wanted::of(it)));
+            self.add_topic(named, partitions, request, parts);
+        }
+    }
+
+    /// Checks partitions of one topic, and adds them to a fetch.
+    pub fn add_topic(
+        &mut self,
+        named: Named,
+        partitions: impl ExactSizeIterator<Item = (i32, Wanted)>,
+        request: &FetchRequest,
+        parts: &Parts<'_, P>,
+    ) {
+        let Purpose::Fetch(fetch) = &mut self.purpose else { return };
+        let topic = named.find(request, parts);
+        let missing = topic.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        let committed_only = request.isolation_level == READ_COMMITTED;
+        fetch.topics.push((named, partitions.len()));
+        self.parts.extend(partitions.map(|(partition, wanted)| {
+            let placement = topic.ok().and_then(|topic| place(topic, partition));
+            let error = match placement {
+                Some(placement) => check_leader(placement, wanted.leader_epoch, parts),
+                None => missing,
+            };
+            let key = placement.map_or(PartitionKey(0), |placement| placement.key);
+            JobPart::of_fetch(partition, placement, error, wanted.asked(key, committed_only))
+        }));
+    }
+}

@@ -1,0 +1,358 @@
+//! The requests ListOffsets and OffsetForLeaderEpoch: at which offset something is.
+//!
+//! As in Kafka, a search by time may find a marker or an aborted record. For a reader of committed
+//! records, the log ends at the stable offset, and a search that ends behind it finds nothing.
+
+use std::ops::Range;
+
+use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
+use kafka_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use kafka_protocol::messages::offset_for_leader_epoch_response::{
+    EpochEndOffset, OffsetForLeaderTopicResult,
+};
+use kafka_protocol::messages::{
+    ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
+};
+
+use crate::dense::Shelf;
+use crate::journal::page::Page;
+use crate::metadata::PartitionPlacement;
+use crate::partition::Partition;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::fetch::job::readable_end;
+use crate::shard::clients::fetch::reader::Goal;
+use crate::shard::clients::fetch::{Fetches, JobPart, Parts, check_leader, place};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::fetch::READ_COMMITTED;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::LOOKUP_BYTES_MAX;
+use hutong_protocol::model::position::{Offset, Term};
+use hutong_protocol::model::time::Time;
+
+/// Timestamps that stand for a place in the log.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const LARGEST_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+
+/// The first version of ListOffsets whose response has the leader epoch.
+const LEADER_EPOCH_FROM: i16 = 4;
+
+/// The response, and where in it the results of the lookups belong.
+#[derive(Debug)]
+pub struct ListOffsets {
+    response: ListOffsetsResponse,
+    lookups: Vec<Lookup>,
+}
+
+/// A partition whose offset must be looked up in its batches.
+#[derive(Clone, Copy, Debug)]
+struct Lookup {
+    topic: usize,
+    partition: usize,
+    wanted: Wanted,
+    /// The client may not see records from this offset on.
+    end: Offset,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Wanted {
+    From(i64),
+    Largest,
+}
+
+/// The result for a partition, or where to look for it.
+enum Found {
+    /// An offset, and the leader epoch of the record there. If there is no record yet, it is the
+    /// epoch of the next one.
+    Offset(Offset, Term),
+    Lookup(Wanted, Goal, Range<Offset>),
+    Nothing,
+    Error(ErrorCode),
+}
+
+/// Answers a ListOffsets request, either at once or after reading batches.
+pub fn on_list_offsets<P: Page>(
+    now: Time,
+    ticket: Ticket,
+    header: RequestHeader,
+    request: &ListOffsetsRequest,
+    fetches: &mut Fetches<P>,
+    parts: &mut Parts<'_, P>,
+) {
+    let committed_only = request.isolation_level == READ_COMMITTED;
+    let mut lookups = Vec::new();
+    let mut places = Vec::new();
+    let mut topics = Vec::new();
+    for (topic_at, asked) in request.topics.iter().enumerate() {
+        let allowed = parts.sessions.rights(parts.catalog).topic(&asked.name);
+        let mut partitions = Vec::new();
+        for (partition_at, wanted) in asked.partitions.iter().enumerate() {
+            let topic = parts.catalog.topic(asked.name.as_bytes());
+            let placement = topic.and_then(|topic| place(topic, wanted.partition_index));
+            let found = match allowed {
+                Ok(()) => find(placement, wanted, committed_only, parts),
+                Err(code) => Found::Error(code),
+            };
+            let mut answer = ListOffsetsPartitionResponse::default()
+                .with_partition_index(wanted.partition_index);
+            match found {
+                Found::Offset(offset, epoch) => {
+                    answer.offset = offset.0;
+                    name_epoch(&mut answer, &header, epoch.0 as i32);
+                }
+                Found::Nothing => {}
+                Found::Error(error) => answer.error_code = error.code(),
+                Found::Lookup(wanted, goal, Range { start: from, end }) => {
+                    lookups.push(Lookup { topic: topic_at, partition: partition_at, wanted, end });
+                    let placement = placement.expect("it was found");
+                    places.push((placement, goal, from));
+                }
+            }
+            partitions.push(answer);
+        }
+        topics.push(
+            ListOffsetsTopicResponse::default()
+                .with_name(asked.name.clone())
+                .with_partitions(partitions),
+        );
+    }
+    let response = ListOffsetsResponse::default().with_topics(topics);
+    let list = ListOffsets { response, lookups };
+    if places.is_empty() {
+        list.answer::<P>(ticket, &header, &[], parts.connections);
+    } else {
+        fetches.on_list_offsets(now, ticket, header, list, places, parts);
+    }
+}
+
+/// Adds the leader epoch of the offset. After a change of leaders, the consumer uses it to ask
+/// whether the records that it has read still exist.
+fn name_epoch(answer: &mut ListOffsetsPartitionResponse, header: &RequestHeader, epoch: i32) {
+    if header.api_version >= LEADER_EPOCH_FROM {
+        answer.leader_epoch = epoch;
+    }
+}
+
+fn find<P: Page>(
+    placement: Option<PartitionPlacement>,
+    wanted: &ListOffsetsPartition,
+    committed_only: bool,
+    parts: &Parts<'_, P>,
+) -> Found {
+    let Some(placement) = placement else {
+        return Found::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    };
+    let error = check_leader(placement, wanted.current_leader_epoch, parts);
+    let group = parts.groups.get(placement.group);
+    let found = group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
+    match found {
+        Some((group, partition)) if error.is_none() => {
+            let end = readable_end(partition, committed_only);
+            find_in(partition, &group.settled.shelf, group.replica.term(), wanted.timestamp, end)
+        }
+        _ => Found::Error(error),
+    }
+}
+
+/// Looks for an offset up to `end` in a partition. `current` is the epoch of its leader.
+fn find_in(
+    partition: &Partition,
+    shelf: &Shelf,
+    current: Term,
+    timestamp: i64,
+    end: Offset,
+) -> Found {
+    match timestamp {
+        LATEST => Found::Offset(end, current),
+        EARLIEST | EARLIEST_LOCAL => {
+            Found::Offset(partition.log_start(), partition.first_epoch().unwrap_or(current))
+        }
+        LATEST_TIERED => Found::Nothing,
+        LARGEST_TIMESTAMP if partition.log_start() == end => Found::Nothing,
+        LARGEST_TIMESTAMP => {
+            // The last record mostly has the largest timestamp, so it is a good guess if nothing is
+            // known.
+            let last = Offset(partition.high_watermark().0 - 1);
+            let (largest, offset) = largest_known(partition, shelf).unwrap_or((i64::MIN, last));
+            let from = offset.max(partition.log_start());
+            Found::Lookup(Wanted::Largest, Goal::Timestamp(largest), from..end)
+        }
+        timestamp if timestamp < 0 => Found::Error(ErrorCode::INVALID_REQUEST),
+        timestamp => match search_from(partition, shelf, timestamp) {
+            Some(offset) => {
+                let from = offset.max(partition.log_start());
+                Found::Lookup(Wanted::From(timestamp), Goal::Timestamp(timestamp), from..end)
+            }
+            None => Found::Nothing,
+        },
+    }
+}
+
+/// The offset from which to search for the first record with this timestamp or a later one.
+fn search_from(partition: &Partition, shelf: &Shelf, timestamp: i64) -> Option<Offset> {
+    let mut next = partition.log_start();
+    for block in shelf.blocks_from(partition.key, next) {
+        // The record may be among missing ones. Then the search ends with an error.
+        if block.first > next || block.max_timestamp >= timestamp {
+            return Some(next);
+        }
+        next = block.next;
+    }
+    match next < partition.journal_from() {
+        true => Some(next),
+        false => partition.index.offset_for_timestamp(timestamp).map(|offset| offset.max(next)),
+    }
+}
+
+/// The largest timestamp, and the offset from which to search for its record.
+fn largest_known(partition: &Partition, shelf: &Shelf) -> Option<(i64, Offset)> {
+    let (key, start) = (partition.key, partition.log_start());
+    let (largest, offset) = partition.largest_timestamp()?;
+    if shelf.cleaned(key).is_none() || shelf.find(key, offset).is_none() {
+        return Some((largest, offset));
+    }
+    // Compaction may have dropped that record.
+    let blocks = shelf.blocks_from(key, start);
+    let journal_from = blocks.last()?.next;
+    let recent = partition.index.largest_recent_timestamp(journal_from, partition.high_watermark());
+    let all = blocks.iter().map(|block| (block.max_timestamp, block.first)).chain(recent);
+    all.min_by_key(|(timestamp, _)| std::cmp::Reverse(*timestamp))
+}
+
+impl ListOffsets {
+    /// Fills in the results of the lookups, and sends the response.
+    pub fn answer<P: Page>(
+        mut self,
+        ticket: Ticket,
+        header: &RequestHeader,
+        found: &[JobPart<P>],
+        connections: &mut Connections<P>,
+    ) {
+        let mut bytes_left = LOOKUP_BYTES_MAX;
+        for (lookup, part) in self.lookups.iter().zip(found) {
+            let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
+            if !part.error.is_none() {
+                answer.error_code = part.error.code();
+                continue;
+            }
+            if let Some((offset, timestamp, epoch)) = look(lookup, part, &mut bytes_left)
+                && offset < lookup.end.0
+            {
+                answer.offset = offset;
+                answer.timestamp = timestamp;
+                name_epoch(answer, header, epoch);
+            }
+        }
+        connections.respond(ticket, header, &self.response);
+    }
+}
+
+/// Finds the requested record in the batches that were read. Returns its offset, its timestamp and
+/// its leader epoch.
+fn look<P: Page>(
+    lookup: &Lookup,
+    part: &JobPart<P>,
+    bytes_left: &mut u64,
+) -> Option<(i64, i64, i32)> {
+    let pieces = &part.reader.as_ref()?.pieces;
+    let from = part.from().0;
+    pieces.iter().find_map(|piece| {
+        let records = piece.bytes();
+        match lookup.wanted {
+            Wanted::From(timestamp) => first_from(records, from, timestamp, bytes_left),
+            Wanted::Largest => largest(records, from, bytes_left),
+        }
+    })
+}
+
+/// The first record from offset `from` on that has this timestamp or a later one.
+fn first_from(
+    records: &[u8],
+    from: i64,
+    timestamp: i64,
+    bytes_left: &mut u64,
+) -> Option<(i64, i64, i32)> {
+    let dated =
+        record_batch::batches(records).filter(|(_, batch)| batch.max_timestamp >= timestamp);
+    let found = dated.into_iter().find_map(|(range, batch)| {
+        let found = record_batch::find_timestamp(&records[range], from, timestamp, bytes_left);
+        found.map(|(offset, at)| (offset, at, batch.leader_epoch))
+    });
+    // Records without a timestamp count as old as their place in the log. So they are late enough
+    // here, because otherwise the index wouldn't have led to these batches.
+    found.or_else(|| {
+        let mut undated = record_batch::batches(records).filter(|(_, it)| it.max_timestamp < 0);
+        let (_, batch) = undated.find(|(_, batch)| batch.last_offset() >= from)?;
+        Some((batch.base_offset.max(from), timestamp, batch.leader_epoch))
+    })
+}
+
+/// The record with the largest timestamp from offset `from` on, or the first one of several. Only
+/// batches that can have a larger timestamp than the one found so far are searched.
+fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64, i32)> {
+    let mut best: Option<(i64, i64, i32)> = None;
+    let mut batches: Vec<_> = record_batch::batches(records).collect();
+    batches.sort_by_key(|(_, batch)| std::cmp::Reverse(batch.max_timestamp));
+    for (range, batch) in batches {
+        if batch.max_timestamp < 0 || best.is_some_and(|best| best.1 >= batch.max_timestamp) {
+            break;
+        }
+        let found = record_batch::max_timestamp_record(&records[range], from, bytes_left);
+        if let Some((offset, at)) = found.filter(|found| best.is_none_or(|best| found.1 > best.1)) {
+            best = Some((offset, at, batch.leader_epoch));
+        }
+    }
+    best
+}
+
+/// Answers an OffsetForLeaderEpoch request.
+pub fn on_leader_epoch<P: Page>(
+    ticket: Ticket,
+    header: RequestHeader,
+    request: &OffsetForLeaderEpochRequest,
+    parts: &mut Parts<'_, P>,
+) {
+    let mut topics = Vec::new();
+    for asked in &request.topics {
+        let allowed = parts.sessions.rights(parts.catalog).topic(&asked.topic);
+        let topic = parts.catalog.topic(asked.topic.as_bytes());
+        let partitions = asked.partitions.iter().map(|wanted| {
+            let answer = EpochEndOffset::default().with_partition(wanted.partition);
+            if let Err(code) = allowed {
+                return answer.with_error_code(code.code());
+            }
+            let placement = topic.and_then(|topic| place(topic, wanted.partition));
+            let Some(placement) = placement else {
+                return answer.with_error_code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code());
+            };
+            let error = check_leader(placement, wanted.current_leader_epoch, parts);
+            let group = parts.groups.get(placement.group);
+            let found =
+                group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
+            let (Some((group, partition)), true) = (found, error.is_none()) else {
+                return answer.with_error_code(error.code());
+            };
+            let asked = u64::try_from(wanted.leader_epoch).ok().map(Term);
+            match asked.and_then(|asked| partition.end_of_epoch(asked, group.replica.term())) {
+                Some((epoch, end)) => {
+                    answer.with_leader_epoch(epoch.0 as i32).with_end_offset(end.0)
+                }
+                None => answer,
+            }
+        });
+        topics.push(
+            OffsetForLeaderTopicResult::default()
+                .with_topic(asked.topic.clone())
+                .with_partitions(partitions.collect()),
+        );
+    }
+    let response = OffsetForLeaderEpochResponse::default().with_topics(topics);
+    parts.connections.respond(ticket, &header, &response);
+}

@@ -1,0 +1,279 @@
+//! Long polls. A fetch that found too few records waits until one of its partitions has enough new
+//! ones, is led by another node or is deleted, or until the fetch's deadline.
+//!
+//! A fetch counts down the bytes that are committed. A part that an open transaction holds back
+//! wakes its fetch only if the stable offset has moved as well.
+
+use crate::journal::page::Page;
+use crate::shard::clients::fetch::job::{JobPart, Purpose};
+use crate::shard::clients::fetch::{Fetches, Parts};
+use hutong_protocol::kafka::control_batch::MARKER_BYTES;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::{ConnectionId, GroupId, PartitionKey};
+use hutong_protocol::model::time::Time;
+
+/// A job that waits for a partition, and its first part that names the partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Waiter {
+    job: usize,
+    part: usize,
+}
+
+impl Waiter {
+    /// Joins those that wait for a partition, unless its job is among them.
+    fn join(self, parked: &mut Vec<Waiter>) {
+        if let Err(at) = parked.binary_search_by_key(&self.job, |waiter| waiter.job) {
+            parked.insert(at, self);
+        }
+    }
+}
+
+/// How many bytes must be committed before a fetch can have `wanted` more. The bytes behind a
+/// stable offset are committed already, and one marker may release them all.
+pub fn missing<P: Page>(wanted: usize, of: &[JobPart<P>], parts: &Parts<'_, P>) -> i64 {
+    let mut missing = wanted as u64;
+    for part in of {
+        if missing <= MARKER_BYTES as u64 {
+            break;
+        }
+        if let Some(stable) = part.held_at
+            && let Some(partition) = part.partition_in(parts.groups)
+        {
+            missing -= partition.index.bytes_at_most(stable, missing);
+        }
+    }
+    missing as i64
+}
+
+impl<P: Page> Fetches<P> {
+    /// Lets a job wait for more records.
+    pub(super) fn park(&mut self, id: usize, now: Time) {
+        let job = &mut self.jobs[id];
+        job.parked = true;
+        self.parked_parts += job.parts.len();
+        for (number, part) in job.parts.iter_mut().enumerate() {
+            part.reader = None;
+            part.lacks = None;
+            let parked = self.parked_on.entry(part.asked.key).or_default();
+            Waiter { job: id, part: number }.join(parked);
+        }
+        if let Purpose::Fetch(fetch) = &job.purpose {
+            self.deadlines.insert((fetch.deadline, id));
+            self.parked_of.insert(job.ticket.connection, id);
+        }
+        if self.parked_parts > self.parked_parts_max {
+            self.end_largest(now);
+        }
+    }
+
+    /// If a job waits, it now also waits for the part that was just added to it.
+    pub(super) fn park_last_part(&mut self, id: usize) {
+        let job = &self.jobs[id];
+        if let Some(part) = job.parts.last().filter(|_| job.parked) {
+            self.parked_parts += 1;
+            let parked = self.parked_on.entry(part.asked.key).or_default();
+            Waiter { job: id, part: job.parts.len() - 1 }.join(parked);
+        }
+    }
+
+    /// Ends the long poll with the most partitions, as at its deadline. That way, clients that ask
+    /// for few partitions can always wait as long as they want, however many the others ask for.
+    fn end_largest(&mut self, now: Time) {
+        let waiting = self.deadlines.iter().filter(|(deadline, _)| *deadline > now);
+        let largest = waiting.max_by_key(|(_, id)| self.jobs[*id].parts.len()).copied();
+        if let Some((_, id)) = largest {
+            self.end_by(id, now);
+        }
+    }
+
+    /// Moves the deadline of a long poll to `by`, if it is later.
+    pub(super) fn end_by(&mut self, id: usize, by: Time) {
+        if let Purpose::Fetch(fetch) = &mut self.jobs[id].purpose
+            && fetch.deadline > by
+        {
+            self.deadlines.remove(&(fetch.deadline, id));
+            fetch.deadline = by;
+            self.deadlines.insert((by, id));
+        }
+    }
+
+    /// Lets a job begin again from its first part.
+    fn unpark(&mut self, id: usize) {
+        let job = &mut self.jobs[id];
+        job.parked = false;
+        self.parked_parts -= job.parts.len();
+        (job.at, job.taken, job.lacking, job.first) = (0, 0, 0, usize::MAX);
+        (job.behind, job.reads) = Default::default();
+        for part in &job.parts {
+            if let Some(parked) = self.parked_on.get_mut(&part.asked.key)
+                && let Ok(at) = parked.binary_search_by_key(&id, |waiter| waiter.job)
+            {
+                parked.remove(at);
+                if parked.is_empty() {
+                    self.parked_on.remove(&part.asked.key);
+                }
+            }
+        }
+        if let Purpose::Fetch(fetch) = &job.purpose {
+            self.deadlines.remove(&(fetch.deadline, id));
+            self.parked_of.remove(&job.ticket.connection);
+        }
+    }
+
+    /// Notes that a partition has new records.
+    pub fn on_committed(&mut self, key: PartitionKey, bytes: u32) {
+        self.rouse(key);
+        let Some(parked) = self.parked_on.get(&key) else { return };
+        for waiter in parked {
+            let job = &mut self.jobs[waiter.job];
+            let Purpose::Fetch(fetch) = &mut job.purpose else { continue };
+            fetch.missing -= i64::from(bytes);
+            if fetch.missing > 0 {
+                continue;
+            }
+            if job.parts[waiter.part].held_at.is_some() {
+                self.stirred.push(*waiter);
+            } else {
+                // Further records must not wake it a second time.
+                fetch.missing = i64::MAX;
+                self.ready.push(waiter.job);
+            }
+        }
+    }
+
+    /// Notes that a partition's log start has moved. It may have passed a fetch that waits at the
+    /// stable offset.
+    pub fn on_log_start(&mut self, key: PartitionKey) {
+        self.rouse(key);
+        self.stirred.extend(self.parked_on.get(&key).into_iter().flatten());
+    }
+
+    /// Whether the stable offset of a waiting part has moved, or the log start has passed the part.
+    fn has_moved(&self, waiter: Waiter, parts: &Parts<'_, P>) -> bool {
+        // The job may have been answered, and its number may belong to another job now.
+        let job = self.jobs.get(waiter.job).filter(|job| job.parked);
+        let Some(part) = job.and_then(|job| job.parts.get(waiter.part)) else { return false };
+        part.partition_in(parts.groups).is_some_and(|partition| {
+            part.from() < partition.log_start()
+                || part.held_at.is_some_and(|held| held < partition.stable_offset())
+        })
+    }
+
+    /// Notes that a partition was deleted. The long polls that wait for it get an answer.
+    pub fn on_deleted(&mut self, key: PartitionKey) {
+        self.rouse(key);
+        self.ready.extend(self.parked_on.get(&key).into_iter().flatten().map(|waiter| waiter.job));
+    }
+
+    /// Notes that another node leads a group. The clients that wait here for its records are sent
+    /// to that node.
+    pub fn on_led_elsewhere(&mut self, group: GroupId) {
+        let moved = self.refuse(group);
+        self.ready.extend(moved);
+    }
+
+    /// Notes that this node no longer leads a group, but doesn't know who does. The clients that
+    /// wait for its records get an answer as soon as that is known, and at `by` at the latest.
+    pub fn on_resigned(&mut self, group: GroupId, by: Time) {
+        for id in self.refuse(group) {
+            self.end_by(id, by);
+        }
+    }
+
+    /// Sets an error for a group's partitions in all long polls. Returns these long polls.
+    fn refuse(&mut self, group: GroupId) -> Vec<usize> {
+        self.rouse_group(group);
+        let mut refused = Vec::new();
+        for (_, id) in &self.deadlines {
+            let parts = self.jobs[*id].parts.iter_mut();
+            let mut moved = parts.filter(|part| part.group == Some(group)).peekable();
+            if moved.peek().is_some() {
+                refused.push(*id);
+            }
+            moved.for_each(|part| part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        refused
+    }
+
+    /// Continues the long polls that may have enough records now, and those whose deadline has
+    /// passed.
+    pub fn advance(&mut self, now: Time, parts: &mut Parts<'_, P>) {
+        let mut ready = std::mem::take(&mut self.ready);
+        while let Some((deadline, id)) = self.deadlines.first().copied()
+            && deadline <= now
+        {
+            self.unpark(id);
+            self.run(id, now, parts);
+        }
+        for id in ready.drain(..) {
+            if self.jobs.get(id).is_some_and(|job| job.parked) {
+                self.unpark(id);
+                self.run(id, now, parts);
+            }
+        }
+        self.ready = ready;
+        while let Some(waiter) = self.stirred.pop() {
+            if self.has_moved(waiter, parts) {
+                self.unpark(waiter.job);
+                self.run(waiter.job, now, parts);
+            }
+        }
+    }
+
+    /// Drops the long poll of a client that is gone, if it had one.
+    pub fn on_connection_closed(&mut self, connection: ConnectionId) {
+        if let Some(id) = self.parked_of.get(&connection).copied() {
+            self.unpark(id);
+            let job = self.jobs.remove(id);
+            self.abandon(id, &job);
+        }
+    }
+
+    /// The next deadline of a long poll.
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.deadlines.first().map(|(deadline, _)| *deadline)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::page::MemoryPage;
+    use crate::shard::boundary::tickets::Ticket;
+    use crate::shard::clients::fetch::job::{Asked, Fetch, Job};
+    use hutong_protocol::kafka::header::RequestHeader;
+    use hutong_protocol::limits::{LONG_POLL_PARTITIONS_MAX, MemorySizes};
+    use hutong_protocol::model::position::Offset;
+
+    /// A long poll of `count` partitions with a deadline.
+    fn wait(fetches: &mut Fetches<MemoryPage>, count: usize, deadline: Time) {
+        let asked =
+            Asked { key: PartitionKey(7), offset: Offset(0), bytes_max: 1, committed_only: false };
+        let part = |_| JobPart::of_fetch(0, None, ErrorCode::NONE, asked);
+        let (topics, bytes_max, bytes_min, missing) = (Vec::new(), 1, 1, 1);
+        let (session_id, opens_session) = (0, false);
+        let fetch =
+            Fetch { topics, session_id, opens_session, bytes_max, bytes_min, deadline, missing };
+        let ticket = Ticket { connection: ConnectionId(1), sequence: 0 };
+        let header =
+            RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
+        let parts = (0..count).map(part).collect();
+        let id = fetches.jobs.insert(Job::new(ticket, header, Purpose::Fetch(fetch), parts));
+        fetches.park(id, Time(0));
+    }
+
+    #[test]
+    fn of_too_much_that_is_waited_for_the_largest_request_is_answered_early() {
+        let mut fetches = Fetches::new(&MemorySizes::DEFAULT, 0);
+        let half = LONG_POLL_PARTITIONS_MAX / 2;
+        for (count, deadline) in [(1, 10), (half, 30), (half - 1, 20)] {
+            wait(&mut fetches, count, Time(deadline));
+            assert_eq!(fetches.next_deadline(), Some(Time(10)), "there is room for all");
+        }
+        wait(&mut fetches, 1, Time(40));
+        assert_eq!(fetches.next_deadline(), Some(Time(0)));
+        fetches.unpark(1);
+        assert_eq!(fetches.next_deadline(), Some(Time(10)), "it was the largest, and the only one");
+        assert_eq!(fetches.parked_parts, half + 1);
+    }
+}

@@ -1,0 +1,433 @@
+//! Collects the batches of one partition, from the journal cache, or from chunks and blocks that
+//! were read from disk.
+//!
+//! The result is a list of pieces of pages, which aren't copied. They hold complete batches, from
+//! the one with the requested offset up to the size limit or the end. That is the high
+//! watermark, or the stable offset for a reader of committed records.
+
+use crate::dense::Block;
+use crate::journal::page::{Page, align_up};
+use crate::partition::Partition;
+use crate::partition::index::Place;
+use crate::shard::clients::fetch::chunks::{Chunks, Then};
+use crate::shard::clients::fetch::sieve::Sieve;
+use crate::shard::replication::Group;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Position};
+
+/// What a reader looks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// All batches up to the size limit.
+    Batches,
+    /// The first run that has a record with this timestamp or a later one.
+    Timestamp(i64),
+}
+
+/// The reader of one partition.
+#[derive(Clone, Debug)]
+pub struct PartitionReader<P> {
+    pub key: PartitionKey,
+    goal: Goal,
+    /// The offset of the next record to read.
+    next: Offset,
+    /// The offset before which it stops. It is set before each step.
+    pub end: Offset,
+    /// Where in the journal to continue, if the next record isn't in the cache.
+    scan: Option<Position>,
+    /// The checksum of the entry before `scan`, if that entry was read.
+    previous_crc: Option<u32>,
+    /// The checksum before a damaged entry that ends at `scan`. The damaged bytes may be no real
+    /// entry, but the remains of something that recovery has cut off. Then the next entry follows
+    /// this checksum.
+    crc_before_damage: Option<u32>,
+    /// The first place since the partition's last records where no valid entry was found. That may
+    /// just be the end of a segment. Whether records of this partition are missing there is only
+    /// known when its next ones are found.
+    passed: Option<Cursor>,
+    /// Whether some of the records, or of the entries it went through, came from a chunk.
+    used_chunks: bool,
+    bytes_max: usize,
+    /// Whether the first batch may be larger than the limit.
+    first_at_any_size: bool,
+    pub pieces: Vec<Piece<P>>,
+    /// The size of all batches that it has taken, even if the sieve has left them out.
+    pub bytes: usize,
+    /// It has all the pieces once the reader has met an aborted transaction.
+    pub sieve: Option<Box<Sieve<P>>>,
+}
+
+/// Where on disk a reader continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    pub position: Position,
+    /// The checksum of the entry before that position. Without it, remains of entries that recovery
+    /// has cut off could be taken for real ones. They may lie after the last entry of a segment,
+    /// and be complete and at the right position. Only the chain of checksums shows that they don't
+    /// belong there.
+    pub previous_crc: Option<u32>,
+}
+
+/// Complete batches that follow each other in a page.
+#[derive(Clone, Debug)]
+pub struct Piece<P> {
+    pub page: P,
+    pub start: usize,
+    pub end: usize,
+}
+
+impl<P: Page> Piece<P> {
+    /// The batches.
+    pub fn bytes(&self) -> &[u8] {
+        &self.page.bytes()[self.start..self.end]
+    }
+}
+
+/// What a reader needs to continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Done,
+    /// It needs the chunk at this position. That chunk isn't in memory, or it isn't the one that
+    /// the reader has just used. The readers of a request go through the journal chunk by chunk,
+    /// always the one first that is furthest behind. So each chunk is needed only once.
+    Chunk {
+        position: Position,
+    },
+    /// The entry on disk with the next records is damaged or missing. The reader can continue when
+    /// it is repaired.
+    Damaged(Cursor),
+}
+
+impl<P: Page> PartitionReader<P> {
+    /// A reader from `offset` on. The offset must lie between the log start and the high watermark.
+    pub fn new(key: PartitionKey, goal: Goal, offset: Offset, cursor: Option<Cursor>) -> Self {
+        PartitionReader {
+            key,
+            goal,
+            next: offset,
+            end: offset,
+            scan: cursor.map(|cursor| cursor.position),
+            previous_crc: cursor.and_then(|cursor| cursor.previous_crc),
+            crc_before_damage: None,
+            passed: None,
+            used_chunks: false,
+            bytes_max: usize::MAX,
+            first_at_any_size: true,
+            pieces: Vec::new(),
+            bytes: 0,
+            sieve: None,
+        }
+    }
+
+    /// Drops everything that was read, and begins again at `offset`.
+    pub fn begin_again(&mut self, offset: Offset) {
+        *self = PartitionReader::new(self.key, self.goal, offset, None);
+    }
+
+    /// Sets the size limit, and whether the first batch may be larger.
+    pub fn bound(&mut self, bytes_max: usize, first_at_any_size: bool) {
+        self.bytes_max = bytes_max;
+        self.first_at_any_size = first_at_any_size;
+    }
+
+    /// The offset of the next record to read.
+    pub fn next_offset(&self) -> Offset {
+        self.next
+    }
+
+    /// Leaves out the aborted batches among those that it has just taken, from an offset on. That
+    /// can't wait for the answer, because the partition may forget their transactions until then.
+    pub fn sift(&mut self, from: Offset, partition: &Partition) {
+        let meets_aborted = || {
+            partition.aborted_count() > 0
+                && partition.aborted_by_marker(from, self.next).next().is_some()
+        };
+        if !self.pieces.is_empty() && (self.sieve.is_some() || meets_aborted()) {
+            self.sieve.get_or_insert_default().add(&self.pieces, from..self.next, partition);
+            self.pieces.clear();
+        }
+    }
+
+    /// The size of the records in the answer.
+    pub fn answer_bytes(&self) -> usize {
+        self.sieve.as_ref().map_or(self.bytes, |sieve| sieve.bytes())
+    }
+
+    /// Whether some of the records weren't in the journal cache.
+    pub fn needed_disk(&self) -> bool {
+        self.scan.is_some() || self.used_chunks
+    }
+
+    /// Where the next reader of this partition can continue: the offset, and its place on disk.
+    pub fn cursor(&self) -> Option<(Offset, Cursor)> {
+        // After a damaged entry, the next reader must search again, so that it finds out where the
+        // damage is.
+        let scan = self.scan.filter(|_| self.passed.is_none());
+        let previous_crc = self.previous_crc;
+        scan.map(|position| (self.next, Cursor { position, previous_crc }))
+    }
+
+    /// Whether an entry follows the one that was read before it.
+    fn continues(&self, previous_crc: u32) -> bool {
+        self.previous_crc.is_none_or(|crc| crc == previous_crc)
+            || self.crc_before_damage == Some(previous_crc)
+    }
+
+    /// Skips the place `scan`, where no entry can be read. If the partition's index says that its
+    /// next records come later, the reader continues there. Otherwise it continues after the
+    /// damaged entry, or in the next segment.
+    fn pass(&mut self, group: &Group<P>, partition: &Partition, scan: Position, then: Then) {
+        let mut next = group.journal.next_segment_start(scan);
+        self.passed.get_or_insert(Cursor { position: scan, previous_crc: self.previous_crc });
+        if let Then::Damaged(entry) = then
+            && self.continues(entry.previous_crc)
+        {
+            self.crc_before_damage.get_or_insert(entry.previous_crc);
+            self.previous_crc = Some(entry.crc);
+            next = group.journal.entry_start(entry.end);
+        }
+        let cached = group.journal.cache_start();
+        if let Some(Place::Journal(position)) = partition.index.locate(self.next, cached)
+            && position > scan
+        {
+            next = position;
+            self.previous_crc = None;
+        }
+        self.scan = Some(next);
+    }
+
+    /// Handles records that aren't where they should be. Records that were found before them are
+    /// returned first. The next reader then begins at the missing ones.
+    fn missing(&mut self, scan: Position) -> Step {
+        let here = Cursor { position: scan, previous_crc: self.previous_crc };
+        self.scan = None;
+        self.previous_crc = None;
+        if self.bytes > 0 {
+            return Step::Done;
+        }
+        self.crc_before_damage = None;
+        Step::Damaged(self.passed.take().unwrap_or(here))
+    }
+
+    /// Whether it stopped because of the size limit.
+    pub fn is_full(&self) -> bool {
+        self.bytes > 0 && self.next < self.end
+    }
+
+    /// Reads records from the journal cache. If they aren't there and `chunks` are given, reads
+    /// them from one chunk.
+    pub fn step(
+        &mut self,
+        group: &Group<P>,
+        partition: &Partition,
+        mut chunks: Option<&mut Chunks<P>>,
+    ) -> Step {
+        let mut within = None;
+        loop {
+            if self.is_satisfied() || self.next >= self.end {
+                return Step::Done;
+            }
+            // Committed entries may not be on this disk yet. All of those are in the cache.
+            let cached_from = group.journal.cache_start();
+            let cached = cached_from.min(group.journal.flush_position());
+            if self.scan.is_none_or(|scan| scan >= cached) {
+                match partition.index.locate(self.next, cached_from) {
+                    Some(Place::Recent(at)) => return self.take_recent(group, partition, at),
+                    Some(Place::Journal(position)) if self.scan.is_none() => {
+                        self.scan = Some(position);
+                    }
+                    _ => return self.missing(self.scan.unwrap_or_default()),
+                }
+            }
+            let scan = self.scan.expect("it was just set");
+            if self.leave_what_is_gone(group, scan) {
+                continue;
+            }
+            let chunk = chunks.as_mut().and_then(|chunks| chunks.find(group.id, scan));
+            let Some(chunk) =
+                chunk.filter(|chunk| *within.get_or_insert(chunk.start) == chunk.start)
+            else {
+                return Step::Chunk { position: scan };
+            };
+            self.used_chunks = true;
+            if scan == chunk.end {
+                let then = chunk.then;
+                self.pass(group, partition, scan, then);
+                continue;
+            }
+            let Some((entry, page_at)) = chunk.entry(scan, self.crc_before_damage.is_none()) else {
+                self.pass(group, partition, scan, Then::NextSegment);
+                continue;
+            };
+            if !self.continues(entry.header.previous_crc) {
+                self.scan = Some(group.journal.next_segment_start(scan));
+                continue;
+            }
+            let (end, crc, previous_crc) = (entry.end(), entry.crc, entry.header.previous_crc);
+            let page = chunk.page.clone();
+            let mine = entry.runs().find(|(run, _)| {
+                run.partition == self.key && run.batches > 0 && run.last_offset >= self.next
+            });
+            if let Some((run, data)) = mine {
+                if run.base_offset > self.next {
+                    return self.missing(scan);
+                }
+                self.passed = None;
+                let place = page_at + data.start..page_at + data.end;
+                if !self.take_run(&page, place, run.last_offset, run.max_timestamp) {
+                    return Step::Done;
+                }
+            }
+            self.go_behind(previous_crc, crc, group.journal.entry_start(end));
+        }
+    }
+
+    /// Continues after an entry that was read. `previous_crc` is the checksum of the entry before
+    /// it, and `crc` its own.
+    fn go_behind(&mut self, previous_crc: u32, crc: u32, next: Position) {
+        // If this entry directly follows the last one before the skipped place, nothing is missing
+        // there. If that can't be seen from the checksums, the place is remembered.
+        self.passed.take_if(|passed| passed.previous_crc == Some(previous_crc));
+        self.scan = Some(next);
+        self.previous_crc = Some(crc);
+        self.crc_before_damage = None;
+    }
+
+    /// Moves the reader to the journal's start if its place has been deleted. That happens when an
+    /// index entry or a cursor is from before the log start. The wanted records all come later.
+    /// Returns whether the place had been deleted.
+    fn leave_what_is_gone(&mut self, group: &Group<P>, scan: Position) -> bool {
+        let start = group.journal.start();
+        if scan < start {
+            (self.scan, self.previous_crc) = (Some(start), None);
+        }
+        scan < start
+    }
+
+    /// How many more bytes it may take.
+    pub fn room(&self) -> usize {
+        self.bytes_max.saturating_sub(self.bytes)
+    }
+
+    /// Moves behind a block that has nothing of interest. Returns whether it has.
+    pub fn skips(&mut self, block: &Block) -> bool {
+        let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);
+        // The index says anew where the journal goes on behind the blocks.
+        (self.scan, self.previous_crc, self.crc_before_damage, self.passed) = Default::default();
+        if is_older || block.bytes == 0 {
+            self.next = block.next;
+        }
+        self.next == block.next
+    }
+
+    /// Takes the wanted batches from the extent of a block. Returns whether it goes on behind it.
+    pub fn take_block(&mut self, page: &P, block: &Block) -> bool {
+        self.used_chunks = true;
+        let block = block.within(self.next..self.end);
+        let place = block.batches(page.bytes());
+        let Goal::Timestamp(wanted) = self.goal else {
+            return self.take_run(page, place, Offset(block.next.0 - 1), block.max_timestamp);
+        };
+        // The batches are copied, because a request may search thousands of partitions. Two are
+        // enough: the log start may cut the wanted record off the first one.
+        let records = &page.bytes()[place];
+        let late = record_batch::batches(records)
+            .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
+        for (range, _) in late.take(2) {
+            let end = range.len();
+            let page = P::build(align_up(end), |into| {
+                into[..end].copy_from_slice(&records[range]);
+                into[end..].fill(0);
+            });
+            self.bytes += end;
+            self.pieces.push(Piece { page, start: 0, end });
+        }
+        self.next = block.next;
+        self.bytes == 0
+    }
+
+    /// Whether it has all that it looks for.
+    pub fn is_satisfied(&self) -> bool {
+        match self.goal {
+            Goal::Batches if self.bytes == 0 && self.first_at_any_size => false,
+            Goal::Batches => self.bytes >= self.bytes_max,
+            Goal::Timestamp(_) => self.bytes > 0,
+        }
+    }
+
+    fn take_recent(&mut self, group: &Group<P>, partition: &Partition, at: usize) -> Step {
+        self.scan = None;
+        self.previous_crc = None;
+        for run in partition.index.recent_from(at) {
+            if run.base_offset >= self.end || self.is_satisfied() {
+                break;
+            }
+            let entry = group.journal.cached(run.entry).expect("recent runs are in the cache");
+            let place = run.at as usize..run.at as usize + run.bytes as usize;
+            if !self.take_run(&entry.page, place, run.last_offset, run.max_timestamp) {
+                break;
+            }
+        }
+        Step::Done
+    }
+
+    /// Takes the wanted batches of a run. Returns false if they didn't all fit.
+    fn take_run(
+        &mut self,
+        page: &P,
+        place: std::ops::Range<usize>,
+        last_offset: Offset,
+        max_timestamp: i64,
+    ) -> bool {
+        if let Goal::Timestamp(wanted) = self.goal
+            && max_timestamp < wanted
+        {
+            self.next = Offset(last_offset.0 + 1);
+            return true;
+        }
+        let records = &page.bytes()[place.clone()];
+        let start = self.first_wanted(records);
+        let room = self.room();
+        let mut end = records.len();
+        let mut next = Offset(last_offset.0 + 1);
+        // The stable offset may lie inside a run.
+        if end - start > room || next > self.end {
+            (end, next) = self.whole_batches(&records[start..], room);
+            end += start;
+        }
+        if end > start {
+            self.bytes += end - start;
+            self.pieces.push(Piece {
+                page: page.clone(),
+                start: place.start + start,
+                end: place.start + end,
+            });
+        }
+        self.next = next;
+        end == records.len()
+    }
+
+    /// Where in a run the batch with the next offset begins.
+    fn first_wanted(&self, records: &[u8]) -> usize {
+        // Mostly all batches of a run are wanted. Then the first header already shows that.
+        record_batch::batches(records)
+            .find(|(_, batch)| batch.last_offset() >= self.next.0)
+            .map_or(records.len(), |(range, _)| range.start)
+    }
+
+    /// How many bytes of whole batches before the end fit into `room`, and the offset after them.
+    fn whole_batches(&self, records: &[u8], room: usize) -> (usize, Offset) {
+        let mut end = 0;
+        let mut next = self.next;
+        for (range, batch) in record_batch::batches(records) {
+            let first = self.bytes == 0 && end == 0 && self.first_at_any_size;
+            if (range.end > room && !first) || batch.base_offset >= self.end.0 {
+                break;
+            }
+            end = range.end;
+            next = Offset(batch.last_offset() + 1);
+        }
+        (end, next)
+    }
+}

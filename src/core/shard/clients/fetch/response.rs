@@ -1,0 +1,146 @@
+//! The response to a fetch. It adds the protocol's fields to the pieces of pages that were found.
+
+use bytes::Bytes;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::Part;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::fetch::Parts;
+use crate::shard::clients::fetch::job::{Fetch, Job, JobPart, Named};
+use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
+use hutong_protocol::kafka::api::FETCH_INDEX;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::leader_hint::NodeEndpoint;
+
+/// Answers a fetch without any partition.
+pub fn answer_empty<P>(
+    ticket: Ticket,
+    header: &RequestHeader,
+    code: ErrorCode,
+    session_id: i32,
+    parts: &mut Parts<'_, P>,
+) {
+    let (version, correlation_id) = (header.api_version, header.correlation_id);
+    let throttle_ms = parts.connections.throttle_ms(ticket.connection);
+    let encoder =
+        FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, 0);
+    parts.connections.traffic.error(FETCH_INDEX, code);
+    parts.connections.answer_parts(ticket, vec![Part::Bytes(encoder.finish(&[]).bytes.into())]);
+}
+
+/// The response to a finished job.
+pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>) -> Vec<Part<P>> {
+    let (version, correlation_id) = (job.header.api_version, job.header.correlation_id);
+    let topics = fetch.topics.len();
+    let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
+    let throttle_ms = parts.connections.throttle_ms(job.ticket.connection);
+    let mut encoder =
+        FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);
+    let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
+    let listener = parts.connections.listener(job.ticket.connection);
+    let mut rest = job.parts.iter();
+    for (named, count) in &fetch.topics {
+        match named {
+            Named::Name(name) => encoder.topic(name, [0; 16], *count),
+            Named::Id(id) => encoder.topic("", id.0, *count),
+        }
+        for part in rest.by_ref().take(*count) {
+            let header = partition_header(part, parts);
+            hints.extend(parts.cluster.hint(header.current_leader, listener));
+            let reader = part.reader.as_ref().filter(|_| part.error.is_none());
+            match reader.and_then(|reader| reader.sieve.as_ref()) {
+                Some(sieve) => encoder.partition_with(&header, Some(&sieve.list())),
+                None => encoder.partition_with(&header, part.asked.committed_only.then_some(&[])),
+            }
+        }
+    }
+    hints.sort_unstable_by_key(|hint| hint.node_id);
+    hints.dedup();
+    let frame = encoder.finish(&hints);
+    let bytes = Bytes::from(frame.bytes);
+    let mut response = Response { parts: Vec::new(), tail: Vec::new() };
+    let mut at = 0;
+    for splice in frame.splices {
+        response.bytes(&bytes[at..splice.at]);
+        at = splice.at;
+        if let Some(reader) = &job.parts[splice.partition_index].reader {
+            response.records(reader);
+        }
+    }
+    response.bytes(&bytes[at..]);
+    response.finish()
+}
+
+/// The fields of a part in the response.
+pub fn partition_header<P: Page>(part: &JobPart<P>, parts: &Parts<'_, P>) -> FetchPartitionHeader {
+    let mut header = FetchPartitionHeader::failed(part.partition, part.error);
+    if let Some(partition) = part.partition_in(parts.groups) {
+        header.high_watermark = partition.high_watermark().0;
+        header.last_stable_offset = partition.stable_offset().0;
+        header.log_start_offset = partition.log_start().0;
+    }
+    match part.error {
+        ErrorCode::NONE => {
+            header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
+        }
+        ErrorCode::NOT_LEADER_OR_FOLLOWER => {
+            header.current_leader = part.group.and_then(|group| parts.cluster.other_leader(group));
+        }
+        ErrorCode::FENCED_LEADER_EPOCH => {
+            header.current_leader = part.group.and_then(|group| parts.cluster.leader(group));
+        }
+        _ => {}
+    }
+    header
+}
+
+/// A response that is being built. Large pieces of pages are sent without a copy. Small ones are
+/// copied, because that is cheaper than to send them one by one.
+struct Response<P> {
+    parts: Vec<Part<P>>,
+    tail: Vec<u8>,
+}
+
+/// Pieces smaller than this are copied.
+const COPY_BELOW_BYTES: usize = 4096;
+
+impl<P: Page> Response<P> {
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.tail.extend_from_slice(bytes);
+    }
+
+    fn records(&mut self, reader: &PartitionReader<P>) {
+        let sieve = reader.sieve.as_ref();
+        for piece in sieve.map_or(&reader.pieces, |sieve| &sieve.pieces) {
+            self.piece(piece);
+        }
+        if let Some(marker) = sieve.and_then(|sieve| sieve.stand_in()) {
+            self.bytes(&marker);
+        }
+    }
+
+    fn piece(&mut self, piece: &Piece<P>) {
+        if piece.end - piece.start < COPY_BELOW_BYTES {
+            return self.bytes(piece.bytes());
+        }
+        self.settle();
+        self.parts.push(Part::Page {
+            page: piece.page.clone(),
+            start: piece.start,
+            end: piece.end,
+        });
+    }
+
+    fn settle(&mut self) {
+        if !self.tail.is_empty() {
+            self.parts.push(Part::Bytes(std::mem::take(&mut self.tail).into()));
+        }
+    }
+
+    fn finish(mut self) -> Vec<Part<P>> {
+        self.settle();
+        self.parts
+    }
+}

@@ -1,0 +1,235 @@
+//! One fetch session (KIP-227): the partitions that a consumer reads, and the offsets that it was
+//! last told about each.
+//!
+//! A partition *sleeps* while its consumer has read it to the end and knows its offsets. A fetch
+//! only looks at the partitions that are awake, so its cost doesn't grow with the idle ones.
+
+use std::collections::BTreeMap;
+use std::iter::repeat_n;
+
+use kafka_protocol::messages::FetchRequest;
+
+use crate::journal::page::Page;
+use crate::metadata::PartitionPlacement;
+use crate::shard::clients::fetch::Parts;
+use crate::shard::clients::fetch::job::{JobPart, Named, Wanted, is_follower, push_partition};
+use crate::shard::clients::fetch::response::partition_header;
+use hutong_protocol::kafka::fetch::{FIRST_SESSION_EPOCH, READ_COMMITTED};
+use hutong_protocol::model::ids::{ConnectionId, GroupId, PartitionKey};
+use hutong_protocol::model::position::Term;
+use hutong_protocol::model::time::Time;
+
+/// A partition as a fetch names it.
+pub type Name = (Named, i32);
+
+/// The sleeping partitions of all sessions with their groups, by partition and session id.
+pub type Sleepers = BTreeMap<(PartitionKey, i32), (Name, GroupId)>;
+
+/// A session. Its maps are trees, because a client chooses their keys.
+#[derive(Debug)]
+pub struct FetchSession {
+    pub id: i32,
+    /// The principal that opened it. No other one can use or close it.
+    pub owner: String,
+    /// Whether its requests name topics by id.
+    pub by_id: bool,
+    /// The epoch of its next request.
+    pub epoch: i32,
+    pub created: Time,
+    pub used: Time,
+    /// The job of its latest request, until that is answered.
+    pub job: Option<usize>,
+    partitions: BTreeMap<Name, Cached>,
+    /// The partitions that don't sleep, by their turns.
+    awake: BTreeMap<u64, Name>,
+    last_turn: u64,
+    checked: Option<Checked>,
+}
+
+#[derive(Debug)]
+struct Cached {
+    wanted: Wanted,
+    /// Partitions are read in the order of their turns.
+    turn: u64,
+    /// The high watermark, the stable offset and the log start that the client knows.
+    told: Option<[i64; 3]>,
+    /// Its key in [`Sleepers`], if it sleeps.
+    asleep: Option<PartitionKey>,
+}
+
+/// All that the checks of a partition depend on: whether it exists, is led here in the client's
+/// epoch, and may be read. While this stays the same, sleeping partitions need no new check.
+#[derive(Debug, PartialEq, Eq)]
+struct Checked {
+    catalog_version: u64,
+    led: Vec<(GroupId, Term)>,
+    /// Another connection may come from a host with other rights.
+    connection: ConnectionId,
+    is_follower: bool,
+    committed_only: bool,
+}
+
+impl FetchSession {
+    /// A session without partitions.
+    pub fn new(id: i32, owner: &str, by_id: bool, now: Time) -> FetchSession {
+        FetchSession {
+            id,
+            owner: owner.to_owned(),
+            by_id,
+            epoch: FIRST_SESSION_EPOCH,
+            created: now,
+            used: now,
+            job: None,
+            partitions: BTreeMap::new(),
+            awake: BTreeMap::new(),
+            last_turn: 0,
+            checked: None,
+        }
+    }
+
+    /// How many partitions it has.
+    pub fn size(&self) -> usize {
+        self.partitions.len()
+    }
+
+    /// Adds or changes the partitions that a request names, and removes those that it forgets.
+    pub fn update(&mut self, request: &FetchRequest, sleepers: &mut Sleepers) {
+        for topic in &request.topics {
+            let named = Named::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
+            for partition in &topic.partitions {
+                let (name, wanted) = ((named.clone(), partition.partition), Wanted::of(partition));
+                if let Some(cached) = self.wake(&name, sleepers) {
+                    cached.wanted = wanted;
+                    continue;
+                }
+                self.last_turn += 1;
+                let turn = self.last_turn;
+                self.awake.insert(turn, name.clone());
+                self.partitions.insert(name, Cached { wanted, turn, told: None, asleep: None });
+            }
+        }
+        for topic in &request.forgotten_topics_data {
+            let named = Named::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
+            for &partition in &topic.partitions {
+                let Some(cached) = self.partitions.remove(&(named.clone(), partition)) else {
+                    continue;
+                };
+                match cached.asleep {
+                    Some(key) => drop(sleepers.remove(&(key, self.id))),
+                    None => drop(self.awake.remove(&cached.turn)),
+                }
+            }
+        }
+    }
+
+    /// Wakes all partitions if their checks could have another result for this request.
+    pub fn check_again<P: Page>(
+        &mut self,
+        connection: ConnectionId,
+        request: &FetchRequest,
+        parts: &Parts<'_, P>,
+        sleepers: &mut Sleepers,
+    ) {
+        let led = parts.groups.iter().filter(|group| group.is_serving());
+        let checked = Some(Checked {
+            catalog_version: parts.catalog.version,
+            led: led.map(|group| (group.id, group.replica.term())).collect(),
+            connection,
+            is_follower: is_follower(request),
+            committed_only: request.isolation_level == READ_COMMITTED,
+        });
+        if self.checked != checked {
+            self.checked = checked;
+            self.wake_all(sleepers);
+        }
+    }
+
+    /// The partitions that a fetch must look at, in their order.
+    pub fn awake(&self) -> impl Iterator<Item = (&Name, Wanted)> {
+        self.awake.values().map(|name| (name, self.partitions[name].wanted))
+    }
+
+    /// Wakes a partition that has changed. Returns its part, for a job that began without it.
+    pub fn rouse<P: Page>(
+        &mut self,
+        name: &Name,
+        placement: PartitionPlacement,
+        sleepers: &mut Sleepers,
+    ) -> JobPart<P> {
+        let wanted = self.wake(name, sleepers).expect("a sleeper is in its session").wanted;
+        let committed_only = self.checked.as_ref().is_some_and(|it| it.committed_only);
+        JobPart::of_checked(name.1, placement, wanted, committed_only)
+    }
+
+    /// Wakes all partitions, so that `sleepers` has nothing of this session.
+    pub fn wake_all(&mut self, sleepers: &mut Sleepers) {
+        for (name, cached) in &mut self.partitions {
+            if let Some(key) = cached.asleep.take() {
+                sleepers.remove(&(key, self.id));
+                self.awake.insert(cached.turn, name.clone());
+            }
+        }
+    }
+
+    fn wake(&mut self, name: &Name, sleepers: &mut Sleepers) -> Option<&mut Cached> {
+        let cached = self.partitions.get_mut(name)?;
+        if let Some(key) = cached.asleep.take() {
+            let (name, _) = sleepers.remove(&(key, self.id)).expect("it sleeps");
+            self.awake.insert(cached.turn, name);
+        }
+        Some(cached)
+    }
+
+    /// Takes the partitions without news out of a finished job, and notes what the client is told.
+    pub fn keep_news<P: Page>(
+        &mut self,
+        topics: &mut Vec<(Named, usize)>,
+        job_parts: &mut Vec<JobPart<P>>,
+        parts: &Parts<'_, P>,
+        sleepers: &mut Sleepers,
+    ) {
+        let all = std::mem::take(topics);
+        let mut names = all.iter().flat_map(|(named, count)| repeat_n(named, *count));
+        job_parts.retain(|part| {
+            let named = names.next().expect("each part has a topic");
+            let has_news = self.tell((named.clone(), part.partition), part, parts, sleepers);
+            if has_news {
+                push_partition(topics, named);
+            }
+            has_news
+        });
+    }
+
+    /// Returns whether the response must have this partition.
+    fn tell<P: Page>(
+        &mut self,
+        name: Name,
+        part: &JobPart<P>,
+        parts: &Parts<'_, P>,
+        sleepers: &mut Sleepers,
+    ) -> bool {
+        let header = partition_header(part, parts);
+        let cached = self.partitions.get_mut(&name).expect("a new request detaches the job");
+        let offsets = [header.high_watermark, header.last_stable_offset, header.log_start_offset];
+        // An error is told each time, and so is its end.
+        let told = header.error.is_none().then_some(offsets);
+        let is_changed = std::mem::replace(&mut cached.told, told) != told || told.is_none();
+        if header.records_bytes > 0 {
+            // The others come first next time, or a busy partition could fill each response.
+            self.awake.remove(&cached.turn);
+            self.last_turn += 1;
+            cached.turn = self.last_turn;
+            self.awake.insert(cached.turn, name);
+            return true;
+        }
+        if let Some(group) = part.group
+            && header.error.is_none()
+            && header.high_watermark == part.from().0
+        {
+            self.awake.remove(&cached.turn);
+            cached.asleep = Some(part.asked.key);
+            sleepers.insert((part.asked.key, self.id), (name, group));
+        }
+        is_changed
+    }
+}

@@ -1,0 +1,198 @@
+//! The responses to Produce requests.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+
+use crate::shard::clients::produce::MultiProduce;
+use crate::shard::cluster::Cluster;
+use crate::shard::log::outcome::{Appended, ProduceOutcome};
+use crate::shard::log::request_queue::SingleProduce;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::{
+    PartitionOutcome, ProducePartition, ProduceRequest, ProduceResponseEncoder, ResponseTemplate,
+    encode_single_response,
+};
+use hutong_protocol::kafka::record_batch::{BadRecords, BatchError};
+use hutong_protocol::model::ids::ListenerId;
+
+/// The template that was used last, with its topic and version. Responses for the same topic and
+/// version often follow each other. If they don't, a new template costs little more than encoding a
+/// response.
+#[derive(Debug, Default)]
+pub struct LastTemplate(Option<(Rc<[u8]>, i16, ResponseTemplate)>);
+
+impl LastTemplate {
+    #[inline]
+    fn get(&mut self, topic: &Rc<[u8]>, version: i16) -> &ResponseTemplate {
+        let fits = self.0.as_ref().is_some_and(|(last_topic, last_version, _)| {
+            Rc::ptr_eq(last_topic, topic) && *last_version == version
+        });
+        if !fits {
+            self.0 = None;
+        }
+        let (_, _, template) = self
+            .0
+            .get_or_insert_with(|| (topic.clone(), version, ResponseTemplate::new(version, topic)));
+        template
+    }
+}
+
+/// Encodes the response to a request whose only batch was appended.
+#[inline(always)]
+pub fn encode_appended(
+    out: &mut Vec<u8>,
+    templates: &mut LastTemplate,
+    single: &SingleProduce,
+    appended: Appended,
+) {
+    let template = templates.get(&single.topic, single.version);
+    template.put(out, single.correlation_id, single.partition, &success(appended));
+}
+
+#[inline]
+fn success(appended: Appended) -> PartitionOutcome<'static> {
+    PartitionOutcome {
+        error: ErrorCode::NONE,
+        base_offset: appended.base_offset,
+        log_append_time_ms: appended.append_time,
+        log_start_offset: appended.log_start,
+        error_message: None,
+        current_leader: None,
+    }
+}
+
+/// Encodes the response to a request with one batch, for a client of this listener.
+pub fn encode_outcome(
+    out: &mut Vec<u8>,
+    cluster: &Cluster,
+    single: &SingleProduce,
+    outcome: ProduceOutcome,
+    listener: ListenerId,
+) {
+    let message = message(&outcome);
+    let wire = wire_outcome(cluster, outcome, message.as_deref());
+    encode_single_response(
+        out,
+        single.version,
+        single.correlation_id,
+        &single.topic,
+        single.partition,
+        &wire,
+        cluster.hint(wire.current_leader, listener).as_slice(),
+    );
+}
+
+/// Encodes the response to a request whose only batch was refused at once.
+pub fn encode_refusal(
+    out: &mut Vec<u8>,
+    cluster: &Cluster,
+    header: &RequestHeader,
+    partition: &ProducePartition<'_>,
+    outcome: ProduceOutcome,
+    listener: ListenerId,
+) {
+    let message = message(&outcome);
+    let wire = wire_outcome(cluster, outcome, message.as_deref());
+    let (version, correlation_id) = (header.api_version, header.correlation_id);
+    let mut encoder = ProduceResponseEncoder::begin(out, version, correlation_id, 1);
+    encoder.topic(partition.topic, 1);
+    encoder.partition_blaming(partition.partition, &wire, bad_records(&outcome));
+    encoder.finish(cluster.hint(wire.current_leader, listener).as_slice());
+}
+
+/// Encodes the response to a request with several batches. The topics are read from the request's
+/// frame again, which was already decoded without an error.
+pub fn encode_multi(
+    out: &mut Vec<u8>,
+    cluster: &Cluster,
+    multi: &MultiProduce,
+    listener: ListenerId,
+) {
+    let request = ProduceRequest::decode(&multi.header, &multi.frame).expect("decoded before");
+    let mut parts = Vec::with_capacity(multi.outcomes.len());
+    for partition in request.partitions() {
+        parts.push(partition.expect("checked before"));
+    }
+    // Partitions of the same topic follow each other in the frame, and have the same slice as
+    // their topic.
+    let topics: Vec<&[ProducePartition<'_>]> =
+        parts.chunk_by(|a, b| std::ptr::eq(a.topic, b.topic)).collect();
+    let version = multi.header.api_version;
+    let correlation_id = multi.header.correlation_id;
+    let mut encoder = ProduceResponseEncoder::begin(out, version, correlation_id, topics.len());
+    let mut hints = Vec::new();
+    let mut outcomes = multi.outcomes.iter();
+    for topic in topics {
+        encoder.topic(topic[0].topic, topic.len());
+        for partition in topic {
+            let outcome = outcomes.next().expect("one for each partition");
+            if let ProduceOutcome::Appended(appended) = outcome {
+                encoder.partition(partition.partition, &success(*appended));
+                continue;
+            }
+            let message = message(outcome);
+            let wire = wire_outcome(cluster, *outcome, message.as_deref());
+            hints.extend(cluster.hint(wire.current_leader, listener));
+            encoder.partition_blaming(partition.partition, &wire, bad_records(outcome));
+        }
+    }
+    hints.sort_unstable_by_key(|hint| hint.node_id);
+    hints.dedup();
+    encoder.finish(&hints);
+}
+
+fn bad_records(outcome: &ProduceOutcome) -> BadRecords {
+    match outcome {
+        ProduceOutcome::BadBatch(BatchError::NoKey(records)) => *records,
+        _ => BadRecords::NONE,
+    }
+}
+
+/// The error message for the client's log.
+fn message(outcome: &ProduceOutcome) -> Option<Cow<'static, str>> {
+    match outcome {
+        ProduceOutcome::TimedOut => Some(Cow::Borrowed(
+            "the level asked for was not reached in time; the records may still become durable",
+        )),
+        ProduceOutcome::NoSpace => Some(Cow::Borrowed("the broker's disk is full")),
+        ProduceOutcome::BadBatch(error) => Some(Cow::Owned(error.to_string())),
+        ProduceOutcome::Refused(_, message) => Some(Cow::Borrowed(message)),
+        _ => None,
+    }
+}
+
+/// An outcome in the form that the protocol has.
+fn wire_outcome<'m>(
+    cluster: &Cluster,
+    outcome: ProduceOutcome,
+    error_message: Option<&'m str>,
+) -> PartitionOutcome<'m> {
+    if let ProduceOutcome::Appended(appended) = outcome {
+        return success(appended);
+    }
+    let current_leader = match outcome {
+        ProduceOutcome::Elsewhere(group) => cluster.other_leader(group),
+        _ => None,
+    };
+    PartitionOutcome {
+        error_message,
+        current_leader,
+        ..PartitionOutcome::failed(error_of(&outcome))
+    }
+}
+
+/// Kafka's error code for an outcome.
+pub fn error_of(outcome: &ProduceOutcome) -> ErrorCode {
+    match outcome {
+        ProduceOutcome::Appended(_) => ErrorCode::NONE,
+        ProduceOutcome::TimedOut => ErrorCode::REQUEST_TIMED_OUT,
+        ProduceOutcome::NoSpace => ErrorCode::KAFKA_STORAGE_ERROR,
+        ProduceOutcome::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        ProduceOutcome::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        ProduceOutcome::Fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
+        ProduceOutcome::Elsewhere(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        ProduceOutcome::BadBatch(error) => error.code(),
+        ProduceOutcome::Refused(code, _) => *code,
+    }
+}

@@ -1,0 +1,531 @@
+//! Produce requests: they are checked, queued, and answered when their level is reached.
+//!
+//! The steps of a request are inlined by force. Otherwise their large results go through memory.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use slab::Slab;
+
+use crate::journal::page::Page;
+use crate::metadata::{Catalog, Topic, TopicConfig};
+use crate::partition::Partition;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::produce::answers::{
+    LastTemplate, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
+};
+use crate::shard::clients::produce::deleted_topics::DeletedTopics;
+use crate::shard::clients::transactions::Transactions;
+use crate::shard::cluster::Cluster;
+use crate::shard::log::outcome::{Appended, ProduceOutcome};
+use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
+use crate::shard::replication::groups::Groups;
+use crate::transactions::Pass;
+use hutong_protocol::kafka::api::PRODUCE_INDEX;
+use hutong_protocol::kafka::decode_error::DecodeError;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::{
+    PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProducePartition, ProduceRequest,
+    set_throttle_time,
+};
+use hutong_protocol::kafka::record_batch::{self, BatchError, BatchHeader, CODEC_NONE, Timestamps};
+use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::time::{Now, Time, Wallclock};
+
+pub mod answers;
+pub mod deleted_topics;
+mod transactional;
+
+/// The parts of the shard that a Produce request needs.
+pub struct Produce<'a, P> {
+    pub catalog: &'a Catalog,
+    pub cluster: &'a Cluster,
+    pub groups: &'a mut Groups<P>,
+    pub connections: &'a mut Connections<P>,
+    pub sessions: &'a mut Sessions,
+    pub requests: &'a mut Slab<MultiProduce>,
+    pub template: &'a mut LastTemplate,
+    /// The index in the catalog of the last batch's topic.
+    pub last_topic: &'a mut u32,
+    pub deleted_topics: &'a DeletedTopics,
+    /// How many bytes were decompressed in this turn.
+    pub decompressed_bytes: &'a mut u64,
+    pub backlog: &'a mut Backlog,
+    pub transactions: &'a Transactions,
+}
+
+/// The result of a Produce request's first step.
+pub enum Taken {
+    /// Its batches are queued or refused.
+    Done,
+    /// Nothing yet, because its groups must be enrolled in its transaction first.
+    Transactional,
+}
+
+/// A request with several batches. It is kept until each has its outcome.
+#[derive(Debug)]
+pub struct MultiProduce {
+    ticket: Ticket,
+    pub(crate) header: RequestHeader,
+    /// The request's frame, which still has the topics' names or ids.
+    pub(crate) frame: Bytes,
+    pub(crate) outcomes: Vec<ProduceOutcome>,
+    missing: usize,
+    silent: bool,
+}
+
+/// The settings of a request, which apply to all its batches.
+#[derive(Clone, Copy)]
+struct Wanted {
+    acks: i16,
+    timeout_ms: i32,
+}
+
+/// A valid batch, and where it belongs.
+struct Checked {
+    group: usize,
+    partition: PartitionSlot,
+    key: PartitionKey,
+    qos: Qos,
+    append_time: bool,
+    /// The largest timestamp of its records, if the header has a different one.
+    max_timestamp: Option<i64>,
+    goes_on: bool,
+    pass: Option<Pass>,
+}
+
+/// The first version of Produce whose clients know zstd (KIP-110).
+const ZSTD_FROM: i16 = 7;
+
+const UNKNOWN_ID: ProduceOutcome =
+    ProduceOutcome::Refused(ErrorCode::UNKNOWN_TOPIC_ID, "no topic has this id");
+
+impl<'a, P: Page> Produce<'a, P> {
+    /// Handles a request. Valid batches are queued, and errors are answered at once.
+    ///
+    /// # Errors
+    /// The request can't be decoded. Or it has an error, but its client wants no response. In both
+    /// cases the connection must be closed.
+    pub fn on_request(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        read: &Bytes,
+        frame_at: Range<usize>,
+    ) -> Result<Taken, DecodeError> {
+        // The decoder has to compare the version anyway. For these versions, the compiler removes
+        // that comparison, and those for ids.
+        if (PRODUCE_VERSION_MIN..PRODUCE_TOPIC_IDS_FROM).contains(&header.api_version) {
+            self.begin::<false>(now, ticket, header, read, frame_at)
+        } else {
+            self.begin_by_id(now, ticket, header, read, frame_at)
+        }
+    }
+
+    /// The decoder refuses the versions that have neither names nor ids.
+    #[inline(never)]
+    fn begin_by_id(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        read: &Bytes,
+        frame_at: Range<usize>,
+    ) -> Result<Taken, DecodeError> {
+        self.begin::<true>(now, ticket, header, read, frame_at)
+    }
+
+    #[inline(always)]
+    fn begin<const BY_ID: bool>(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        read: &Bytes,
+        frame_at: Range<usize>,
+    ) -> Result<Taken, DecodeError> {
+        let request = ProduceRequest::decode(&header, &read[frame_at.clone()])?;
+        if request.transactional {
+            return Ok(Taken::Transactional);
+        }
+        self.take::<false, BY_ID>(now, ticket, header, &request, read, frame_at)?;
+        Ok(Taken::Done)
+    }
+
+    /// This is compiled for each kind of request, so that none pays for transactions or for topic
+    /// ids that it doesn't have.
+    #[inline(always)]
+    fn take<const TRANSACTIONAL: bool, const BY_ID: bool>(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &ProduceRequest<'_>,
+        read: &Bytes,
+        frame_at: Range<usize>,
+    ) -> Result<(), DecodeError> {
+        let frame = &read[frame_at.clone()];
+        let mut partitions = request.partitions();
+        let first = partitions.next();
+        let second = if partitions.is_over() { None } else { partitions.next() };
+        let (Some(Ok(only)), None) = (first, second) else {
+            return self.multi::<TRANSACTIONAL, BY_ID>(
+                now,
+                ticket,
+                header,
+                request,
+                &read.slice(frame_at),
+            );
+        };
+        let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
+        let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
+        let clock = now.wallclock;
+        let checked = self.check::<TRANSACTIONAL, BY_ID>(
+            clock,
+            &header,
+            request,
+            frame,
+            &only,
+            &mut bytes_left,
+        );
+        *self.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
+        match checked {
+            Ok((topic, checked)) => {
+                let (partition, records) = (only.partition, only.records.unwrap_or_default());
+                let answer =
+                    self.single_answer::<BY_ID>(ticket, &header, topic, partition, checked.qos);
+                let records = frame_at.start + records.start..frame_at.start + records.end;
+                self.enqueue(now.time, wanted, read, records, checked, answer);
+            }
+            Err(outcome) if wanted.acks == 0 => {
+                self.count_failure(&outcome);
+                return self.refuse_silent(ticket);
+            }
+            Err(outcome) => {
+                self.count_failure(&outcome);
+                let cluster = self.cluster;
+                let listener = self.connections.listener(ticket.connection);
+                self.connections.answer(ticket, |out| {
+                    encode_refusal(out, cluster, &header, &only, outcome, listener);
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Who gets the outcome of a request's only batch. With `acks=0` nobody does, so the request is
+    /// already finished.
+    #[inline(always)]
+    fn single_answer<const BY_ID: bool>(
+        &mut self,
+        ticket: Ticket,
+        header: &RequestHeader,
+        topic: &Topic,
+        partition: i32,
+        qos: Qos,
+    ) -> ProduceAnswer {
+        if qos == Qos::OneWay {
+            self.connections.answer_parts(ticket, Vec::new());
+            return ProduceAnswer::None;
+        }
+        ProduceAnswer::Single(SingleProduce {
+            ticket,
+            correlation_id: header.correlation_id,
+            version: header.api_version,
+            topic: if BY_ID { topic.id_bytes.clone() } else { Rc::from(topic.name.clone()) },
+            partition,
+        })
+    }
+
+    #[inline(never)]
+    fn multi<const TRANSACTIONAL: bool, const BY_ID: bool>(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &ProduceRequest<'_>,
+        frame: &Bytes,
+    ) -> Result<(), DecodeError> {
+        let count = request.check()?;
+        let pending = ProduceOutcome::TimedOut;
+        let silent = request.acks == 0;
+        let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
+        let slot = self.requests.insert(MultiProduce {
+            ticket,
+            header,
+            frame: frame.clone(),
+            outcomes: vec![pending; count],
+            // There is one more than there are batches, so that the request can't finish within
+            // this loop.
+            missing: count + 1,
+            silent,
+        });
+        let mut failed = false;
+        let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
+        let mut partitions = request.partitions();
+        for part in 0..count {
+            let Some(Ok(partition)) = partitions.next() else { unreachable!("it was checked") };
+            let clock = now.wallclock;
+            match self.check::<TRANSACTIONAL, BY_ID>(
+                clock,
+                &header,
+                request,
+                frame,
+                &partition,
+                &mut bytes_left,
+            ) {
+                Ok((_, checked)) => {
+                    let answer = if silent {
+                        ProduceAnswer::None
+                    } else {
+                        ProduceAnswer::Multi { request: slot, part }
+                    };
+                    let records = partition.records.unwrap_or_default();
+                    self.enqueue(now.time, wanted, frame, records, checked, answer);
+                }
+                Err(outcome) => {
+                    failed = true;
+                    self.count_failure(&outcome);
+                    self.settle(slot, part, outcome);
+                }
+            }
+        }
+        *self.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
+        if silent {
+            self.requests.remove(slot);
+            if failed {
+                return self.refuse_silent(ticket);
+            }
+            self.connections.answer_parts(ticket, Vec::new());
+            return Ok(());
+        }
+        self.settle_one(slot);
+        Ok(())
+    }
+
+    /// Refuses a batch that was sent with `acks=0`. There is no response that could have the error.
+    /// So the connection is closed, as Kafka does, and the client notices.
+    fn refuse_silent(&mut self, ticket: Ticket) -> Result<(), DecodeError> {
+        self.connections.answer_parts(ticket, Vec::new());
+        Err(DecodeError::Malformed("a batch sent with acks=0 was refused"))
+    }
+
+    #[inline(always)]
+    fn check<const TRANSACTIONAL: bool, const BY_ID: bool>(
+        &mut self,
+        clock: Wallclock,
+        header: &RequestHeader,
+        request: &ProduceRequest<'_>,
+        frame: &[u8],
+        partition: &ProducePartition<'_>,
+        bytes_left: &mut u64,
+    ) -> Result<(&'a Topic, Checked), ProduceOutcome> {
+        let catalog = self.catalog;
+        let refused = |code, why| ProduceOutcome::Refused(code, why);
+        let topic = find_topic(catalog, BY_ID, partition, self.last_topic);
+        if self.sessions.checks_writes {
+            let slot = topic.map(|_| *self.last_topic);
+            if TRANSACTIONAL || !slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
+                let id = request.transactional_id;
+                let name = match BY_ID {
+                    true => topic.map(|topic| topic.name.as_bytes()),
+                    false => Some(partition.topic),
+                };
+                let allowed = self.sessions.may_write(catalog, id, name, slot);
+                allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
+            }
+        }
+        let topic =
+            topic.ok_or(if BY_ID { UNKNOWN_ID } else { ProduceOutcome::UnknownPartition })?;
+        let number = usize::try_from(partition.partition);
+        let placement = number.ok().and_then(|number| topic.partitions.get(number));
+        let placement = placement.ok_or(ProduceOutcome::UnknownPartition)?;
+        let elsewhere = ProduceOutcome::Elsewhere(placement.group);
+        let group = self.groups.index(placement.group).ok_or(elsewhere)?;
+        let leads = self.groups.at(group).is_serving();
+        let slot = self.groups.at(group).partitions.slot(placement.key);
+        let slot = slot.filter(|_| leads).ok_or(elsewhere)?;
+        let config = &topic.config;
+        let qos = Qos::from_acks(request.acks, config.acks_one, config.acks_all);
+        let qos =
+            qos.ok_or_else(|| refused(ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1 to 5"))?;
+        let records = partition.records.clone().ok_or_else(|| {
+            refused(ErrorCode::INVALID_RECORD, "a partition came without records")
+        })?;
+        let zstd_allowed = header.api_version >= ZSTD_FROM;
+        let records = &frame[records];
+        let batch = record_batch::check(records, config.max_message_bytes, zstd_allowed)
+            .map_err(ProduceOutcome::BadBatch)?;
+        let max_timestamp = look_inside(config, clock, &batch, records, bytes_left)
+            .map_err(ProduceOutcome::BadBatch)?;
+        let (key, append_time) = (placement.key, config.append_time);
+        let (qos, pass) = match TRANSACTIONAL {
+            // A commit must never stand for records that can still be lost.
+            true => (Qos::Durable, Some(self.pass_for(header, request, &batch, (group, key))?)),
+            false if batch.is_transactional() => return Err(transactional::MISMATCH),
+            false => (qos, None),
+        };
+        let partition = slot;
+        let goes_on = batch.base_sequence > 0
+            && !self.deleted_topics.is_empty()
+            && self.groups.at(group).partitions.get(slot).is_some_and(Partition::is_new)
+            && self.deleted_topics.has(&topic.name);
+        Ok((
+            topic,
+            Checked { group, partition, key, qos, append_time, max_timestamp, goes_on, pass },
+        ))
+    }
+
+    #[inline(always)]
+    fn enqueue(
+        &mut self,
+        now: Time,
+        wanted: Wanted,
+        read: &Bytes,
+        records: Range<usize>,
+        checked: Checked,
+        answer: ProduceAnswer,
+    ) {
+        let deadline = match checked.qos {
+            // No response could tell the producer of a timeout.
+            Qos::OneWay => Time::NEVER,
+            _ => now.after_ms(u32::try_from(wanted.timeout_ms).unwrap_or(0)),
+        };
+        let queue = &mut self.groups.at_mut(checked.group).log.queue;
+        let place = match checked.max_timestamp {
+            None => queue.place(read, records),
+            Some(largest) => {
+                let mut corrected = read[records].to_vec();
+                record_batch::set_max_timestamp(&mut corrected, largest);
+                let bytes = corrected.len();
+                queue.place(&corrected.into(), 0..bytes)
+            }
+        };
+        self.backlog.bytes += place.bytes as usize;
+        self.backlog.requests += 1;
+        queue.push(QueuedBatch {
+            partition: checked.partition,
+            key: checked.key,
+            place,
+            append_time: checked.append_time,
+            goes_on: checked.goes_on,
+            pass: checked.pass,
+            qos: checked.qos,
+            queued_at: now,
+            deadline,
+            answer,
+        });
+    }
+
+    /// Tells whoever waits for a batch that it has reached its level.
+    #[inline(always)]
+    pub fn acknowledge(&mut self, answer: ProduceAnswer, appended: Appended) {
+        let ProduceAnswer::Single(single) = answer else {
+            return self.answer(answer, ProduceOutcome::Appended(appended));
+        };
+        let throttle_ms = self.connections.throttle_ms(single.ticket.connection);
+        self.connections.answer(single.ticket, |out| {
+            encode_appended(out, self.template, &single, appended);
+            if throttle_ms > 0 {
+                set_throttle_time(out, single.version, throttle_ms);
+            }
+        });
+    }
+
+    /// Reports the outcome of a batch to whoever waits for it.
+    pub fn answer(&mut self, answer: ProduceAnswer, outcome: ProduceOutcome) {
+        if !matches!(outcome, ProduceOutcome::Appended(_)) {
+            self.count_failure(&outcome);
+        }
+        match answer {
+            ProduceAnswer::None => {}
+            ProduceAnswer::Single(single) => {
+                let listener = self.connections.listener(single.ticket.connection);
+                self.connections.answer(single.ticket, |out| {
+                    encode_outcome(out, self.cluster, &single, outcome, listener);
+                });
+            }
+            ProduceAnswer::Multi { request, part } => self.settle(request, part, outcome),
+        }
+    }
+
+    fn count_failure(&mut self, outcome: &ProduceOutcome) {
+        self.connections.traffic.error(PRODUCE_INDEX, error_of(outcome));
+    }
+
+    fn settle(&mut self, request: usize, part: usize, outcome: ProduceOutcome) {
+        let Some(multi) = self.requests.get_mut(request) else { return };
+        multi.outcomes[part] = outcome;
+        self.settle_one(request);
+    }
+
+    fn settle_one(&mut self, request: usize) {
+        let multi = &mut self.requests[request];
+        multi.missing -= 1;
+        if multi.missing > 0 {
+            return;
+        }
+        let multi = self.requests.remove(request);
+        if multi.silent {
+            return;
+        }
+        let cluster = self.cluster;
+        let listener = self.connections.listener(multi.ticket.connection);
+        let throttle_ms = self.connections.throttle_ms(multi.ticket.connection);
+        let names_leader = |it: &ProduceOutcome| matches!(it, ProduceOutcome::Elsewhere(_));
+        self.connections.answer(multi.ticket, |out| {
+            encode_multi(out, cluster, &multi, listener);
+            if throttle_ms > 0 && !multi.outcomes.iter().any(names_leader) {
+                set_throttle_time(out, multi.header.api_version, throttle_ms);
+            }
+        });
+    }
+}
+
+/// The topic of a request's partition. `last` is as for [`Catalog::topic_again`].
+#[inline(always)]
+pub fn find_topic<'c>(
+    catalog: &'c Catalog,
+    by_id: bool,
+    partition: &ProducePartition<'_>,
+    last: &mut u32,
+) -> Option<&'c Topic> {
+    match by_id {
+        true => catalog.topic_by_id_again(partition.topic, last),
+        false => catalog.topic_again(partition.topic, last),
+    }
+}
+
+/// Counts a batch's records, and checks whether the topic accepts their keys and timestamps.
+/// Returns the largest timestamp if the header has a different one. The header must then be
+/// corrected, because everything else reads the timestamp from there.
+#[inline(always)]
+fn look_inside(
+    config: &TopicConfig,
+    clock: Wallclock,
+    batch: &BatchHeader,
+    records: &[u8],
+    bytes_left: &mut u64,
+) -> Result<Option<i64>, BatchError> {
+    let timestamps = if config.compaction.is_some() {
+        record_batch::check_keyed_records(*batch, records, bytes_left)?
+    } else if config.check_compressed || batch.codec() == CODEC_NONE {
+        record_batch::check_records(batch, records, bytes_left)?
+    } else {
+        Timestamps::of_header(batch)
+    };
+    if config.append_time {
+        return Ok(None);
+    }
+    timestamps.check(clock.0, config.timestamp_before_max_ms, config.timestamp_after_max_ms)?;
+    let is_right = batch.max_timestamp == timestamps.largest && !batch.append_time();
+    Ok((!is_right).then_some(timestamps.largest))
+}

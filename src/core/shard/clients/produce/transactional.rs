@@ -1,0 +1,79 @@
+//! Produce requests within transactions.
+
+use bytes::Bytes;
+
+use super::Produce;
+use crate::journal::page::Page;
+use crate::metadata::NO_TRANSACTIONS;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::transactions::codes::{code_of, protocol_of, sentence_of};
+use crate::shard::log::outcome::ProduceOutcome::{self, NoSpace, Refused};
+use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
+use hutong_protocol::kafka::decode_error::DecodeError;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::ProduceRequest;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::time::Now;
+
+/// The refusal of a transactional batch without a transactional id, and of the reverse.
+pub(super) const MISMATCH: ProduceOutcome = Refused(
+    ErrorCode::INVALID_REQUEST,
+    "a request must name a transactional id if, and only if, its batches are transactional",
+);
+
+impl<P: Page> Produce<'_, P> {
+    /// Handles a request that names a transactional id, once its groups are enrolled.
+    ///
+    /// # Errors
+    /// As for [`Produce::on_request`].
+    pub fn on_enrolled(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        frame: &Bytes,
+    ) -> Result<(), DecodeError> {
+        let request = ProduceRequest::decode(&header, frame)?;
+        match request.by_id {
+            true => self.take::<true, true>(now, ticket, header, &request, frame, 0..frame.len()),
+            false => self.take::<true, false>(now, ticket, header, &request, frame, 0..frame.len()),
+        }
+    }
+
+    /// Checks that a batch belongs to a transaction that is open in its group.
+    pub(super) fn pass_for(
+        &mut self,
+        header: &RequestHeader,
+        request: &ProduceRequest<'_>,
+        batch: &BatchHeader,
+        (group, key): (usize, PartitionKey),
+    ) -> Result<Pass, ProduceOutcome> {
+        if !self.catalog.offers_transactions() {
+            return Err(Refused(ErrorCode::INVALID_REQUEST, NO_TRANSACTIONS));
+        }
+        let id = request.transactional_id.and_then(|id| str::from_utf8(id).ok());
+        let id = id.filter(|_| batch.is_transactional()).ok_or(MISMATCH)?;
+        if request.acks == 0 {
+            let why = "a producer must know of all its records before it commits: use acks=all";
+            return Err(Refused(ErrorCode::INVALID_REQUIRED_ACKS, why));
+        }
+        let log = &mut self.groups.at_mut(group).log;
+        let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
+        let (protocol, parts) = (protocol_of(header), &[Part::Partition(key)]);
+        let enrolment = Enrolment { id, producer, protocol, parts };
+        let admitted = self.transactions.admitted(log, &enrolment, self.connections.now());
+        if admitted == Err(Fault::Busy)
+            && batch.base_sequence == 0
+            && let Some(leader) = &mut log.transactions.leader
+        {
+            leader.expect_first_batch(producer.id, key);
+        }
+        match admitted {
+            Ok((_, pass)) => Ok(pass),
+            Err(_) if log.refuses_records(0) => Err(NoSpace),
+            Err(fault) => Err(Refused(code_of(fault, header), sentence_of(fault))),
+        }
+    }
+}

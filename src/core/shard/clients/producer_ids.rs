@@ -1,0 +1,160 @@
+//! InitProducerId requests, which get ids for idempotent producers. The ids are unique in the
+//! cluster.
+//!
+//! Each shard takes blocks of ids from the catalog and gives them to producers. If the node
+//! restarts, the rest of a block is never used.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use kafka_protocol::messages::{InitProducerIdResponse, ProducerId};
+
+use crate::journal::page::Page;
+use crate::metadata::{Applied, CatalogError, Command};
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::rights::Rights;
+use crate::shard::clients::connections::Connections;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
+use crate::shard::replication::groups::Groups;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::limits::PRODUCER_IDS_PER_BLOCK;
+use hutong_protocol::model::time::Time;
+
+/// How long a producer waits for the next block of ids. An election takes less time. After that the
+/// producer asks again, maybe another node.
+pub const BLOCK_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The unused ids of this shard, and the requests that wait for one.
+#[derive(Debug, Default)]
+pub struct ProducerIds {
+    next: i64,
+    left: u32,
+    /// The waiting requests with their deadlines, oldest first.
+    waiting: VecDeque<(Time, Ticket, RequestHeader)>,
+    asked: bool,
+    /// Whether the home of a transactional id has found none left.
+    wanted: bool,
+}
+
+impl ProducerIds {
+    /// Whether an id is at hand.
+    pub fn has_one(&self) -> bool {
+        self.left > 0
+    }
+
+    /// Asks for more ids in the next turn, unless that was done already.
+    pub fn want_block(&mut self) {
+        self.wanted = !self.asked;
+    }
+
+    /// Whether that turn is still to come.
+    pub fn wants_block(&self) -> bool {
+        self.wanted
+    }
+
+    /// Takes an id. If there is none, more are asked for.
+    pub fn take(&mut self) -> Option<i64> {
+        if !self.has_one() {
+            self.want_block();
+            return None;
+        }
+        (self.next, self.left) = (self.next + 1, self.left - 1);
+        Some(self.next - 1)
+    }
+
+    /// Handles an InitProducerId request without a transactional id.
+    pub fn on_request<P: Page>(
+        &mut self,
+        now: Time,
+        ticket: Ticket,
+        header: RequestHeader,
+        rights: Rights<'_>,
+        connections: &mut Connections<P>,
+    ) {
+        let allowed = if rights.writes_any_topic() { Ok(()) } else { rights.cluster() };
+        if let Err(code) = allowed {
+            return connections.respond(ticket, &header, &refusal(code));
+        }
+        // A producer that sends its id wants a new epoch for it (KIP-360). A new id with epoch 0 is
+        // just as good, and nobody has to remember which producer had which id.
+        connections.hold(ticket);
+        self.waiting.push_back((now + BLOCK_WAIT_MAX, ticket, header));
+    }
+
+    /// Gives ids to the waiting producers, and requests more when they run out.
+    pub fn advance<P: Page>(
+        &mut self,
+        control: &mut CatalogControl,
+        cluster: &Cluster,
+        groups: &mut Groups<P>,
+        connections: &mut Connections<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        while self.has_one()
+            && let Some((_, ticket, header)) = self.waiting.pop_front()
+            && let Some(id) = self.take()
+        {
+            let response = InitProducerIdResponse::default()
+                .with_producer_id(ProducerId(id))
+                .with_producer_epoch(0);
+            connections.respond(ticket, &header, &response);
+        }
+        if (self.wanted || !self.waiting.is_empty()) && !self.asked {
+            (self.asked, self.wanted) = (true, false);
+            let command = Command::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK };
+            control.propose(command, CommandWaiter::ProducerIds, cluster, groups, outputs);
+        }
+    }
+
+    /// Handles a new block of ids, or the error if there is none.
+    pub fn on_block<P: Page>(
+        &mut self,
+        result: &Result<Applied, CatalogError>,
+        connections: &mut Connections<P>,
+    ) {
+        self.asked = false;
+        match result {
+            Ok(Applied::ProducerIds { first, count }) => {
+                self.next = *first;
+                self.left = *count;
+            }
+            // Kafka has the same error while it has no block. Producers ask again after it.
+            Err(CatalogError::NoLeader) => {
+                self.refuse_all(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, connections);
+            }
+            // After this error, producers give up for good.
+            _ => self.refuse_all(ErrorCode::UNKNOWN_SERVER_ERROR, connections),
+        }
+    }
+
+    fn refuse_all<P: Page>(&mut self, code: ErrorCode, connections: &mut Connections<P>) {
+        for (_, ticket, header) in self.waiting.drain(..) {
+            connections.respond(ticket, &header, &refusal(code));
+        }
+    }
+
+    /// Tells the requests that have waited too long to try again.
+    pub fn expire<P: Page>(&mut self, now: Time, connections: &mut Connections<P>) {
+        while self.next_deadline().is_some_and(|until| until <= now)
+            && let Some((_, ticket, header)) = self.waiting.pop_front()
+        {
+            let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
+            connections.respond(ticket, &header, &refusal(code));
+        }
+    }
+
+    /// The next deadline of a waiting request.
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.waiting.front().map(|(until, ..)| *until)
+    }
+}
+
+fn refusal(code: ErrorCode) -> InitProducerIdResponse {
+    InitProducerIdResponse::default()
+        .with_error_code(code.code())
+        .with_producer_id(ProducerId(-1))
+        .with_producer_epoch(-1)
+}

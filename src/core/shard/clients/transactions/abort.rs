@@ -1,0 +1,99 @@
+//! WriteTxnMarkers, with which an operator aborts a transaction that is open in a partition.
+//!
+//! Kafka writes a marker into that partition alone, which can tear the transaction. Here its home
+//! aborts all of it.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+
+use super::Transacting;
+use super::codes::code_of;
+use super::waiting::{Reply, Waiting};
+use crate::journal::page::Page;
+use crate::shard::boundary::tickets::Ticket;
+use crate::transactions::Producer;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::limits::TRANSACTION_WAIT_MS;
+use hutong_protocol::model::ids::GroupId;
+
+/// A response that waits for aborts.
+#[derive(Debug, Default)]
+pub(super) struct Aborting {
+    response: WriteTxnMarkersResponse,
+    /// For each partition of the response: its group and the producer id, or why it is refused.
+    asked: Vec<Result<(GroupId, i64), ErrorCode>>,
+    /// Whether each of these aborts is durable.
+    is_done: BTreeMap<(GroupId, i64), bool>,
+}
+
+impl Aborting {
+    pub(super) fn done(&mut self, group: GroupId, producer_id: i64) {
+        self.is_done.insert((group, producer_id), true);
+    }
+
+    /// The response, with `otherwise` as the error of aborts that haven't happened.
+    pub(super) fn response(mut self, otherwise: i16) -> WriteTxnMarkersResponse {
+        let topics = self.response.markers.iter_mut().flat_map(|marker| &mut marker.topics);
+        for (partition, asked) in topics.flat_map(|topic| &mut topic.partitions).zip(self.asked) {
+            partition.error_code = match asked {
+                Ok(abort) if self.is_done[&abort] => ErrorCode::NONE.code(),
+                Ok(_) => otherwise,
+                Err(code) => code.code(),
+            };
+        }
+        self.response
+    }
+}
+
+impl<P: Page> Transacting<'_, P> {
+    /// Handles a WriteTxnMarkers request.
+    pub fn abort(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        request: &WriteTxnMarkersRequest,
+    ) {
+        let (allowed, mut aborting) = (self.rights.cluster(), Aborting::default());
+        for marker in &request.markers {
+            let producer = Producer { id: marker.producer_id.0, epoch: marker.producer_epoch };
+            // Only its producer can commit a transaction.
+            let is_abort = (!marker.transaction_result).then_some(());
+            let allowed = allowed.and(is_abort.ok_or(ErrorCode::INVALID_REQUEST));
+            let topics = marker.topics.iter().map(|topic| {
+                let partitions = topic.partition_indexes.iter().map(|number| {
+                    let place = (topic.name.as_str(), *number);
+                    let asked = allowed.and_then(|()| self.abort_in(place, producer, &header));
+                    aborting.asked.push(asked.map(|group| (group, producer.id)));
+                    WritableTxnMarkerPartitionResult::default().with_partition_index(*number)
+                });
+                WritableTxnMarkerTopicResult::default()
+                    .with_name(topic.name.clone())
+                    .with_partitions(partitions.collect())
+            });
+            let result = WritableTxnMarkerResult::default().with_topics(topics.collect());
+            aborting.response.markers.push(result.with_producer_id(marker.producer_id));
+        }
+        aborting.is_done = aborting.asked.iter().flatten().map(|abort| (*abort, false)).collect();
+        let missing = aborting.is_done.keys().map(|(group, _)| *group).collect();
+        let (reply, until) = (Reply::Abort(aborting), self.now.time.after_ms(TRANSACTION_WAIT_MS));
+        self.wait_or_respond(Waiting { ticket, header, reply, missing, until });
+    }
+
+    fn abort_in(
+        &mut self,
+        (topic, number): (&str, i32),
+        producer: Producer,
+        header: &RequestHeader,
+    ) -> Result<GroupId, ErrorCode> {
+        let (group, _) = self.placement(topic, number)?;
+        let (caller, now) = (self.state.next_caller(), self.now.time);
+        let leader = self.leader(group).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        leader.abort(caller, producer, now).map_err(|fault| code_of(fault, header))?;
+        Ok(group)
+    }
+}

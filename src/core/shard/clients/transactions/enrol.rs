@@ -1,0 +1,133 @@
+//! Makes sure that a transaction's home knows of a group before records or offsets are accepted.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kafka_protocol::messages::TxnOffsetCommitRequest;
+
+use super::codes::{code_of, protocol_of};
+use super::waiting::{Reply, Waiting};
+use super::{Transacting, Transactions};
+use crate::journal::page::Page;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::rights::Asker;
+use crate::shard::clients::produce::find_topic;
+use crate::shard::log::Log;
+use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::ProduceRequest;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::limits::{
+    TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS, TRANSACTIONAL_ID_BYTES_MAX,
+};
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::time::Time;
+use hutong_protocol::security::acl::ResourceKind;
+
+/// The parts that a request writes to, by group.
+type Parts = BTreeMap<GroupId, Vec<Part>>;
+
+impl Transactions {
+    /// The number and the pass of the open transaction that may write to these parts of a log.
+    ///
+    /// # Errors
+    /// Why the producer wasn't admitted when its request was enrolled.
+    pub fn admitted<P: Page>(
+        &self,
+        log: &mut Log<P>,
+        enrolment: &Enrolment<'_>,
+        now: Time,
+    ) -> Result<(u64, Pass), Fault> {
+        let leader = log.transactions.leader.as_mut();
+        leader.and_then(|leader| leader.admitted(enrolment)).ok_or_else(|| {
+            match self.resumed.iter().flatten().find(|(group, _)| *group == log.id) {
+                Some((_, fault)) => *fault,
+                None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => Fault::UnknownProducer,
+                None if log.has_too_many_aborted(now) => Fault::TooMany,
+                None => Fault::Busy,
+            }
+        })
+    }
+}
+
+impl<P: Page> Transacting<'_, P> {
+    /// Enrols the groups of a Produce request that names a transactional id. Returns whether it may
+    /// go on. If not, it is parked. Whatever is wrong with the request is left to its handler.
+    pub fn enrol_records(&mut self, ticket: Ticket, header: RequestHeader, frame: &Bytes) -> bool {
+        let Ok(request) = ProduceRequest::decode(&header, frame) else { return true };
+        let rights = self.rights.of(Asker { connection: ticket.connection, api: header.api_key });
+        let id = request.transactional_id.and_then(|id| str::from_utf8(id).ok());
+        let Some(id) = id.filter(|id| rights.has(ResourceKind::TransactionalId, id)) else {
+            return true;
+        };
+        let (mut producer, mut parts, mut last_topic) = (None, Parts::new(), 0);
+        let found = request.partitions().map_while(Result::ok).filter_map(|partition| {
+            let topic = find_topic(self.catalog, request.by_id, &partition, &mut last_topic)?;
+            let placement = topic.partitions.get(usize::try_from(partition.partition).ok()?)?;
+            let batch = BatchHeader::read(&frame[partition.records?])?;
+            let counts = batch.is_transactional() && rights.has(ResourceKind::Topic, &topic.name);
+            counts.then_some((placement, batch))
+        });
+        for (placement, batch) in found.take(TRANSACTION_PARTS_MAX) {
+            producer.get_or_insert(Producer { id: batch.producer_id, epoch: batch.producer_epoch });
+            parts.entry(placement.group).or_default().push(Part::Partition(placement.key));
+        }
+        let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
+        producer.is_none_or(|it| self.enrol((ticket, header, frame), (id, it), &parts, wait_ms))
+    }
+
+    /// Enrols the group that stores the offsets of a TxnOffsetCommit request. Returns the number
+    /// of the transaction, or `None` if the request is parked.
+    pub fn enrol_offsets(
+        &mut self,
+        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        request: &TxnOffsetCommitRequest,
+        group: GroupId,
+    ) -> Option<Result<u64, ErrorCode>> {
+        let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
+        let (id, parts) = (request.transactional_id.as_str(), &[Part::Offsets(group)]);
+        let all = Parts::from([(group, parts.to_vec())]);
+        if !self.enrol((ticket, header, frame), (id, producer), &all, TRANSACTION_WAIT_MS) {
+            return None;
+        }
+        let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
+        let log = &mut self.groups.get_mut(group).expect("it coordinates the offsets").log;
+        let admitted = self.state.admitted(log, &enrolment, self.now.time);
+        Some(admitted.map(|(number, _)| number).map_err(|fault| code_of(fault, &header)))
+    }
+
+    fn enrol(
+        &mut self,
+        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        (id, producer): (&str, Producer),
+        parts: &Parts,
+        wait_ms: u32,
+    ) -> bool {
+        let is_valid = self.catalog.offers_transactions() && id.len() <= TRANSACTIONAL_ID_BYTES_MAX;
+        if !is_valid || self.state.resumed.is_some() {
+            return true;
+        }
+        let (now, home) = (self.now, self.catalog.home_of_consumer_group(id));
+        let (caller, until) = (self.state.next_caller(), now.time.after_ms(wait_ms));
+        let mut missing = Vec::new();
+        for (group, parts) in parts {
+            let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
+            let has_room = self.groups.get_mut(*group).is_some_and(|group| {
+                !group.refuses_records(0) && !group.log.has_too_many_aborted(now.time)
+            });
+            if let Some(leader) = self.leader(*group).filter(|_| has_room)
+                && leader.admitted(&enrolment).is_none()
+                && !leader.enrol((caller, until), home, &enrolment, now)
+            {
+                missing.push(*group);
+            }
+        }
+        if missing.is_empty() {
+            return true;
+        }
+        let reply = Reply::Resume(frame.clone(), Vec::new());
+        self.state.wait(Waiting { ticket, header, reply, missing, until }, self.connections);
+        false
+    }
+}

@@ -1,0 +1,130 @@
+//! Transactions. This module translates between Kafka's protocol and the groups' leaders of
+//! transactions, and keeps the requests that wait for them.
+
+use std::collections::VecDeque;
+
+use kafka_protocol::protocol::StrBytes;
+
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::Output;
+use crate::shard::clients::access::rights::Rights;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::producer_ids::ProducerIds;
+use crate::shard::cluster::Cluster;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::peers::Peers;
+use crate::shard::replication::groups::Groups;
+use crate::transactions::{Context, Leader};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::time::Now;
+
+mod abort;
+pub mod codes;
+mod describe;
+mod enrol;
+mod home;
+mod post;
+mod waiting;
+
+pub use waiting::{Parked, Transactions};
+
+/// The parts of the shard that the handlers need.
+pub struct Transacting<'a, P> {
+    pub now: Now,
+    pub config: &'a ShardConfig,
+    pub catalog: &'a Catalog,
+    pub cluster: &'a Cluster,
+    pub groups: &'a mut Groups<P>,
+    pub connections: &'a mut Connections<P>,
+    pub peers: &'a mut Peers<P>,
+    pub producer_ids: &'a mut ProducerIds,
+    pub rights: Rights<'a>,
+    pub state: &'a mut Transactions,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+}
+
+impl<P: Page> Transacting<'_, P> {
+    /// The home of a transactional id, if this shard leads it. The request's right on the id is
+    /// checked here.
+    fn route(&mut self, id: &str) -> Result<GroupId, ErrorCode> {
+        self.rights.transactional_id(id)?;
+        if !self.catalog.offers_transactions() {
+            // FindCoordinator has the same error, with the reason. After most others, clients
+            // would ask for ever.
+            return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        }
+        if id.is_empty() || id.len() > TRANSACTIONAL_ID_BYTES_MAX {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        let home = self.catalog.home_of_consumer_group(id);
+        match self.leader(home).is_some() {
+            true => Ok(home),
+            false if self.groups.get(home).is_some_and(|group| group.replica.is_leader()) => {
+                Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+            }
+            false => Err(ErrorCode::NOT_COORDINATOR),
+        }
+    }
+
+    fn leader(&mut self, group: GroupId) -> Option<&mut Leader> {
+        let log = &mut self.groups.get_mut(group)?.log;
+        self.state.leader(log, self.cluster, self.connections, self.now)
+    }
+
+    /// Lets a group's leader decide something, if this shard has it and the disk has room.
+    fn with(&mut self, group: GroupId, decide: impl FnOnce(&mut Leader, &mut Context<'_>)) {
+        let Some(group) = self.groups.get_mut(group).filter(|it| !it.refuses_decisions()) else {
+            return;
+        };
+        let mut context = Context {
+            now: self.now,
+            id_expiration_ms: self.catalog.broker_config().transactions.id_expiration_ms,
+            epoch_max: self.config.producer_epoch_max,
+            producer_id: &mut || self.producer_ids.take(),
+            is_disk_full: group.refuses_records(0),
+            is_given_up: &|group| self.catalog.layout().is_given_up(group),
+        };
+        if let Some(leader) = &mut group.log.transactions.leader {
+            decide(leader, &mut context);
+        }
+    }
+
+    /// Lets the leaders do what is due, and passes on their answers and messages.
+    pub fn advance(&mut self, is_serving: bool) {
+        for index in 0..self.groups.len() {
+            let group = self.groups.at(index).id;
+            if self.leader(group).is_some() && is_serving {
+                self.with(group, Leader::expire);
+            }
+        }
+        self.exchange(is_serving);
+        for index in 0..self.groups.len() {
+            let group = self.groups.at_mut(index);
+            let (id, leader) = (group.id, group.log.transactions.leader.as_mut());
+            for (caller, answer) in leader.map(|it| it.take_answers()).unwrap_or_default() {
+                self.answered(id, caller, answer);
+            }
+        }
+        self.end_waits();
+    }
+
+    /// Passes the leaders' decisions to the journals. Returns whether there were any.
+    pub fn append(&mut self) -> bool {
+        let mut any = false;
+        for log in self.groups.iter_mut().map(|group| &mut group.log) {
+            let Some(leader) = &mut log.transactions.leader else { continue };
+            let before = log.control.len();
+            log.control.extend(leader.take_batches().map(ControlItem::Transactions));
+            any |= log.control.len() > before;
+        }
+        any
+    }
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

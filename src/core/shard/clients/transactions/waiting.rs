@@ -1,0 +1,259 @@
+//! The requests that wait for leaders of transactions, and their responses.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{
+    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse,
+    ProducerId,
+};
+
+use super::Transacting;
+use super::abort::Aborting;
+use super::codes::code_of;
+use super::describe::Describing;
+use crate::journal::page::Page;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::connections::Connections;
+use crate::shard::cluster::Cluster;
+use crate::shard::log::Log;
+use crate::shard::replication::groups::Groups;
+use crate::transactions::{Answer, Caller, Fault, Leader, Producer};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::limits::TRANSACTION_REQUESTS_UNHELD_MAX;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Term;
+use hutong_protocol::model::time::{Now, Time};
+
+/// A shard's waiting requests and messages about transactions. The leaders are in its logs.
+#[derive(Debug, Default)]
+pub struct Transactions {
+    /// Whether the shard has had to do with transactions. Before that, a turn skips their phases.
+    pub is_used: bool,
+    /// Encoded messages for groups that run on this shard, here or on another node.
+    pub(super) inbox: Vec<(GroupId, Bytes, Hop)>,
+    waiting: BTreeMap<Caller, Waiting>,
+    next_caller: u64,
+    /// No request has an earlier deadline.
+    next_look: Option<Time>,
+    /// The term of each leader for which requests may wait.
+    terms: BTreeMap<GroupId, Term>,
+    /// The groups whose leaders have gone since the last look.
+    deposed: Vec<(GroupId, Caller)>,
+    /// The requests that wait for a block of producer ids.
+    pub(super) without_id: Vec<Caller>,
+    /// The parked requests that may go on.
+    pub resumable: Vec<Parked>,
+    /// While one of them is handled again: the groups that have refused it.
+    pub resumed: Option<Vec<(GroupId, Fault)>>,
+}
+
+/// Where messages come from. Those of another node aren't passed on, so that none goes round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hop {
+    ThisNode,
+    OtherNode,
+}
+
+/// A request that is handled again from its start.
+#[derive(Debug)]
+pub struct Parked {
+    pub ticket: Ticket,
+    pub header: RequestHeader,
+    pub frame: Bytes,
+    pub refusals: Vec<(GroupId, Fault)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Waiting {
+    pub ticket: Ticket,
+    pub header: RequestHeader,
+    pub reply: Reply,
+    /// The groups that it waits for. A group is listed once for each missing answer.
+    pub missing: Vec<GroupId>,
+    pub until: Time,
+}
+
+#[derive(Debug)]
+pub(super) enum Reply {
+    Init,
+    AddPartitions(AddPartitionsToTxnResponse),
+    AddOffsets,
+    End,
+    /// An EndTxn that is handled again when its time is up, unless its connection is closed.
+    Watch(Bytes),
+    Abort(Aborting),
+    Describe(Describing),
+    Resume(Bytes, Vec<(GroupId, Fault)>),
+}
+
+impl Transactions {
+    /// A group's leader of transactions, if this node leads the group.
+    pub(super) fn leader<'a, P: Page>(
+        &mut self,
+        log: &'a mut Log<P>,
+        cluster: &Cluster,
+        connections: &Connections<P>,
+        now: Now,
+    ) -> Option<&'a mut Leader> {
+        self.is_used = true;
+        log.lead_transactions(now, || connections.newest().filter(|_| cluster.has_others()));
+        let leader = log.transactions.leader.as_deref_mut();
+        let term = leader.as_ref().map(|leader| leader.term());
+        if self.terms.get(&log.id).copied() != term {
+            self.on_group_lost(log.id);
+            self.terms.extend(term.map(|term| (log.id, term)));
+        }
+        leader
+    }
+
+    /// The requests that wait for a group now will get no answer from it.
+    pub fn on_group_lost(&mut self, group: GroupId) {
+        if self.terms.remove(&group).is_some() {
+            self.deposed.push((group, Caller(self.next_caller)));
+        }
+    }
+
+    /// The caller that the next call of `wait` is for.
+    pub(super) fn next_caller(&self) -> Caller {
+        Caller(self.next_caller)
+    }
+
+    /// Lets a request wait. Producers may share a connection, so small requests don't hold it up.
+    pub(super) fn wait<P>(&mut self, waiting: Waiting, connections: &mut Connections<P>) -> Caller {
+        let is_small = match &waiting.reply {
+            Reply::Init | Reply::AddOffsets | Reply::End | Reply::Watch(_) => true,
+            Reply::AddPartitions(response) => {
+                matches!(&response.results_by_topic_v3_and_below[..], [topic]
+                    if topic.results_by_partition.len() == 1)
+            }
+            Reply::Abort(_) | Reply::Describe(_) | Reply::Resume(..) => false,
+        };
+        if !is_small || self.waiting.len() >= TRANSACTION_REQUESTS_UNHELD_MAX {
+            connections.hold(waiting.ticket);
+        }
+        self.next_look = Some(self.next_look.map_or(waiting.until, |at| at.min(waiting.until)));
+        let caller = self.next_caller();
+        self.next_caller += 1;
+        self.waiting.insert(caller, waiting);
+        caller
+    }
+
+    /// When a request's time is up, or a leader has something to do.
+    pub fn next_deadline<P: Page>(&self, groups: &Groups<P>, is_serving: bool) -> Option<Time> {
+        let deciding = groups.iter().filter(|group| is_serving && !group.refuses_decisions());
+        let leaders = deciding.filter_map(|group| group.transactions.leader.as_ref());
+        leaders.filter_map(|leader| leader.next_deadline()).chain(self.next_look).min()
+    }
+}
+
+impl<P: Page> Transacting<'_, P> {
+    /// Takes the answer of a group's leader, and responds if it was the last one.
+    pub(super) fn answered(&mut self, group: GroupId, caller: Caller, answer: Answer) {
+        let Some(waiting) = self.state.waiting.get_mut(&caller) else { return };
+        let Some(at) = waiting.missing.iter().position(|it| *it == group) else { return };
+        waiting.missing.swap_remove(at);
+        let mut result = Err(code_of(Fault::Busy, &waiting.header));
+        match (&mut waiting.reply, answer) {
+            (Reply::Resume(_, refusals), Answer::Refused(fault)) => refusals.push((group, fault)),
+            (Reply::Describe(it), Answer::Partitions(producer, keys)) => it.add(producer, keys),
+            (Reply::Abort(it), Answer::Done(producer)) => it.done(group, producer.id),
+            (_, Answer::Done(producer)) => result = Ok(producer),
+            (_, Answer::Refused(fault)) => result = Err(code_of(fault, &waiting.header)),
+            (_, Answer::Partitions(..)) => {}
+        }
+        if waiting.missing.is_empty() {
+            self.finish(caller, result);
+        }
+    }
+
+    /// Answers the requests whose time is up or whose leader has gone, and resumes those that have
+    /// waited for producer ids.
+    pub(super) fn end_waits(&mut self) {
+        for (group, before) in std::mem::take(&mut self.state.deposed) {
+            let all = self.state.waiting.range(..before);
+            let lost = all.filter(|(_, it)| it.missing.contains(&group)).map(|(caller, _)| *caller);
+            for caller in lost.collect::<Vec<_>>() {
+                self.finish(caller, Err(ErrorCode::NOT_COORDINATOR));
+            }
+        }
+        if !self.state.without_id.is_empty() && self.producer_ids.has_one() {
+            for caller in std::mem::take(&mut self.state.without_id) {
+                self.finish(caller, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+            }
+        }
+        if self.state.next_look.is_some_and(|at| at <= self.now.time) {
+            let late = self.state.waiting.iter().filter(|(_, it)| it.until <= self.now.time);
+            let late = late.map(|(caller, it)| (*caller, code_of(Fault::Busy, &it.header)));
+            for (caller, code) in late.collect::<Vec<_>>() {
+                self.finish(caller, Err(code));
+            }
+            let Transactions { waiting, without_id, next_look, .. } = self.state;
+            without_id.retain(|caller| waiting.contains_key(caller));
+            *next_look = waiting.values().map(|it| it.until).min();
+        }
+    }
+
+    fn finish(&mut self, caller: Caller, result: Result<Producer, ErrorCode>) {
+        if let Some(Waiting { ticket, header, reply, .. }) = self.state.waiting.remove(&caller) {
+            self.respond(ticket, header, reply, result);
+        }
+    }
+
+    /// Waits for the missing answers, or responds at once if there are none.
+    pub(super) fn wait_or_respond(&mut self, waiting: Waiting) {
+        if waiting.missing.is_empty() {
+            let Waiting { ticket, header, reply, .. } = waiting;
+            return self.respond(ticket, header, reply, Err(code_of(Fault::Busy, &header)));
+        }
+        self.state.wait(waiting, self.connections);
+    }
+
+    /// Sends a response. `result` is for all parts of it that have no result of their own.
+    pub(super) fn respond(
+        &mut self,
+        ticket: Ticket,
+        header: RequestHeader,
+        reply: Reply,
+        result: Result<Producer, ErrorCode>,
+    ) {
+        let code = result.err().unwrap_or(ErrorCode::NONE).code();
+        let Producer { id, epoch } = result.unwrap_or(Producer { id: -1, epoch: -1 });
+        match reply {
+            Reply::Init => {
+                let response = InitProducerIdResponse::default().with_error_code(code);
+                let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
+                self.connections.respond(ticket, &header, &response);
+            }
+            Reply::Watch(frame) if result != Err(ErrorCode::NOT_COORDINATOR) => {
+                self.state.resumable.push(Parked { ticket, header, frame, refusals: Vec::new() });
+            }
+            Reply::End | Reply::Watch(_) => {
+                let response = EndTxnResponse::default().with_error_code(code);
+                let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
+                self.connections.respond(ticket, &header, &response);
+            }
+            Reply::AddOffsets => {
+                let response = AddOffsetsToTxnResponse::default().with_error_code(code);
+                self.connections.respond(ticket, &header, &response);
+            }
+            Reply::AddPartitions(mut response) => {
+                let topics = response.results_by_topic_v3_and_below.iter_mut();
+                let partitions = topics.flat_map(|topic| &mut topic.results_by_partition);
+                for partition in partitions.filter(|it| it.partition_error_code == 0) {
+                    partition.partition_error_code = code;
+                }
+                self.connections.respond(ticket, &header, &response);
+            }
+            Reply::Abort(it) => self.connections.respond(ticket, &header, &it.response(code)),
+            Reply::Describe(it) => {
+                let response = it.response(self.catalog, self.rights, ticket, &header);
+                self.connections.respond(ticket, &header, &response);
+            }
+            Reply::Resume(frame, refusals) => {
+                self.state.resumable.push(Parked { ticket, header, frame, refusals });
+            }
+        }
+    }
+}

@@ -1,0 +1,549 @@
+//! The catalog on this shard, and how it changes.
+//!
+//! Shard 0 runs group 0, whose journal contains the catalog's commands. A command takes this way:
+//!
+//! 1. Any shard sends it to shard 0, which appends it to group 0's journal.
+//! 2. When it is committed, shard 0 applies it, and then every other shard does.
+//! 3. When all shards have acknowledged it, whoever asked for it gets the result.
+//!
+//! So a client that was told that its topic exists finds it on every shard.
+
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
+
+use crate::journal::page::Page;
+use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
+use crate::partition::Partition;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::tickets::{CommandTicket, ReplyTo};
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::changes::Changes;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::replication::Group;
+use crate::shard::replication::groups::Groups;
+use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, GroupId, PartitionKey, ShardId};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::time::Time;
+
+/// How many results of recent commands shard 0 remembers. If another node is the leader, its answer
+/// says which catalog version a proposal became. The command may already be applied here when that
+/// answer comes.
+const RESULTS_KEPT: usize = 4096;
+/// The error on a node that was removed and has dropped group 0. The client must ask another node.
+const NO_CATALOG: CatalogError = CatalogError::NoLeader;
+/// How many proposals of this node may wait for a leader of group 0. Further ones are refused.
+const PROPOSALS_MAX: usize = 16_384;
+
+/// A command that must be sent to another node.
+#[derive(Debug)]
+pub struct Proposal {
+    pub number: u64,
+    pub command: Command,
+    ticket: CommandTicket,
+}
+
+/// Who waits on this shard for the result of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommandWaiter {
+    /// One part of an admin request.
+    Admin { request: usize, part: usize },
+    /// The shard's next block of producer ids.
+    ProducerIds,
+    /// A visitor that asked for a change of the layout or the level.
+    Visitor(ReplyTo),
+    /// The user of `--bootstrap-user`, which was proposed at this time.
+    FirstUser { at: Time },
+    /// Nobody waits, as for a topic that is created automatically.
+    Nobody,
+}
+
+/// The result of a command that this shard asked for.
+#[derive(Clone, Debug)]
+pub struct CommandDone {
+    pub waiter: CommandWaiter,
+    pub result: Result<Applied, CatalogError>,
+}
+
+/// The catalog and the commands in progress.
+#[derive(Debug)]
+pub struct CatalogControl {
+    pub catalog: Catalog,
+    pub changes: Changes,
+    /// Whether `catalog` is complete. Until then, it is the state with which the shard has started.
+    has_catalog: bool,
+    /// The newest layout that another node has sent.
+    heard: Option<Layout>,
+    next_request: u64,
+    waiting: FxHashMap<u64, CommandWaiter>,
+    /// On shard 0: commands that are applied here, but not yet acknowledged by all shards.
+    spreading: VecDeque<Spreading>,
+    done: VecDeque<CommandDone>,
+    /// On shard 0, while another node leads group 0: commands that must be sent to that node.
+    proposals: VecDeque<Proposal>,
+    next_proposal: u64,
+    /// Commands that were sent, by their proposal numbers.
+    proposed: FxHashMap<u64, CommandTicket>,
+    /// Accepted commands that weren't applied here yet, by the catalog version that they lead to.
+    accepted: FxHashMap<u64, CommandTicket>,
+    /// The results of the last commands, in order, each with its catalog version.
+    results: VecDeque<(u64, Result<Applied, CatalogError>)>,
+    /// Answers to proposals of other nodes.
+    answers: Vec<(ReplyTo, Option<u64>)>,
+    /// Partitions that were deleted since the last `take_deleted`. Requests may wait for their
+    /// records.
+    deleted: Vec<PartitionKey>,
+}
+
+#[derive(Debug)]
+struct Spreading {
+    version: u64,
+    missing: u16,
+    ticket: Option<CommandTicket>,
+    result: Result<Applied, CatalogError>,
+}
+
+impl CatalogControl {
+    /// The catalog of a shard that has just started. Shard 0 gets it from its checkpoint.
+    pub fn new(catalog: Catalog) -> CatalogControl {
+        CatalogControl {
+            catalog,
+            changes: Changes::default(),
+            has_catalog: false,
+            heard: None,
+            next_request: 0,
+            waiting: FxHashMap::default(),
+            spreading: VecDeque::new(),
+            done: VecDeque::new(),
+            proposals: VecDeque::new(),
+            next_proposal: 0,
+            proposed: FxHashMap::default(),
+            accepted: FxHashMap::default(),
+            results: VecDeque::new(),
+            answers: Vec::new(),
+            deleted: Vec::new(),
+        }
+    }
+
+    /// Whether the catalog is complete, so that requests can be answered from it.
+    pub fn has_catalog(&self) -> bool {
+        self.has_catalog
+    }
+
+    /// The layout to follow: the catalog's, or another node's if that is newer. `None` if there is
+    /// neither.
+    pub fn layout(&self) -> Option<&Layout> {
+        let own = self.has_catalog.then(|| self.catalog.layout());
+        own.into_iter().chain(&self.heard).max_by_key(|layout| layout.epoch)
+    }
+
+    /// Another node follows this layout. Nodes only follow committed layouts.
+    pub fn hear_of_layout(&mut self, layout: Layout) {
+        // The catalog of a checkpoint may be old, so `layout` doesn't use it until it is complete.
+        // A layout of the same epoch from another node is still useful then.
+        let known = self.heard.as_ref().map(|heard| heard.epoch);
+        if layout.epoch >= self.catalog.layout().epoch && known < Some(layout.epoch) {
+            self.heard = Some(layout);
+        }
+    }
+
+    /// Proposes a command, wherever the leader of group 0 is.
+    pub fn propose<P: Page>(
+        &mut self,
+        command: Command,
+        waiter: CommandWaiter,
+        cluster: &Cluster,
+        groups: &mut Groups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        let request = self.next_request;
+        self.next_request += 1;
+        self.waiting.insert(request, waiter);
+        self.changes.proposed(request, || self.catalog.in_words(&command));
+        // In the journal, a command beyond the decoder's limits would stop group 0.
+        let mut bytes = Vec::new();
+        command.encode(&mut bytes);
+        if let Err(why) = Command::decode(&bytes) {
+            let too_large = CatalogError::InvalidConfig(format!("It can't be stored: {why}."));
+            return self.finish(request, self.catalog.check(&command).and(Err(too_large)));
+        }
+        match groups.get_mut(CATALOG_GROUP) {
+            Some(group) => {
+                let ticket = CommandTicket::Shard { from: cluster.shard(), request };
+                self.queue(command, ticket, group, outputs);
+            }
+            None if cluster.shard() == CATALOG_SHARD => self.finish(request, Err(NO_CATALOG)),
+            None => outputs.push_back(Output::SendShard {
+                to: CATALOG_SHARD,
+                message: ShardMessage::Propose { request, command },
+            }),
+        }
+    }
+
+    /// On shard 0: appends a command if this node leads group 0. Otherwise, queues it for the
+    /// leader.
+    fn queue<P: Page>(
+        &mut self,
+        command: Command,
+        ticket: CommandTicket,
+        group: &mut Group<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        if group.replica.is_leader() {
+            group.log.control.push(ControlItem::Command { command, ticket: Some(ticket) });
+        } else if self.proposals.len() < PROPOSALS_MAX {
+            let number = self.next_proposal;
+            self.next_proposal += 1;
+            self.proposals.push_back(Proposal { number, command, ticket });
+        } else {
+            self.tell(ticket, Err(CatalogError::NoLeader), ShardId(0), outputs);
+        }
+    }
+
+    /// On shard 0: another node has sent a command. It is appended if this node leads group 0.
+    pub fn on_proposal<P: Page>(&mut self, command: &[u8], reply: ReplyTo, groups: &mut Groups<P>) {
+        let group = groups.get_mut(CATALOG_GROUP).filter(|group| group.is_serving());
+        match (group, Command::decode(command)) {
+            // A level that this release doesn't know would stop the nodes for good.
+            (_, Ok(Command::RaiseLevel { to, .. })) if to > Level::NEWEST => {
+                self.answers.push((reply, None));
+            }
+            (Some(group), Ok(command)) => {
+                let ticket = Some(CommandTicket::Peer(reply));
+                group.log.control.push(ControlItem::Command { command, ticket });
+            }
+            _ => self.answers.push((reply, None)),
+        }
+    }
+
+    /// The next command for the leader of group 0. If it can't be sent, it must be put back.
+    pub fn poll_proposal(&mut self) -> Option<Proposal> {
+        self.proposals.pop_front()
+    }
+
+    /// Puts back a command that couldn't be sent.
+    pub fn put_back(&mut self, proposal: Proposal) {
+        self.proposals.push_front(proposal);
+    }
+
+    /// A command was sent to the leader of group 0.
+    pub fn sent(&mut self, proposal: &Proposal) {
+        self.proposed.insert(proposal.number, proposal.ticket);
+    }
+
+    /// This node now leads group 0, so it appends the commands that wait to be sent.
+    pub fn append_proposals<P: Page>(&mut self, group: &mut Group<P>) {
+        for Proposal { command, ticket, .. } in self.proposals.drain(..) {
+            group.log.control.push(ControlItem::Command { command, ticket: Some(ticket) });
+        }
+    }
+
+    /// Another node has answered a proposal: with the catalog version that it led to, or `None` if
+    /// it wasn't accepted.
+    pub fn on_proposed<P: Page>(
+        &mut self,
+        proposal: u64,
+        version: Option<u64>,
+        cluster: &Cluster,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        let Some(ticket) = self.proposed.remove(&proposal) else { return };
+        let Some(version) = version else {
+            return self.tell(ticket, Err(CatalogError::NoLeader), cluster.shard(), outputs);
+        };
+        if version > self.catalog.version {
+            self.accepted.insert(version, ticket);
+            return;
+        }
+        if let Some(spreading) = self.spreading.iter_mut().find(|it| it.version == version) {
+            spreading.ticket = Some(ticket);
+            return;
+        }
+        let known = self.results.iter().find(|(known, _)| *known == version);
+        let result = known.map_or(Err(CatalogError::NoLeader), |(_, result)| result.clone());
+        self.tell(ticket, result, cluster.shard(), outputs);
+    }
+
+    /// A command was never appended, or was removed from the log before it was committed.
+    pub fn lost<P: Page>(
+        &mut self,
+        ticket: Option<CommandTicket>,
+        cluster: &Cluster,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        if let Some(ticket) = ticket {
+            self.tell(ticket, Err(CatalogError::NoLeader), cluster.shard(), outputs);
+        }
+    }
+
+    /// Takes the answers for other nodes. Each has the catalog version that the proposal led to, if
+    /// it was accepted.
+    pub fn take_answers(&mut self) -> Vec<(ReplyTo, Option<u64>)> {
+        std::mem::take(&mut self.answers)
+    }
+
+    /// On shard 0: a command in group 0's journal is committed.
+    pub fn committed<P: Page>(
+        &mut self,
+        command: Command,
+        ticket: Option<CommandTicket>,
+        cluster: &Cluster,
+        groups: &mut Groups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        let result = self.catalog.apply(&command);
+        if let Ok(applied) = &result {
+            self.follow(applied, groups);
+        }
+        let version = self.catalog.version;
+        let ticket = ticket.or_else(|| self.accepted.remove(&version));
+        if cluster.has_others() {
+            if self.results.len() == RESULTS_KEPT {
+                self.results.pop_front();
+            }
+            self.results.push_back((version, result.clone()));
+        }
+        let mut missing = 0;
+        if self.has_catalog {
+            for to in cluster.other_shards() {
+                missing += 1;
+                let message = ShardMessage::Applied { version, command: command.clone() };
+                outputs.push_back(Output::SendShard { to, message });
+            }
+        }
+        self.spreading.push_back(Spreading { version, missing, ticket, result });
+        self.settle(cluster, outputs);
+    }
+
+    /// On shard 0, once its groups serve clients: sends the catalog to the other shards.
+    pub fn publish<P: Page>(
+        &mut self,
+        cluster: &Cluster,
+        groups: &mut Groups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        self.has_catalog = true;
+        self.deleted.extend(adopt(&self.catalog, groups));
+        let mut snapshot = Vec::new();
+        self.catalog.encode(&mut snapshot);
+        for to in cluster.other_shards() {
+            let message = ShardMessage::Catalog { snapshot: snapshot.clone() };
+            outputs.push_back(Output::SendShard { to, message });
+        }
+    }
+
+    /// On shard 0: group 0 continues from a snapshot, and so does the catalog. The results of the
+    /// commands that it skips are unknown.
+    pub fn replace<P: Page>(
+        &mut self,
+        catalog: Catalog,
+        cluster: &Cluster,
+        groups: &mut Groups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        self.catalog = catalog;
+        let version = self.catalog.version;
+        let mut passed: Vec<u64> =
+            self.accepted.keys().copied().filter(|it| *it <= version).collect();
+        passed.sort_unstable();
+        for version in passed {
+            if let Some(ticket) = self.accepted.remove(&version) {
+                self.tell(ticket, Err(CatalogError::NoLeader), cluster.shard(), outputs);
+            }
+        }
+        if self.has_catalog {
+            self.publish(cluster, groups, outputs);
+        }
+    }
+
+    /// A group continues from a snapshot. Adapts its partitions to the catalog.
+    pub fn adopt_partitions<P: Page>(&self, groups: &mut Groups<P>) {
+        if self.has_catalog {
+            adopt(&self.catalog, groups);
+        }
+    }
+
+    /// A group was created here. Adds its partitions according to the catalog.
+    pub fn fill_group<P: Page>(&self, group: GroupId, groups: &mut Groups<P>) {
+        let placed = self.catalog.topics().flat_map(|topic| &topic.partitions);
+        for placement in placed.filter(|placement| placement.group == group) {
+            add_partition(&self.catalog, placement.key, groups);
+        }
+    }
+
+    /// Handles a message from another shard if it is about the catalog.
+    pub fn on_message<P: Page>(
+        &mut self,
+        from: ShardId,
+        message: ShardMessage,
+        cluster: &Cluster,
+        groups: &mut Groups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        match message {
+            ShardMessage::Catalog { snapshot } => {
+                self.catalog = Catalog::decode(&snapshot).expect("shard 0 has just encoded it");
+                self.has_catalog = true;
+                self.deleted.extend(adopt(&self.catalog, groups));
+            }
+            ShardMessage::Applied { version, command } => {
+                if let Ok(applied) = self.catalog.apply(&command) {
+                    self.follow(&applied, groups);
+                }
+                assert_eq!(self.catalog.version, version, "commands come in order");
+                let message = ShardMessage::Acknowledged { version };
+                outputs.push_back(Output::SendShard { to: from, message });
+            }
+            ShardMessage::Acknowledged { version } => {
+                for spreading in &mut self.spreading {
+                    if spreading.version == version {
+                        spreading.missing -= 1;
+                    }
+                }
+                self.settle(cluster, outputs);
+            }
+            ShardMessage::Propose { request, command } => {
+                let ticket = CommandTicket::Shard { from, request };
+                match groups.get_mut(CATALOG_GROUP) {
+                    Some(group) => self.queue(command, ticket, group, outputs),
+                    None => self.tell(ticket, Err(NO_CATALOG), cluster.shard(), outputs),
+                }
+            }
+            ShardMessage::Done { request, result } => self.finish(request, result),
+            // The message isn't about the catalog.
+            _ => {}
+        }
+    }
+
+    /// Reports the results of commands that all shards have applied, in order.
+    fn settle<P>(&mut self, cluster: &Cluster, outputs: &mut VecDeque<Output<P>>) {
+        while self.spreading.front().is_some_and(|spreading| spreading.missing == 0) {
+            let Some(spreading) = self.spreading.pop_front() else { return };
+            match spreading.ticket {
+                Some(CommandTicket::Peer(reply)) => {
+                    self.answers.push((reply, Some(spreading.version)));
+                }
+                Some(ticket) => self.tell(ticket, spreading.result, cluster.shard(), outputs),
+                None => {}
+            }
+        }
+    }
+
+    /// Sends the result of a command to whoever asked for it.
+    fn tell<P>(
+        &mut self,
+        ticket: CommandTicket,
+        result: Result<Applied, CatalogError>,
+        own: ShardId,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        match ticket {
+            CommandTicket::Shard { from, request } if from == own => self.finish(request, result),
+            CommandTicket::Shard { from, request } => {
+                let message = ShardMessage::Done { request, result };
+                outputs.push_back(Output::SendShard { to: from, message });
+            }
+            CommandTicket::Peer(reply) => self.answers.push((reply, None)),
+        }
+    }
+
+    fn finish(&mut self, request: u64, result: Result<Applied, CatalogError>) {
+        self.changes.finished(request, result.as_ref().err());
+        if let Some(waiter) = self.waiting.remove(&request) {
+            self.done.push_back(CommandDone { waiter, result });
+        }
+    }
+
+    /// Reports a result without a command, because none was needed or possible.
+    pub fn tell_done(&mut self, done: CommandDone) {
+        self.done.push_back(done);
+    }
+
+    /// The next result of a command that this shard asked for.
+    pub fn poll_done(&mut self) -> Option<CommandDone> {
+        self.done.pop_front()
+    }
+
+    /// Takes the partitions that were deleted since the last call.
+    pub fn take_deleted(&mut self) -> Vec<PartitionKey> {
+        std::mem::take(&mut self.deleted)
+    }
+
+    /// Creates or removes partitions as a command did in the catalog.
+    fn follow<P: Page>(&mut self, applied: &Applied, groups: &mut Groups<P>) {
+        match applied {
+            Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
+                for key in keys {
+                    add_partition(&self.catalog, *key, groups);
+                }
+            }
+            Applied::TopicDeleted { keys, .. } => {
+                for group in groups.iter_mut() {
+                    for key in keys {
+                        group.log.delete_partition(*key);
+                    }
+                }
+                self.deleted.extend(keys);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut Groups<P>) {
+    let Some((topic, number)) = catalog.partition(key) else { return };
+    let placement = topic.partitions[number as usize];
+    if let Some(group) = groups.get_mut(placement.group) {
+        group.log.partitions.insert(Partition::new(key));
+    }
+}
+
+/// Adapts the partitions of all groups to a complete catalog. The partitions may come from recovery
+/// or from other nodes.
+///
+/// Missing partitions are created empty, and deleted ones are removed. A partition that the catalog
+/// doesn't know yet stays, because its group's journal may be ahead of the catalog's. Returns the
+/// removed partitions.
+fn adopt<P: Page>(catalog: &Catalog, groups: &mut Groups<P>) -> Vec<PartitionKey> {
+    let mut gone = Vec::new();
+    for group in groups.iter_mut() {
+        let deleted: Vec<PartitionKey> = group
+            .partitions
+            .iter()
+            .map(|partition| partition.key)
+            .filter(|key| catalog.was_deleted(*key))
+            .collect();
+        for key in deleted {
+            group.log.delete_partition(key);
+            gone.push(key);
+        }
+    }
+    for topic in catalog.topics() {
+        for placement in &topic.partitions {
+            add_partition(catalog, placement.key, groups);
+        }
+    }
+    gone
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::page::MemoryPage;
+    use crate::metadata::ConfigChange;
+    use crate::shard::boundary::config::tests::config;
+
+    #[test]
+    fn a_command_that_no_node_could_decode_is_not_proposed() {
+        let config = config();
+        let mut control = CatalogControl::new(Catalog::new(1, &config.formed, Level::NEWEST));
+        let mut groups = Groups::<MemoryPage>::new(config.shard, config.shards, Vec::new());
+        let changes = vec![("n".repeat(10_000), ConfigChange::Delete)];
+        let command = Command::AlterBrokerConfig { changes, replace_all: false };
+        let (cluster, outputs) = (Cluster::new(&config), &mut VecDeque::new());
+        control.propose(command, CommandWaiter::ProducerIds, &cluster, &mut groups, outputs);
+        let done = control.poll_done().expect("it is refused at once");
+        assert!(matches!(done.result, Err(CatalogError::InvalidConfig(_))), "{:?}", done.result);
+    }
+}

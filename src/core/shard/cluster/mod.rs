@@ -1,0 +1,560 @@
+//! Which nodes lead which groups, and their addresses. Each shard of each node is a Kafka broker.
+//!
+//! `catalog_control` holds this shard's copy of the catalog, and changes the catalog. `changes`
+//! remembers who asked for each change, for the audit log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::metadata::Layout;
+use crate::shard::boundary::config::{NodeAddress, ShardConfig};
+use crate::shard::boundary::message::{Leader, Node};
+use hutong_protocol::kafka::leader_hint::NodeEndpoint;
+use hutong_protocol::limits::GROUPS_MAX;
+use hutong_protocol::model::ids::{
+    BROKERS_PER_NODE, CATALOG_GROUP, GroupId, ListenerId, NodeId, ShardId, broker_id,
+    shard_of_group,
+};
+use hutong_protocol::model::time::Time;
+
+pub mod catalog_control;
+pub mod changes;
+
+/// How long producers and consumers are still told of a lost node, as in Kafka.
+const LINGER_MS: u32 = 9000;
+
+/// The cluster as this shard knows it.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    node: NodeId,
+    shard: ShardId,
+    cluster_id: String,
+    /// All nodes of the cluster, in ascending order.
+    members: Vec<NodeId>,
+    /// The nodes that should hold each group, according to the layout.
+    holders: Vec<Vec<NodeId>>,
+    /// The known addresses of the nodes.
+    addresses: Vec<NodeAddress>,
+    /// All nodes that this one has heard of, itself included. A node may be here before the layout
+    /// that adds it has arrived, and after it was removed.
+    nodes: BTreeMap<NodeId, Node>,
+    /// Each group's latest known leader.
+    leaders: Vec<Option<Leader>>,
+    /// Groups that this node led until recently, and whose new leader isn't known yet.
+    resigned: BTreeSet<GroupId>,
+    /// Whether more than half of the nodes are reachable, including this one.
+    reaches_majority: bool,
+    /// Whether a shard of this node has had to do with transactions.
+    pub has_transactions: bool,
+    /// Whether this node is the last one, and a group of this shard still has work with another.
+    pub has_leavers: bool,
+    /// Until when each lost node lingers.
+    lingering: BTreeMap<NodeId, Time>,
+    /// Whether this node has coordinated offsets for a producer that may be librdkafka's.
+    pub must_linger: bool,
+    /// The nodes that stop in order and have no such producer, and until when that counts.
+    leaving: BTreeMap<NodeId, Time>,
+}
+
+/// A broker in a Metadata response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Broker<'a> {
+    pub id: i32,
+    pub host: &'a str,
+    pub port: i32,
+}
+
+impl Cluster {
+    /// The cluster as a node knows it after its start. No group has a known leader yet.
+    pub fn new(config: &ShardConfig) -> Cluster {
+        let own = Node { endpoints: config.endpoints.clone(), shards: config.shards, is_up: true };
+        let formed = Layout::formed(config.groups, &config.formed);
+        let mut cluster = Cluster {
+            node: config.node,
+            shard: config.shard,
+            cluster_id: config.cluster_id.clone(),
+            members: config.nodes.iter().map(|address| address.node).collect(),
+            addresses: config.nodes.clone(),
+            nodes: BTreeMap::from([(config.node, own)]),
+            leaders: vec![None; config.groups as usize],
+            holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
+            has_transactions: false,
+            has_leavers: false,
+            lingering: BTreeMap::new(),
+            must_linger: false,
+            leaving: BTreeMap::new(),
+            resigned: BTreeSet::new(),
+            reaches_majority: false,
+        };
+        cluster.count_reached();
+        cluster
+    }
+
+    fn count_reached(&mut self) {
+        let up = self.members.iter().filter(|node| self.is_up(**node)).count();
+        self.reaches_majority = up > self.members.len() / 2;
+    }
+
+    /// Follows a new layout.
+    pub fn follow(&mut self, layout: &Layout) {
+        self.members = layout.nodes.keys().copied().collect();
+        for (id, node) in &layout.nodes {
+            let known = self.addresses.iter_mut().find(|known| known.node == *id);
+            match (known, node.address.clone()) {
+                (Some(known), address) => {
+                    known.directory = node.directory;
+                    if let Some((host, port)) = address {
+                        (known.host, known.port) = (host, port);
+                    }
+                }
+                (None, Some((host, port))) => self.addresses.push(NodeAddress {
+                    node: *id,
+                    host,
+                    port,
+                    directory: node.directory,
+                }),
+                (None, None) => {}
+            }
+        }
+        let members = &self.members;
+        self.addresses.retain(|address| members.contains(&address.node));
+        let groups = self.leaders.len().max(layout.groups.len());
+        self.leaders.resize(groups, None);
+        self.holders = layout.groups.iter().map(|place| place.nodes.clone()).collect();
+        self.count_reached();
+    }
+
+    /// What is known of a node, if it is a member of the cluster.
+    fn heard_of(&self, id: NodeId) -> Option<&Node> {
+        let is_member = id == self.node || self.members.contains(&id);
+        self.nodes.get(&id).filter(|_| is_member)
+    }
+
+    /// Whether any shard of this node is connected to `node`.
+    pub fn is_up(&self, node: NodeId) -> bool {
+        self.heard_of(node).is_some_and(|node| node.is_up)
+    }
+
+    /// The nodes that no shard of this node is connected to.
+    pub fn down(&self) -> Vec<NodeId> {
+        self.members.iter().copied().filter(|node| !self.is_up(*node)).collect()
+    }
+
+    /// The known addresses of the nodes.
+    pub fn addresses(&self) -> &[NodeAddress] {
+        &self.addresses
+    }
+
+    /// The nodes that should hold a group.
+    pub fn holders(&self, group: GroupId) -> &[NodeId] {
+        self.holders.get(group.0 as usize).map_or(&[], Vec::as_slice)
+    }
+
+    /// Records a group's leader, unless one of the same or a later term is known. Returns whether
+    /// it is new.
+    pub fn learn(&mut self, group: GroupId, leader: Leader) -> bool {
+        let at = group.0 as usize;
+        if at >= self.leaders.len() && group.0 < GROUPS_MAX {
+            // The group was added, but the layout with it hasn't arrived yet.
+            self.leaders.resize(at + 1, None);
+        }
+        let Some(known) = self.leaders.get_mut(at) else { return false };
+        if known.is_some_and(|known| known.term >= leader.term) {
+            return false;
+        }
+        *known = Some(leader);
+        self.resigned.remove(&group);
+        true
+    }
+
+    /// This node no longer leads a group. Returns whether that is new.
+    pub fn resign(&mut self, group: GroupId) -> bool {
+        let led = self.leading(group).is_some_and(|leader| leader.node == self.node);
+        led && self.resigned.insert(group)
+    }
+
+    /// Records what is known of a node. Returns whether that is new.
+    pub fn learn_node(&mut self, id: NodeId, node: Node) -> bool {
+        let is_news = self.nodes.insert(id, node.clone()) != Some(node);
+        self.count_reached();
+        is_news
+    }
+
+    /// No shard of this node is connected to a node any more. Returns what is known of it.
+    pub fn lost_node(&mut self, id: NodeId) -> Option<Node> {
+        let node = self.nodes.get_mut(&id)?;
+        node.is_up = false;
+        let node = node.clone();
+        self.count_reached();
+        Some(node)
+    }
+
+    /// Whether every group has had a leader, except for groups that were given up.
+    pub fn is_complete(&self) -> bool {
+        let is_given_up = |group: usize| self.holders.get(group).is_some_and(Vec::is_empty);
+        let mut leaders = self.leaders.iter().enumerate();
+        leaders.all(|(group, leader)| leader.is_some() || is_given_up(group))
+    }
+
+    /// The leader of a group and its term.
+    pub fn leading(&self, group: GroupId) -> Option<Leader> {
+        let leader = *self.leaders.get(group.0 as usize)?;
+        leader.filter(|_| !self.resigned.contains(&group))
+    }
+
+    /// The broker that leads a group, and its leader epoch, for clients. It is always one of
+    /// `brokers`. Clients that get `None` ask again.
+    pub fn leader(&self, group: GroupId) -> Option<(i32, i32)> {
+        let leader = self.leading(group)?;
+        let node = self.heard_of(leader.node).filter(|node| self.is_told(node.is_up))?;
+        let shard = shard_of_group(group, node.shards);
+        Some((broker_id(leader.node, shard), leader.term.0 as i32))
+    }
+
+    /// The leader of a group that this shard doesn't lead. The result is never this shard, which
+    /// may not have heard yet that it was replaced.
+    pub fn other_leader(&self, group: GroupId) -> Option<(i32, i32)> {
+        self.leader(group).filter(|(leader, _)| *leader != self.own_id())
+    }
+
+    /// The brokers that hold a group, with the preferred leader first. Returns the reachable ones
+    /// and the others.
+    pub fn replicas(&self, group: GroupId) -> (Vec<i32>, Vec<i32>) {
+        let mut replicas = (Vec::new(), Vec::new());
+        for id in self.holders(group) {
+            match self.heard_of(*id) {
+                Some(node) => {
+                    let broker = broker_id(*id, shard_of_group(group, node.shards));
+                    let list = if node.is_up { &mut replicas.0 } else { &mut replicas.1 };
+                    list.push(broker);
+                }
+                // The node hasn't told its number of shards yet.
+                None => replicas.1.push(broker_id(*id, ShardId(0))),
+            }
+        }
+        replicas
+    }
+
+    /// The address of the leader that a response names, for clients of a listener. `None` if the
+    /// leader's node has no such listener.
+    pub fn hint(
+        &self,
+        leader: Option<(i32, i32)>,
+        listener: ListenerId,
+    ) -> Option<NodeEndpoint<'_>> {
+        let (id, _) = leader?;
+        self.brokers(listener).find(|broker| broker.id == id).map(|broker| NodeEndpoint {
+            node_id: broker.id,
+            host: broker.host,
+            port: broker.port,
+            rack: None,
+        })
+    }
+
+    /// Where other nodes reach a broker.
+    pub fn address_for_nodes(&self, broker: i32) -> Option<(String, u16)> {
+        let node = self.heard_of(NodeId((broker / BROKERS_PER_NODE) as u32))?;
+        let at = node.endpoints.first();
+        let shard = (broker % BROKERS_PER_NODE) as u16;
+        Some((at.host.clone(), at.port.checked_add(shard)?))
+    }
+
+    /// The brokers for Metadata responses, which are the reachable ones, with the addresses for
+    /// clients of a listener. Nodes without that listener are left out, as in Kafka.
+    ///
+    /// A node that doesn't reach a majority can't know whether the others are down, or itself cut
+    /// off. So it returns all brokers. A client that only knows this node would never ask another
+    /// one.
+    pub fn brokers(&self, listener: ListenerId) -> impl Iterator<Item = Broker<'_>> {
+        self.brokers_at(listener, Time::NEVER)
+    }
+
+    /// Lets a node that was just lost linger, if transactions are in use. librdkafka 2.16 never
+    /// looks for a new coordinator of a transaction's offsets if the old one has left the list of
+    /// brokers before that.
+    pub fn linger(&mut self, id: NodeId, now: Time) {
+        if self.has_transactions && self.leaving.get(&id).is_none_or(|until| *until <= now) {
+            self.lingering.insert(id, now.after_ms(LINGER_MS));
+        }
+    }
+
+    /// Notes that a node stops in order and needn't linger. Admin clients would wait for it.
+    pub fn leaves(&mut self, id: NodeId, now: Time) {
+        self.lingering.remove(&id);
+        self.leaving.insert(id, now.after_ms(LINGER_MS));
+    }
+
+    /// Like `brokers`, with those that still linger at this time.
+    pub fn brokers_at(&self, listener: ListenerId, now: Time) -> impl Iterator<Item = Broker<'_>> {
+        self.all_brokers(listener).filter_map(move |(broker, is_up)| {
+            let until = self.lingering.get(&NodeId((broker.id / BROKERS_PER_NODE) as u32));
+            (self.is_told(is_up) || until.is_some_and(|until| now < *until)).then_some(broker)
+        })
+    }
+
+    /// Whether clients are told about a node, depending on whether it is reachable.
+    fn is_told(&self, is_up: bool) -> bool {
+        is_up || !self.reaches_majority
+    }
+
+    /// All brokers that have a listener, and whether each is reachable. If a node wasn't heard of
+    /// since this one started, only its shard 0 is known, at the address that nodes use. Only
+    /// clients of the first listener are told that address.
+    pub fn all_brokers(&self, listener: ListenerId) -> impl Iterator<Item = (Broker<'_>, bool)> {
+        let is_first = listener == ListenerId::default();
+        let listener = self.own().endpoints.name(listener);
+        let nodes = self.addresses.iter().filter_map(move |address| {
+            let Some(node) = self.heard_of(address.node) else {
+                let unheard = (address.node, &address.host, address.port, 1, false);
+                return is_first.then_some(unheard);
+            };
+            let at = node.endpoints.of(listener)?;
+            Some((address.node, &at.host, at.port, node.shards, node.is_up))
+        });
+        nodes.flat_map(|(node, host, port, shards, is_up)| {
+            (0..shards).map(move |shard| {
+                let id = broker_id(node, ShardId(shard));
+                (Broker { id, host, port: i32::from(port) + i32::from(shard) }, is_up)
+            })
+        })
+    }
+
+    /// Whether clients of a listener can reach a broker.
+    pub fn has_listener(&self, broker: i32, listener: ListenerId) -> bool {
+        let name = self.own().endpoints.name(listener);
+        let node = self.nodes.get(&NodeId((broker / BROKERS_PER_NODE) as u32));
+        node.is_none_or(|node| node.endpoints.of(name).is_some())
+    }
+
+    /// The ids of the brokers that clients are told about, whichever listeners they have.
+    pub fn broker_ids(&self) -> impl Iterator<Item = i32> {
+        self.addresses.iter().flat_map(|address| {
+            let known = self.heard_of(address.node).map(|node| (node.shards, node.is_up));
+            let (shards, is_up) = known.unwrap_or((1, false));
+            let told = if self.is_told(is_up) { shards } else { 0 };
+            (0..told).map(|shard| broker_id(address.node, ShardId(shard)))
+        })
+    }
+
+    /// The broker that holds a group on a node. It is shard 0 as long as the node's number of
+    /// shards is unknown.
+    pub fn replica_of(&self, group: GroupId, node: NodeId) -> i32 {
+        let shards = self.heard_of(node).map_or(1, |node| node.shards);
+        broker_id(node, shard_of_group(group, shards))
+    }
+
+    /// The broker id of this shard.
+    pub fn own_id(&self) -> i32 {
+        broker_id(self.node, self.shard)
+    }
+
+    /// The broker that changes the catalog, which is the leader of group 0. Every other shard
+    /// forwards such requests, so clients may also send them to this one.
+    ///
+    /// If clients of this listener can't reach it, they are told this node.
+    pub fn controller_id(&self, listener: ListenerId) -> i32 {
+        let leader = self.leader(CATALOG_GROUP).map(|(broker, _)| broker);
+        let reached = leader.filter(|broker| self.has_listener(*broker, listener));
+        reached.unwrap_or(broker_id(self.node, ShardId(0)))
+    }
+
+    /// The name of a listener of this node.
+    pub fn listener_name(&self, listener: ListenerId) -> &str {
+        match self.own().endpoints.name(listener) {
+            "" => "PLAINTEXT",
+            name => name,
+        }
+    }
+
+    /// The addresses of this shard, as Kafka writes them in `advertised.listeners`.
+    pub fn own_listeners(&self) -> String {
+        let listeners = (0..).map(ListenerId).zip(self.own().endpoints.all()).map(|(id, at)| {
+            let name = self.listener_name(id);
+            let port = u32::from(at.port) + u32::from(self.shard.0);
+            let brackets = if at.host.contains(':') { ("[", "]") } else { ("", "") };
+            format!("{name}://{}{}{}:{port}", brackets.0, at.host, brackets.1)
+        });
+        listeners.collect::<Vec<_>>().join(",")
+    }
+
+    /// The cluster's id.
+    pub fn id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    /// The other shards of this node.
+    pub fn other_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        let own = self.shard;
+        (0..self.own().shards).map(ShardId).filter(move |shard| *shard != own)
+    }
+
+    fn own(&self) -> &Node {
+        self.nodes.get(&self.node).expect("a node knows of itself")
+    }
+
+    /// This node.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Whether there are other nodes, or groups that aren't done with removed ones.
+    pub fn has_others(&self) -> bool {
+        self.members.len() > 1 || self.has_leavers
+    }
+
+    /// All other nodes.
+    pub fn others(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().copied().filter(|node| *node != self.node)
+    }
+
+    /// All nodes, in ascending order.
+    pub fn members(&self) -> &[NodeId] {
+        &self.members
+    }
+
+    /// This shard.
+    pub fn shard(&self) -> ShardId {
+        self.shard
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
+    use hutong_protocol::model::position::Term;
+
+    const FIRST: ListenerId = ListenerId(0);
+
+    /// A reachable node that doesn't tell the name of its listener.
+    fn node(id: u32, shards: u16) -> Node {
+        Node { endpoints: Endpoints::unnamed(id.to_string(), 9092), shards, is_up: true }
+    }
+
+    /// Shard 1 of node 0, which has formed a cluster alone.
+    fn alone() -> Cluster {
+        let own = NodeAddress { node: NodeId(0), host: "0".into(), port: 9092, directory: 0 };
+        let (shard, nodes) = (ShardId(1), vec![own]);
+        Cluster::new(&ShardConfig {
+            shard,
+            shards: 2,
+            nodes,
+            ..crate::shard::boundary::config::tests::config()
+        })
+    }
+
+    /// Shard 0 may know a newer layout and be connected to a new node in it. It tells the other
+    /// shards about the node before they get that layout.
+    #[test]
+    fn a_node_that_is_heard_of_before_its_layout_is_known_with_it() {
+        let mut cluster = alone();
+        let formed = Layout::formed(1, &[NodeId(0)]);
+        let first = formed.with_node(NodeId(1), "1", 9092).expect("it may come");
+        let second = first.with_node(NodeId(2), "2", 9092).expect("it may come");
+        let node = node(2, 1);
+        cluster.learn_node(NodeId(2), node);
+        let leader = Leader { node: NodeId(2), term: Term(3) };
+        assert!(cluster.learn(GroupId(0), leader));
+        cluster.follow(&first);
+        assert_eq!(cluster.leader(GroupId(0)), None, "it is none of the cluster yet");
+        cluster.follow(&second);
+        let leader = cluster.leader(GroupId(0));
+        assert_eq!(leader, Some((broker_id(NodeId(2), ShardId(0)), 3)));
+        assert_eq!(cluster.hint(leader, FIRST).expect("it is up").host, "2");
+        cluster.follow(&first);
+        assert!(cluster.hint(leader, FIRST).is_none() && !cluster.is_up(NodeId(2)));
+        assert!(cluster.brokers(FIRST).all(|broker| broker.id / 1000 != 2), "nor is it a broker");
+    }
+
+    #[test]
+    fn who_is_cut_off_still_tells_clients_of_the_others() {
+        let mut cluster = alone();
+        let formed = Layout::formed(1, &[NodeId(0)]);
+        let two = formed.with_node(NodeId(1), "1", 9092).expect("it may come");
+        cluster.follow(&two.with_node(NodeId(2), "2", 9092).expect("it may come"));
+        let ids =
+            |cluster: &Cluster| cluster.brokers(FIRST).map(|broker| broker.id).collect::<Vec<_>>();
+        assert_eq!(ids(&cluster), [0, 1, 1000, 2000], "nobody was heard of yet");
+        for id in [1, 2] {
+            let node = node(id, 2);
+            cluster.learn_node(NodeId(id), node);
+        }
+        assert_eq!(ids(&cluster), [0, 1, 1000, 1001, 2000, 2001]);
+        cluster.lost_node(NodeId(1));
+        assert_eq!(ids(&cluster), [0, 1, 2000, 2001], "one is gone");
+        for (has_transactions, ms, count) in [(false, 0, 4), (true, 0, 6), (true, LINGER_MS, 4)] {
+            cluster.has_transactions = has_transactions;
+            cluster.linger(NodeId(1), Time(0));
+            assert_eq!(cluster.brokers_at(FIRST, Time(0).after_ms(ms)).count(), count);
+        }
+        cluster.lost_node(NodeId(2));
+        assert_eq!(ids(&cluster), [0, 1, 1000, 1001, 2000, 2001], "or is it this one?");
+    }
+
+    #[test]
+    fn clients_are_told_the_addresses_of_their_listener() {
+        let at = |listener: &str, host: &str, port| Endpoint {
+            listener: listener.into(),
+            host: host.into(),
+            port,
+        };
+        let own = vec![at("INSIDE", "0", 9092), at("OUTSIDE", "0.example", 443)];
+        let mut cluster = Cluster::new(&ShardConfig {
+            endpoints: Endpoints::new(own).unwrap(),
+            nodes: vec![NodeAddress {
+                node: NodeId(0),
+                host: "0".into(),
+                port: 9092,
+                directory: 0,
+            }],
+            ..crate::shard::boundary::config::tests::config()
+        });
+        let formed = Layout::formed(1, &[NodeId(0)]);
+        let two = formed.with_node(NodeId(1), "1", 9092).expect("it may come");
+        let three = two.with_node(NodeId(2), "2", 9092).expect("it may come");
+        cluster.follow(&three.with_node(NodeId(3), "3", 9092).expect("it may come"));
+        let known = [
+            vec![at("OUTSIDE", "1.example", 444), at("INSIDE", "1", 9092)],
+            vec![at("INSIDE", "2", 9092)],
+        ];
+        for (id, endpoints) in (1..).zip(known) {
+            let endpoints = Endpoints::new(endpoints).unwrap();
+            cluster.learn_node(NodeId(id), Node { endpoints, shards: 1, is_up: true });
+        }
+        // Node 3 has release 0.1.0, which has one listener for all clients.
+        cluster.learn_node(NodeId(3), node(3, 1));
+        let told = |listener: u8| {
+            let brokers = cluster.brokers(ListenerId(listener));
+            brokers.map(|it| format!("{} {}:{}", it.id, it.host, it.port)).collect::<Vec<_>>()
+        };
+        assert_eq!(told(0), ["0 0:9092", "1000 1:9092", "2000 2:9092", "3000 3:9092"]);
+        assert_eq!(told(1), ["0 0.example:443", "1000 1.example:444", "3000 3:9092"]);
+        assert_eq!(cluster.broker_ids().collect::<Vec<_>>(), [0, 1000, 2000, 3000]);
+        assert!(cluster.hint(Some((2000, 1)), ListenerId(1)).is_none(), "it has no such listener");
+        assert_eq!(cluster.own_listeners(), "INSIDE://0:9092,OUTSIDE://0.example:443");
+    }
+
+    #[test]
+    fn clients_are_told_of_no_leader_that_is_known_to_be_gone() {
+        let group = GroupId(0);
+        let mut cluster = alone();
+        cluster.follow(&Layout::formed(1, &[NodeId(0), NodeId(1), NodeId(2)]));
+        for id in [1, 2] {
+            let node = node(id, 1);
+            cluster.learn_node(NodeId(id), node);
+        }
+        cluster.learn(group, Leader { node: NodeId(1), term: Term(3) });
+        assert_eq!(cluster.leader(group), Some((1000, 3)));
+        cluster.lost_node(NodeId(1));
+        assert_eq!(cluster.leader(group), None);
+        cluster.lost_node(NodeId(2));
+        assert_eq!(cluster.leader(group), Some((1000, 3)), "this node may be the one cut off");
+
+        assert!(!cluster.resign(group), "it never led");
+        cluster.learn(group, Leader { node: NodeId(0), term: Term(4) });
+        assert_eq!(cluster.leader(group), Some((0, 4)));
+        assert!(cluster.resign(group) && !cluster.resign(group), "news once");
+        assert_eq!((cluster.leader(group), cluster.leading(group)), (None, None));
+        cluster.learn(group, Leader { node: NodeId(0), term: Term(5) });
+        assert_eq!(cluster.leader(group), Some((0, 5)), "it was elected again");
+    }
+}

@@ -1,0 +1,248 @@
+//! The metrics of a shard. They are plain integers and histograms, which `report` copies.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+
+use hutong_protocol::kafka::api::APIS;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::response_errors::ErrorCodes;
+
+/// Counters and histograms of one group.
+#[derive(Debug, Default)]
+pub struct GroupMetrics {
+    /// How many journal entries were appended.
+    pub entries: u64,
+    /// The size of these entries, including padding.
+    pub entry_bytes: u64,
+    /// How many batches from producers they have.
+    pub batches: u64,
+    /// How many records these batches have.
+    pub records: u64,
+    /// The size of these batches.
+    pub record_bytes: u64,
+    /// How many requests weren't done before their deadline.
+    pub expired: u64,
+    /// How long batches spent in each stage, in nanoseconds.
+    pub stages: Stages,
+    /// Batches of the current entry that waited equally long in the queue: how many there are, and
+    /// how many nanoseconds they waited.
+    alike: (u64, u64),
+}
+
+/// How long each stage took, with one histogram in nanoseconds for each.
+#[derive(Clone, Debug)]
+pub struct Stages {
+    /// From the request queue to the journal cache.
+    pub queue: Histogram<u64>,
+    /// From the journal cache to this disk.
+    pub flush: Histogram<u64>,
+    /// From this disk until the entry is on the disks of a majority and applied.
+    pub commit: Histogram<u64>,
+    /// From the request queue to the response.
+    pub total: Histogram<u64>,
+}
+
+/// A histogram of durations from 100 ns to a minute, in nanoseconds, exact to 1 %. Longer durations
+/// count as a minute. It takes 24 KiB, so it is small enough to be copied for each request.
+pub fn durations() -> Histogram<u64> {
+    histogram(100, 60_000_000_000)
+}
+
+/// A histogram of sizes up to 1 GiB in bytes, exact to 1 %.
+pub fn sizes() -> Histogram<u64> {
+    histogram(1, 1 << 30)
+}
+
+fn histogram(low: u64, high: u64) -> Histogram<u64> {
+    let mut histogram = Histogram::new_with_bounds(low, high, 2).expect("the bounds are sound");
+    histogram.auto(false);
+    histogram
+}
+
+impl Default for Stages {
+    fn default() -> Self {
+        let (queue, flush) = (durations(), durations());
+        Stages { queue, flush, commit: durations(), total: durations() }
+    }
+}
+
+impl Stages {
+    /// Adds the histograms of another group.
+    pub fn add(&mut self, other: &Stages) {
+        let pairs = [
+            (&mut self.queue, &other.queue),
+            (&mut self.flush, &other.flush),
+            (&mut self.commit, &other.commit),
+            (&mut self.total, &other.total),
+        ];
+        for (all, one) in pairs {
+            all.add(one).expect("they have the same bounds");
+        }
+    }
+}
+
+impl GroupMetrics {
+    /// Counts an appended entry.
+    pub fn entry(&mut self, batches: u32, bytes: u32) {
+        self.entries += 1;
+        self.entry_bytes += u64::from(bytes);
+        self.batches += u64::from(batches);
+    }
+
+    /// Counts a batch that left the queue. Batches that were read together have waited equally
+    /// long, and are recorded at once.
+    #[inline]
+    pub fn queue_stage(&mut self, nanos: u64) {
+        if self.alike.0 > 0 && self.alike.1 != nanos {
+            self.end_of_entry();
+        }
+        self.alike = (self.alike.0 + 1, nanos);
+    }
+
+    /// Records the last batches of an entry.
+    pub fn end_of_entry(&mut self) {
+        let (count, nanos) = std::mem::take(&mut self.alike);
+        if count > 0 {
+            self.stages.queue.saturating_record_n(nanos, count);
+        }
+    }
+
+    /// Records that an entry with this many requests is on this disk.
+    pub fn flush_stage(&mut self, took: Duration, requests: u32) {
+        record(&mut self.stages.flush, took, u64::from(requests));
+    }
+
+    /// Counts consecutive batches of one partition in an appended entry.
+    pub fn run(&mut self, records: i64, bytes: u32) {
+        self.records += records as u64;
+        self.record_bytes += u64::from(bytes);
+    }
+
+    /// Records that an entry with this many requests is committed. `took` is the time since it was
+    /// on this disk.
+    pub fn commit_stage(&mut self, took: Duration, requests: u32) {
+        record(&mut self.stages.commit, took, u64::from(requests));
+    }
+
+    /// Records that this many responses are sent. `took` is the time since their requests were
+    /// queued.
+    pub fn released(&mut self, took: Duration, responses: u64) {
+        record(&mut self.stages.total, took, responses);
+    }
+}
+
+fn record(histogram: &mut Histogram<u64>, took: Duration, count: u64) {
+    if count > 0 {
+        histogram.saturating_record_n(took.as_nanos() as u64, count);
+    }
+}
+
+/// Counters of one shard.
+#[derive(Debug, Default)]
+pub struct ShardMetrics {
+    /// How many connections were closed because their clients sent something invalid.
+    pub bad_requests: u64,
+    /// How many Produce requests were answered because their level was reached.
+    pub released: u64,
+    pub access: AccessMetrics,
+}
+
+/// Logins, denials and quotas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AccessMetrics {
+    /// Logins by SASL or by a certificate, including repeated ones.
+    pub logins: u64,
+    /// Logins on connections that had a session already.
+    pub logins_repeated: u64,
+    pub logins_failed: u64,
+    /// How often a client lacked a right.
+    pub denials: u64,
+    /// How many connections were closed because their address was over a limit.
+    pub connections_refused: u64,
+    /// How often a quota made a client wait. Only reports have this and the next value.
+    pub throttled: u64,
+    /// Whether ACLs count.
+    pub authorizer: bool,
+}
+
+/// What consumers have received, and where it came from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FetchMetrics {
+    pub records: u64,
+    pub bytes: u64,
+    /// How many partitions of Fetch requests were read from the journal cache alone.
+    pub cache_hits: u64,
+    /// How many partitions of Fetch requests needed records from disk.
+    pub cache_misses: u64,
+    /// How many requests have continued a fetch session.
+    pub incremental: u64,
+    /// How many fetch sessions there are now.
+    pub sessions: usize,
+    /// How many partitions these have together.
+    pub session_partitions: usize,
+    /// How many fetch sessions have lost their place.
+    pub session_evictions: u64,
+}
+
+/// Requests, responses and errors of each API. To count a request or a response is an addition in a
+/// flat table. Only errors need a search.
+#[derive(Debug)]
+pub struct Traffic {
+    apis: [ApiTraffic; APIS.len()],
+    errors: BTreeMap<(usize, ErrorCode), u64>,
+}
+
+impl Default for Traffic {
+    fn default() -> Traffic {
+        Traffic { apis: [ApiTraffic::default(); APIS.len()], errors: BTreeMap::new() }
+    }
+}
+
+/// The traffic of one API.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ApiTraffic {
+    pub requests: u64,
+    /// The size of the requests, without their length prefixes.
+    pub request_bytes: u64,
+    /// The size of the responses, with their length prefixes.
+    pub response_bytes: u64,
+}
+
+impl Traffic {
+    /// Counts a request. `api` is the index of its API in [`APIS`].
+    #[inline]
+    pub fn request(&mut self, api: usize, bytes: usize) {
+        self.apis[api].requests += 1;
+        self.apis[api].request_bytes += bytes as u64;
+    }
+
+    /// Counts the size of a response.
+    #[inline]
+    pub fn response(&mut self, api: usize, bytes: usize) {
+        self.apis[api].response_bytes += bytes as u64;
+    }
+
+    /// Counts an error in a response or in a part of one.
+    pub fn error(&mut self, api: usize, error: ErrorCode) {
+        if !error.is_none() {
+            *self.errors.entry((api, error)).or_default() += 1;
+        }
+    }
+
+    /// Counts all errors in a response.
+    pub fn errors_of(&mut self, api: usize, response: &impl ErrorCodes) {
+        response.error_codes(&mut |code| self.error(api, ErrorCode(code)));
+    }
+
+    /// The traffic of each API, by its name.
+    pub fn by_api(&self) -> impl Iterator<Item = (&'static str, ApiTraffic)> {
+        APIS.iter().map(|api| api.name).zip(self.apis)
+    }
+
+    /// How often each API answered with each error.
+    pub fn errors(&self) -> impl Iterator<Item = (&'static str, ErrorCode, u64)> {
+        self.errors.iter().map(|((api, error), count)| (APIS[*api].name, *error, *count))
+    }
+}

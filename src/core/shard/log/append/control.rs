@@ -1,0 +1,65 @@
+//! The items of a new entry that aren't record batches.
+
+use crate::journal::format::{RUN_BYTES, Run, RunKind};
+use crate::journal::page::Page;
+use crate::shard::log::Log;
+use crate::shard::log::entry::ControlItem;
+use hutong_protocol::limits::ENTRY_BYTES_TARGET;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+
+/// Takes as many control items as an entry has room for.
+pub(super) fn take_control<P: Page>(log: &mut Log<P>) -> (Vec<ControlItem>, Vec<Vec<u8>>) {
+    let mut bytes = 0;
+    let mut data = Vec::new();
+    for item in &log.control {
+        data.push(encode_control(item));
+        bytes += RUN_BYTES + control_bytes(item);
+        if bytes > ENTRY_BYTES_TARGET {
+            break;
+        }
+    }
+    let rest = log.control.split_off(data.len());
+    (std::mem::replace(&mut log.control, rest), data)
+}
+
+fn encode_control(item: &ControlItem) -> Vec<u8> {
+    let mut data = Vec::new();
+    match item {
+        ControlItem::Command { command, .. } => command.encode(&mut data),
+        ControlItem::LogStart { .. } => {}
+        ControlItem::Coordinator { data: records, .. } => data.extend_from_slice(records),
+        ControlItem::Transactions(batch) => data.extend_from_slice(&batch.records),
+        ControlItem::Members(members) => members.encode(&mut data),
+    }
+    data
+}
+
+/// The most bytes that an item takes in an entry, besides its own run.
+pub(super) fn control_bytes(item: &ControlItem) -> usize {
+    match item {
+        // These can be large, and they are already encoded.
+        ControlItem::Coordinator { data, .. } => data.len(),
+        ControlItem::Transactions(batch) => batch.records.len() + batch.marker_bytes,
+        item => encode_control(item).len(),
+    }
+}
+
+pub(super) fn control_run(item: &ControlItem, data: &[u8]) -> Run {
+    let (kind, partition, offset) = match item {
+        ControlItem::Command { .. } => (RunKind::Command, PartitionKey(0), Offset(0)),
+        ControlItem::LogStart { partition, offset, .. } => (RunKind::LogStart, *partition, *offset),
+        ControlItem::Coordinator { .. } => (RunKind::Coordinator, PartitionKey(0), Offset(0)),
+        ControlItem::Transactions(_) => (RunKind::Transactions, PartitionKey(0), Offset(0)),
+        ControlItem::Members(_) => (RunKind::Members, PartitionKey(0), Offset(0)),
+    };
+    Run {
+        kind,
+        partition,
+        bytes: data.len() as u32,
+        batches: 0,
+        base_offset: offset,
+        last_offset: offset,
+        max_timestamp: -1,
+    }
+}

@@ -1,0 +1,408 @@
+//! The writer's turn: moves requests from the queue to the journal.
+//!
+//! Everything that waits, up to a limit, becomes one entry. It holds the batches of a partition
+//! side by side, so that consumers get them as one piece. There is no batching timer. While a write
+//! is under way more requests arrive, and these make the next entry.
+
+use crate::journal::Blocked;
+use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
+use crate::journal::page::{Page, align_up};
+use crate::partition::Partition;
+use crate::partition::index::RunPlace;
+use crate::partition::producers::{Sequence, Verdict};
+use crate::replica::Descriptor;
+use crate::shard::log::Log;
+use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
+use crate::shard::log::outcome::{Appended, PendingProduce, ProduceOutcome};
+use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
+use crate::shard::log::transactions::Edge;
+use control::{control_bytes, control_run, take_control};
+use hutong_protocol::kafka::control_batch::MARKER_BYTES;
+use hutong_protocol::kafka::record_batch::{
+    BatchHeader, set_append_time, set_base_offset_and_epoch,
+};
+use hutong_protocol::limits::ENTRY_BYTES_TARGET;
+use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
+use hutong_protocol::model::time::Now;
+
+mod control;
+mod transactions;
+
+/// Buffers that are reused in every turn, so that requests need no allocations.
+#[derive(Debug, Default)]
+pub struct Workspace {
+    /// What happens to each batch at the front of the queue. The batches stay in the queue until
+    /// the entry is made, as they are copied from there.
+    fates: Vec<Fate>,
+    runs: Vec<RunInProgress>,
+    lines: Vec<Run>,
+    /// For each partition slot, the index of its run in this entry, or `NONE`.
+    run_of_slot: Vec<u32>,
+    /// The markers of this entry, each with the index of its run, and sorted by that.
+    markers: Vec<(u32, [u8; MARKER_BYTES])>,
+    edges: Vec<Edge>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fate {
+    /// The batch goes into the entry at this offset. `next` is the next batch of the same run.
+    Append {
+        base_offset: Offset,
+        next: u32,
+    },
+    /// The batch is already in the journal.
+    Duplicate {
+        base_offset: Offset,
+    },
+    Refused(ProduceOutcome),
+}
+
+#[derive(Debug)]
+struct RunInProgress {
+    partition: PartitionSlot,
+    /// Its first and its last batch in the queue. They are `NONE` while it only has markers.
+    first: u32,
+    last: u32,
+    line: Run,
+}
+
+const NONE: u32 = u32::MAX;
+
+/// Appends entries until the queue is empty or there is no room. Batches that are refused go to
+/// `answered` at once.
+pub fn append<P: Page>(
+    log: &mut Log<P>,
+    workspace: &mut Workspace,
+    now: Now,
+    mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
+) {
+    log.waits_for_room = false;
+    loop {
+        // Offsets, commands and the ends of transactions never wait for the brake, nor for
+        // memory. They may be needed for the next commit.
+        let is_held = log.settled.brake.holds(now.time) || log.is_too_far_ahead();
+        if (is_held || log.queue.is_empty()) && log.control.is_empty() {
+            return;
+        }
+        let Some((term, index)) = log.replica.next_entry() else { return };
+        if log.has_enough_under_way() {
+            return;
+        }
+        let (count, bytes) = next_entry_size(log, is_held);
+        match log.room_for_requests(bytes) {
+            Ok(()) => {}
+            Err(Blocked::NoSegment) if log.refuses_records(bytes) => {}
+            Err(_) => {
+                log.waits_for_room = true;
+                return;
+            }
+        }
+        if log.refuses_records(bytes) {
+            while let Some(batch) = log.queue.pop() {
+                answered(batch, ProduceOutcome::NoSpace);
+            }
+            if log.control.is_empty()
+                || log.room_for_requests(next_entry_size(log, is_held).1).is_err()
+            {
+                return;
+            }
+        }
+        append_entry(log, workspace, EntryPlan { term, index, count, now }, &mut answered);
+        if count > 0 {
+            log.settled.brake.charge(bytes, now.time);
+        }
+    }
+}
+
+/// How many batches the next entry takes, and the most bytes it can have.
+fn next_entry_size<P: Page>(log: &Log<P>, is_held: bool) -> (usize, usize) {
+    let mut count = 0;
+    let mut bytes = ENTRY_HEADER_BYTES;
+    for item in &log.control {
+        bytes += RUN_BYTES + control_bytes(item);
+        if bytes > ENTRY_BYTES_TARGET {
+            break;
+        }
+    }
+    // A control item can be as large as the state of a consumer group. Such an item gets an entry
+    // of its own. Together with the largest batch it would exceed the size limit of an entry.
+    let alone = bytes > ENTRY_BYTES_TARGET;
+    while let Some(next) = log.queue.next_bytes(count) {
+        if alone || is_held || (count > 0 && bytes + next > ENTRY_BYTES_TARGET) {
+            break;
+        }
+        count += 1;
+        bytes += RUN_BYTES + next;
+    }
+    (count, align_up(bytes))
+}
+
+struct EntryPlan {
+    term: Term,
+    index: LogIndex,
+    /// How many batches to take from the queue.
+    count: usize,
+    now: Now,
+}
+
+fn append_entry<P: Page>(
+    log: &mut Log<P>,
+    workspace: &mut Workspace,
+    plan: EntryPlan,
+    answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
+) {
+    let count = plan.count.min(log.queue.len());
+    let (control, commands) = take_control(log);
+    workspace.run_of_slot.resize(log.partitions.slot_count(), NONE);
+    if !control.is_empty() {
+        transactions::place_markers(&control, &log.partitions, workspace, plan.term, plan.now);
+    }
+    decide(log, workspace, count, plan.now);
+    workspace.lines.clear();
+    let control_runs = control.iter().zip(&commands).map(|(item, data)| control_run(item, data));
+    workspace.lines.extend(control_runs);
+    workspace.lines.extend(workspace.runs.iter().map(|run| run.line));
+    if !workspace.lines.is_empty() {
+        write_entry(log, workspace, &plan, control, &commands);
+    }
+    settle(log, workspace, plan.now, answered);
+}
+
+/// Decides about the first `count` batches of the queue. Those that are appended get their offsets
+/// and runs.
+fn decide<P: Page>(log: &mut Log<P>, workspace: &mut Workspace, count: usize, now: Now) {
+    workspace.fates.clear();
+    for number in 0..count {
+        let batch = log.queue.get(number);
+        let fate = match log.partitions.get_live(batch.partition, batch.key) {
+            Some(partition) if batch.pass.is_some() => {
+                let leader = log.transactions.leader.as_deref_mut();
+                let batch = (batch, log.queue.bytes_of(batch));
+                transactions::place_batch(leader, partition, workspace, batch, number as u32, now)
+            }
+            Some(partition) => {
+                let header = BatchHeader::read(log.queue.bytes_of(batch));
+                let header = header.expect("only batches that were checked are queued");
+                place(partition, workspace, batch, &header, number as u32, false, now)
+            }
+            None => Fate::Refused(ProduceOutcome::UnknownPartition),
+        };
+        workspace.fates.push(fate);
+    }
+}
+
+/// The sequence numbers of a batch, if an idempotent producer has sent it.
+fn sequence_of(header: &BatchHeader) -> Option<Sequence> {
+    (header.producer_id >= 0).then_some(Sequence {
+        producer_id: header.producer_id,
+        epoch: header.producer_epoch,
+        first: header.base_sequence,
+        count: header.record_count,
+    })
+}
+
+#[inline(always)]
+fn place(
+    partition: &mut Partition,
+    workspace: &mut Workspace,
+    batch: &QueuedBatch,
+    header: &BatchHeader,
+    number: u32,
+    begins_at_zero: bool,
+    now: Now,
+) -> Fate {
+    let slot = &mut workspace.run_of_slot[batch.partition.0 as usize];
+    let base_offset = match *slot {
+        NONE => partition.log_end(),
+        run => Offset(workspace.runs[run as usize].line.last_offset.0 + 1),
+    };
+    let sequence = sequence_of(header);
+    let verdict = match &sequence {
+        Some(sequence) => {
+            if partition.is_in_transaction(sequence.producer_id) && batch.pass.is_none() {
+                return Fate::Refused(transactions::OUTSIDE);
+            }
+            let is_new = (begins_at_zero || base_offset == Offset(0)) && !batch.goes_on;
+            partition.producers.judge(sequence, is_new)
+        }
+        None => Verdict::Append,
+    };
+    match verdict {
+        Verdict::Append => {}
+        Verdict::Duplicate(base_offset) => return Fate::Duplicate { base_offset },
+        Verdict::OutOfOrder => return Fate::Refused(ProduceOutcome::OutOfOrder),
+        Verdict::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
+    }
+    // A batch without timestamps counts as old as its entry.
+    let undated = batch.append_time || header.max_timestamp < 0;
+    let max_timestamp = if undated { now.wallclock.0 } else { header.max_timestamp };
+    let last_offset = Offset(base_offset.0 + i64::from(header.record_count) - 1);
+    if let Some(sequence) = &sequence {
+        partition.remember(sequence, base_offset);
+    }
+    if *slot == NONE {
+        *slot = workspace.runs.len() as u32;
+        let line = Run {
+            kind: RunKind::Records,
+            partition: batch.key,
+            bytes: batch.place.bytes,
+            batches: 1,
+            base_offset,
+            last_offset,
+            max_timestamp,
+        };
+        let run = RunInProgress { partition: batch.partition, first: number, last: number, line };
+        workspace.runs.push(run);
+    } else {
+        let run = &mut workspace.runs[*slot as usize];
+        match workspace.fates.get_mut(run.last as usize) {
+            Some(Fate::Append { next, .. }) => *next = number,
+            _ => run.first = number,
+        }
+        run.last = number;
+        run.line.bytes += batch.place.bytes;
+        run.line.batches += 1;
+        run.line.last_offset = last_offset;
+        run.line.max_timestamp = run.line.max_timestamp.max(max_timestamp);
+    }
+    Fate::Append { base_offset, next: NONE }
+}
+
+/// Builds the entry, and hands it to the journal, Raft and its partitions.
+fn write_entry<P: Page>(
+    log: &mut Log<P>,
+    workspace: &mut Workspace,
+    plan: &EntryPlan,
+    control: Vec<ControlItem>,
+    commands: &[Vec<u8>],
+) {
+    let stamp = log.stamp(plan.term, plan.index, plan.now.wallclock);
+    let queue = &log.queue;
+    let appended = log.journal.append(stamp, &workspace.lines, |into| {
+        let mut at = 0;
+        for data in commands {
+            into[at..at + data.len()].copy_from_slice(data);
+            at += data.len();
+        }
+        copy_batches(queue, workspace, &mut into[at..], plan);
+    });
+    let directory_bytes = workspace.lines.len() * RUN_BYTES;
+    let command_bytes: usize = commands.iter().map(Vec::len).sum();
+    let data_at = ENTRY_HEADER_BYTES + directory_bytes + command_bytes;
+    let requests = workspace.fates.len() as u32;
+    let bytes = (appended.end.0 - appended.position.0) as u32;
+    let descriptor = Descriptor { position: appended.position, bytes, crc: appended.crc };
+    let entry = AppendedEntry {
+        index: plan.index,
+        term: plan.term,
+        crc: appended.crc,
+        end: appended.end,
+        appended_at: plan.now.time,
+        flushed_at: None,
+        requests,
+        grown: grow_partitions(log, workspace, appended.position, data_at, plan.term),
+        edges: std::mem::take(&mut workspace.edges),
+        control,
+        undecodable: None,
+    };
+    workspace.markers.clear();
+    log.appended(entry, descriptor);
+    log.metrics.entry(requests, bytes);
+}
+
+/// Copies the payloads from the received frames to the page that goes to disk. This is their only
+/// copy.
+fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], plan: &EntryPlan) {
+    let epoch = plan.term.0 as i32;
+    let mut at = 0;
+    let mut markers = &workspace.markers[..];
+    for (index, run) in workspace.runs.iter().enumerate() {
+        while let [(of, marker), rest @ ..] = markers
+            && *of as usize == index
+        {
+            into[at..at + MARKER_BYTES].copy_from_slice(marker);
+            (at, markers) = (at + MARKER_BYTES, rest);
+        }
+        let mut number = run.first;
+        while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {
+            let queued = queue.get(number as usize);
+            let records = queue.bytes_of(queued);
+            let batch = &mut into[at..at + records.len()];
+            batch.copy_from_slice(records);
+            set_base_offset_and_epoch(batch, base_offset.0, epoch);
+            if queued.append_time {
+                set_append_time(batch, plan.now.wallclock.0);
+            }
+            at += records.len();
+            number = *next;
+        }
+    }
+}
+
+fn grow_partitions<P: Page>(
+    log: &mut Log<P>,
+    workspace: &mut Workspace,
+    entry: Position,
+    mut at: usize,
+    term: Term,
+) -> Vec<Grown> {
+    let mut grown = Vec::with_capacity(workspace.runs.len());
+    for run in workspace.runs.drain(..) {
+        workspace.run_of_slot[run.partition.0 as usize] = NONE;
+        let partition = log.partitions.get_mut(run.partition).expect("it was just seen");
+        partition.append(
+            term,
+            RunPlace {
+                base_offset: run.line.base_offset,
+                last_offset: run.line.last_offset,
+                entry,
+                at: at as u32,
+                bytes: run.line.bytes,
+                max_timestamp: run.line.max_timestamp,
+            },
+        );
+        at += run.line.bytes as usize;
+        let records = run.line.last_offset.0 - run.line.base_offset.0 + 1;
+        log.metrics.run(records, run.line.bytes);
+        grown.push(Grown {
+            partition: run.partition,
+            key: partition.key,
+            end: partition.log_end(),
+            bytes: run.line.bytes,
+        });
+    }
+    grown
+}
+
+/// Removes the decided batches from the queue. Refused ones are answered at once, and the others
+/// when their acknowledgement level is reached. A duplicate waits as well, since its original may
+/// not have reached that level yet.
+fn settle<P: Page>(
+    log: &mut Log<P>,
+    workspace: &mut Workspace,
+    now: Now,
+    answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
+) {
+    let end = log.journal.append_position();
+    for fate in &workspace.fates {
+        let batch = log.queue.pop().expect("it was decided on");
+        log.metrics.queue_stage(now.time.0.saturating_sub(batch.queued_at.0));
+        let (base_offset, append_time) = match *fate {
+            Fate::Append { base_offset, .. } if batch.append_time => (base_offset, now.wallclock.0),
+            Fate::Append { base_offset, .. } | Fate::Duplicate { base_offset } => (base_offset, -1),
+            Fate::Refused(outcome) => {
+                answered(batch, outcome);
+                continue;
+            }
+        };
+        if matches!(batch.answer, ProduceAnswer::None) {
+            continue;
+        }
+        let log_start = log.partitions.get(batch.partition).map_or(-1, |p| p.log_start().0);
+        let outcome = Appended { base_offset: base_offset.0, append_time, log_start };
+        let pending = PendingProduce { answer: batch.answer, queued_at: batch.queued_at, outcome };
+        log.pending.push(batch.qos, end, batch.deadline, pending);
+    }
+    log.metrics.end_of_entry();
+}

@@ -1,0 +1,118 @@
+//! The markers and the transactional batches of a new entry.
+//!
+//! Markers stand in front of the batches of their partition. The leader has ended their
+//! transactions before, so batches of those that still wait are refused, and the batches of a
+//! producer's next transaction follow the marker of its last one.
+
+use super::{Fate, NONE, RunInProgress, Workspace, place};
+use crate::journal::format::{RUN_BYTES, Run, RunKind};
+use crate::partition::Partition;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::partitions::Partitions;
+use crate::shard::log::request_queue::QueuedBatch;
+use crate::shard::log::transactions::Edge;
+use crate::transactions::{Ending, Fault, Leader, Outcome};
+use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
+use hutong_protocol::limits::MARKER_RUN_BYTES;
+use hutong_protocol::model::position::{Offset, Term};
+use hutong_protocol::model::time::Now;
+
+const _: () = assert!(MARKER_RUN_BYTES == RUN_BYTES + MARKER_BYTES);
+
+const TOO_WIDE: &str = "open transactions have too many partitions here: commit or abort some";
+
+/// The refusal of an ordinary batch that would take a sequence number of an open transaction.
+pub(super) const OUTSIDE: ProduceOutcome = ProduceOutcome::Refused(
+    ErrorCode::INVALID_TXN_STATE,
+    "this producer has an open transaction here: end it before writing outside of it",
+);
+
+/// Gives the markers of these items their offsets and runs.
+pub(super) fn place_markers(
+    control: &[ControlItem],
+    partitions: &Partitions,
+    workspace: &mut Workspace,
+    term: Term,
+    now: Now,
+) {
+    for item in control {
+        let ControlItem::Transactions(batch) = item else { continue };
+        batch.endings.iter().for_each(|it| place_ending(it, partitions, workspace, term, now));
+    }
+    workspace.markers.sort_by_key(|(run, _)| *run);
+}
+
+fn place_ending(
+    ending: &Ending,
+    partitions: &Partitions,
+    workspace: &mut Workspace,
+    term: Term,
+    now: Now,
+) {
+    let Outcome { producer, commit, .. } = ending.outcome;
+    let (producer_id, coordinator_epoch) = (producer.id, ending.home_term.0 as i32);
+    let marker = Marker { producer_id, epoch: producer.epoch, commit, coordinator_epoch };
+    let mut bytes = marker.encode(now.wallclock.0);
+    // A partition that was deleted needs no marker.
+    for slot in ending.partitions.iter().filter_map(|key| partitions.slot(*key)) {
+        let partition = partitions.get(slot).expect("it has a slot");
+        let run = &mut workspace.run_of_slot[slot.0 as usize];
+        if *run == NONE {
+            *run = workspace.runs.len() as u32;
+            let line = Run {
+                kind: RunKind::Records,
+                partition: partition.key,
+                bytes: 0,
+                batches: 0,
+                base_offset: partition.log_end(),
+                last_offset: Offset(partition.log_end().0 - 1),
+                max_timestamp: now.wallclock.0,
+            };
+            workspace.runs.push(RunInProgress { partition: slot, first: NONE, last: NONE, line });
+        }
+        let line = &mut workspace.runs[*run as usize].line;
+        line.bytes += MARKER_BYTES as u32;
+        line.batches += 1;
+        line.last_offset.0 += 1;
+        let (partition, offset) = (partition.key, line.last_offset);
+        set_base_offset_and_epoch(&mut bytes, offset.0, term.0 as i32);
+        workspace.markers.push((*run, bytes));
+        let end = Some((commit, coordinator_epoch));
+        workspace.edges.push(Edge { partition, producer_id, offset, end });
+    }
+}
+
+/// Like `place`, for a batch of a transaction.
+#[inline(never)]
+pub(super) fn place_batch(
+    leader: Option<&mut Leader>,
+    partition: &mut Partition,
+    workspace: &mut Workspace,
+    (batch, bytes): (&QueuedBatch, &[u8]),
+    number: u32,
+    now: Now,
+) -> Fate {
+    let header = BatchHeader::read(bytes).expect("only batches that were checked are queued");
+    let (producer_id, key) = (header.producer_id, batch.key);
+    let (Some(leader), Some(pass)) = (leader, batch.pass) else {
+        let why = "the leader has changed: send the batch again";
+        return Fate::Refused(ProduceOutcome::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER, why));
+    };
+    let begins_at_zero = match leader.may_write(producer_id, pass, key) {
+        Ok(begins_at_zero) => begins_at_zero,
+        Err(Fault::TooMany) => {
+            return Fate::Refused(ProduceOutcome::Refused(ErrorCode::POLICY_VIOLATION, TOO_WIDE));
+        }
+        Err(_) => return Fate::Refused(ProduceOutcome::Fenced),
+    };
+    let fate = place(partition, workspace, batch, &header, number, begins_at_zero, now);
+    if let Fate::Append { base_offset: offset, .. } = fate
+        && leader.wrote(producer_id, key)
+    {
+        workspace.edges.push(Edge { partition: key, producer_id, offset, end: None });
+    }
+    fate
+}

@@ -1,0 +1,278 @@
+//! What a group does on a full disk: what it may still write, and what must wait for room.
+//!
+//! A journal gets its space before it writes there. So a disk is full when it has no room for the
+//! next segment, or for the next part of a young journal. From then on, the end of the journal's
+//! space is a reserve. It is kept for entries that free space, and for entries that the group can't
+//! do without:
+//!
+//! | appended entry | what it must leave of the reserve |
+//! |---|---|
+//! | records, decisions about consumer groups, new topics | all, or a third after a large batch |
+//! | deleted topics, moved log starts, settings, members | an eighth |
+//! | the first entry of a new leader | nothing |
+//!
+//! If even the reserve is used up, a small part of another segment is enough, provided that there
+//! is space for that.
+//!
+//! A member can't choose what its leader sends. So it reports a full disk while there is still much
+//! room left (`leadership`). A leader accepts no more records once no majority would have room for
+//! them. That way, the next leader can still append entries, and so can all its followers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::journal::Blocked;
+use crate::journal::page::Page;
+use crate::metadata::Command;
+use crate::partition::Partition;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::log::Log;
+use crate::shard::log::entry::ControlItem;
+use hutong_protocol::limits::SEGMENT_BYTES_MIN;
+use hutong_protocol::model::ids::{PartitionKey, SegmentId};
+use hutong_protocol::model::position::{LogIndex, Offset, Position};
+use hutong_protocol::model::time::Time;
+
+/// How long to wait before disk space is requested again.
+const SPACE_RETRY: Duration = Duration::from_secs(1);
+/// The size of the reserve. It is a quarter of a segment if that is less.
+const RESERVE_BYTES_MAX: u64 = SEGMENT_BYTES_MIN / 4;
+/// A member that can't get another segment reports a full disk when this much space is left in its
+/// segments, or half a segment if that is more. The entries that its leader sends before it gets
+/// that report must still fit.
+const NOTICE_BYTES_MIN: u64 = SEGMENT_BYTES_MIN;
+/// The shortest time between two checkpoints that are taken to free space.
+const CHECKPOINT_PAUSE: Duration = Duration::from_secs(10);
+
+/// What is known about the disk space for a group's journal.
+#[derive(Debug, Default)]
+pub struct DiskSpace {
+    /// When to request another segment again. It is set while there is no space for one.
+    retry: Option<Time>,
+    /// Whether a part of a segment is requested if there is still no space for a whole one.
+    wants_part: bool,
+    /// Whether this node is the leader and so many members have full disks that no majority has
+    /// room for records.
+    pub lacks_majority: bool,
+    /// The earliest time for the next checkpoint that is taken to free space.
+    next_checkpoint: Time,
+    /// Whether partitions were deleted, whose segments a checkpoint may free.
+    pub has_lost_partitions: bool,
+    /// A member that has applied less than this may keep records that were deleted here.
+    pub freed: LogIndex,
+    /// When the disk last had no space for a file of the snapshot that is arriving.
+    pub refused: Option<Time>,
+}
+
+impl DiskSpace {
+    /// The group continues from a checkpoint of this entry. Any entry before may have freed space.
+    pub(super) fn go_on_from(&mut self, applied: LogIndex) {
+        (self.freed, self.refused) = (applied, None);
+    }
+
+    /// Notes an entry with this command, if that deletes records or lets topics keep less.
+    pub(super) fn note_command(&mut self, command: &Command, entry: LogIndex) {
+        use Command::{AlterBrokerConfig, AlterTopicConfig, DeleteTopic};
+        if matches!(
+            command,
+            DeleteTopic { .. } | AlterTopicConfig { .. } | AlterBrokerConfig { .. }
+        ) {
+            self.freed = self.freed.max(entry);
+        }
+    }
+}
+
+impl<P: Page> Log<P> {
+    /// Removes a partition whose topic was deleted, if the group has it, and frees its space.
+    pub fn delete_partition(&mut self, key: PartitionKey) {
+        if self.partitions.slot(key).is_some() {
+            self.partitions.remove(key);
+            // No entry of this group tells of it, so it counts as the next one.
+            self.space.freed = LogIndex(self.applied().index.0 + 1);
+            self.space.has_lost_partitions = true;
+            self.settled.plan_now();
+        }
+    }
+
+    /// About how much disk space the group's records need.
+    pub fn live_bytes(&self) -> u64 {
+        let settled: u64 = self.settled.shelf.files().values().map(|file| file.live_bytes).sum();
+        settled + self.applied().end.0 - self.oldest_needed(Partition::oldest_position).0
+    }
+
+    fn reserve(&self) -> usize {
+        (self.journal.segment_bytes() / 4).min(RESERVE_BYTES_MAX) as usize
+    }
+
+    /// How much space must be left before an entry with `bytes` bytes of records is appended.
+    fn with_reserve(&self, bytes: usize) -> usize {
+        let reserve = self.reserve();
+        reserve.max(bytes + reserve / 3)
+    }
+
+    /// Whether the waiting requests can be appended now as an entry of `bytes` bytes.
+    ///
+    /// # Errors
+    /// What they must wait for.
+    pub fn room_for_requests(&mut self, bytes: usize) -> Result<(), Blocked> {
+        // The reserve is respected even before it is known whether there is space for the next
+        // segment.
+        let needed = match self.queue.is_empty() {
+            true => bytes + self.reserve() / 8,
+            false => self.with_reserve(bytes),
+        };
+        self.journal.make_room(needed)
+    }
+
+    /// Whether record batches of this size must be refused because there is no disk space.
+    pub fn refuses_records(&self, bytes: usize) -> bool {
+        let lacks_majority = self.space.lacks_majority && !self.replica.is_alone();
+        lacks_majority || self.lacks_room(self.with_reserve(bytes))
+    }
+
+    /// Whether decisions about consumer groups must wait. Decisions that were made before the disk
+    /// was full may use half of the reserve. After that, they must wait, too.
+    pub fn refuses_decisions(&self) -> bool {
+        self.lacks_room(self.reserve() / 2)
+    }
+
+    /// Whether this node's disk is too full to take records.
+    pub fn is_disk_full(&self) -> bool {
+        self.lacks_room(self.reserve())
+    }
+
+    fn lacks_room(&self, bytes: usize) -> bool {
+        self.space.retry.is_some() && self.journal.room(bytes) == Err(Blocked::NoSegment)
+    }
+
+    /// Whether there is no space for another segment and the last ones are almost full.
+    pub fn is_disk_filling_up(&self) -> bool {
+        let notice = NOTICE_BYTES_MIN.max(self.journal.segment_bytes() / 2);
+        self.space.retry.is_some() && self.journal.space_left() <= notice
+    }
+
+    /// Whether to warn people about a full disk. As the leader, this node warns if it refuses
+    /// records. As a follower, it warns if its own disk is one of those that make the leader refuse
+    /// them, or has no space for a snapshot.
+    pub fn suffers_from_full_disk(&self) -> bool {
+        match self.replica.is_leader() {
+            true => self.refuses_records(0),
+            false => self.is_disk_filling_up() || self.space.refused.is_some(),
+        }
+    }
+
+    /// A segment was made, or could not be made. If the disk has no space for a whole segment, and
+    /// the journal has almost no room left, the group asks for a part of one, if it `may_be_part`.
+    ///
+    /// # Errors
+    /// A failure that more space would not mend.
+    pub fn on_segment_created(
+        &mut self,
+        segment: SegmentId,
+        result: Result<(), IoFailure>,
+        may_be_part: bool,
+        now: Time,
+    ) -> Result<(), String> {
+        match result {
+            Ok(()) => {
+                self.space.retry = None;
+                self.journal.on_segment_created(segment);
+                Ok(())
+            }
+            Err(IoFailure::NoSpace) => {
+                self.space.retry = Some(now + SPACE_RETRY);
+                self.journal.on_segment_failed(segment);
+                // This happens only once for each request of a whole segment.
+                let wants_part = std::mem::take(&mut self.space.wants_part);
+                if wants_part && may_be_part && self.has_nothing_left() {
+                    self.journal.prepare_part();
+                }
+                Ok(())
+            }
+            Err(IoFailure::Failed(problem)) => Err(problem),
+        }
+    }
+
+    /// Asks again for a segment that the disk had no space for. Returns whether it was time to.
+    pub fn retry_space(&mut self, now: Time) -> bool {
+        if !self.control.is_empty() && self.refuses_records(0) {
+            self.turn_away();
+        }
+        let is_due = self.space.retry.is_some_and(|retry| retry <= now);
+        if is_due {
+            self.space.retry = Some(now + SPACE_RETRY);
+            self.space.wants_part = true;
+            self.journal.prepare_segments();
+        }
+        is_due
+    }
+
+    /// Whether almost nothing is left of the reserve, and the next entry isn't known to be
+    /// committed. Endless elections, or an earlier release, can use up the reserve. If this node
+    /// then can't append that entry, there may be no leader.
+    pub fn has_nothing_left(&self) -> bool {
+        let is_needed = self.replica.committed().0 <= self.last_entry().index;
+        is_needed && self.journal.space_left() < self.reserve() as u64 / 4
+    }
+
+    /// When `retry_space` is to be called.
+    pub fn space_deadline(&self) -> Option<Time> {
+        self.space.retry
+    }
+
+    /// Refuses waiting entries that must not use up the reserve. These are new partitions, whose
+    /// creators get an error, and log starts that retention has moved, unless they free a file.
+    /// Such log starts come again and again, and would use more space in the end than they free.
+    fn turn_away(&mut self) {
+        let frees = self.frees_space();
+        let (kept, away) = std::mem::take(&mut self.control).into_iter().partition(|item| {
+            let ControlItem::Command { command, .. } = item else {
+                return frees || !matches!(item, ControlItem::LogStart { request: None, .. });
+            };
+            !matches!(command, Command::CreateTopic { .. } | Command::CreatePartitions { .. })
+        });
+        self.control = kept;
+        let away: Vec<ControlItem> = away;
+        self.lost.extend(away);
+    }
+
+    /// Whether the oldest segment or a dense file can go once all waiting log starts have moved.
+    fn frees_space(&self) -> bool {
+        let moves = self.control.iter().filter_map(|item| match item {
+            ControlItem::LogStart { partition, offset, .. } => Some((*partition, *offset)),
+            _ => None,
+        });
+        let moves: BTreeMap<PartitionKey, Offset> = moves.collect();
+        let oldest = |partition: &Partition| match moves.get(&partition.key) {
+            Some(start) => partition.position_from(*start),
+            None => partition.oldest_position(),
+        };
+        self.settled.frees_file(&moves)
+            || (!moves.is_empty() && self.is_behind_first_segment(self.oldest_needed(oldest)))
+    }
+
+    fn oldest_needed(&self, oldest: impl Fn(&Partition) -> Option<Position>) -> Position {
+        let needed = self.partitions.iter().filter_map(oldest).min();
+        needed.unwrap_or(Position(u64::MAX)).min(self.applied().end)
+    }
+
+    fn is_behind_first_segment(&self, position: Position) -> bool {
+        self.journal.locate(position).0 > self.journal.locate(self.journal.start()).0
+    }
+
+    /// Takes a checkpoint if that frees a segment. The journal is only deleted up to the last
+    /// checkpoint. The next regular one may be far away, because hardly anything is appended on a
+    /// full disk.
+    pub fn hurry_checkpoint(&mut self, now: Time) {
+        if self.checkpoint.is_writing() || now < self.space.next_checkpoint {
+            return;
+        }
+        self.space.has_lost_partitions = false;
+        let needed = self.oldest_needed(Partition::oldest_position);
+        let covered = needed.min(self.checkpoint.position);
+        if self.is_behind_first_segment(needed) && !self.is_behind_first_segment(covered) {
+            self.space.next_checkpoint = now + CHECKPOINT_PAUSE;
+            self.checkpoint.hurry(self.applied().end);
+        }
+    }
+}

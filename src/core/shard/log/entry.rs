@@ -1,0 +1,97 @@
+//! What an entry does when it is applied.
+
+use std::collections::BTreeMap;
+
+use crate::metadata::Command;
+use crate::replica::Members;
+use crate::shard::boundary::tickets::{CommandTicket, LogStartRequest};
+use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::transactions::Edge;
+use crate::transactions::Batch;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
+use hutong_protocol::model::time::Time;
+
+/// Something other than record batches that goes into a journal.
+#[derive(Clone, Debug)]
+pub enum ControlItem {
+    /// A change of the catalog, and who asked for it.
+    Command { command: Command, ticket: Option<CommandTicket> },
+    /// A partition's log start moves.
+    LogStart { partition: PartitionKey, offset: Offset, request: Option<LogStartRequest> },
+    /// Records about consumer groups, and the number that their coordinator gave this batch.
+    Coordinator { data: Vec<u8>, batch: Option<u64> },
+    /// The members of the group from this entry on.
+    Members(Members),
+    /// Records about transactions. On the leader, the markers that go with them as well.
+    Transactions(Batch),
+}
+
+impl ControlItem {
+    /// Whether followers must hear of the commit at once. A client that has just made a topic may
+    /// use it on any node.
+    pub fn is_for_all(&self) -> bool {
+        matches!(self, ControlItem::Command { .. } | ControlItem::Members(_))
+    }
+}
+
+/// What an entry contains, remembered until it is applied.
+#[derive(Debug)]
+pub struct AppendedEntry {
+    pub index: LogIndex,
+    pub term: Term,
+    pub crc: u32,
+    pub end: Position,
+    pub appended_at: Time,
+    pub flushed_at: Option<Time>,
+    /// How many produce requests it holds.
+    pub requests: u32,
+    /// The partitions that it grew, with their ends after it.
+    pub grown: Vec<Grown>,
+    /// Where transactions begin and end in them.
+    pub edges: Vec<Edge>,
+    pub control: Vec<ControlItem>,
+    /// Why the entry must not be applied, if a part of it can't be decoded.
+    pub undecodable: Option<String>,
+}
+
+/// A committed entry that this program can't decode. No later entry can be applied either.
+#[derive(Debug, thiserror::Error)]
+#[error("entry {index} can't be decoded: {why}")]
+pub struct Undecodable {
+    pub index: LogIndex,
+    pub why: String,
+}
+
+/// The end of a partition after an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Grown {
+    pub partition: PartitionSlot,
+    pub key: PartitionKey,
+    pub end: Offset,
+    pub bytes: u32,
+}
+
+/// How many bytes these entries have of each partition.
+pub fn bytes_grown<'a>(
+    entries: impl IntoIterator<Item = &'a AppendedEntry>,
+) -> BTreeMap<PartitionKey, u64> {
+    let mut bytes = BTreeMap::new();
+    for grown in entries.into_iter().flat_map(|entry| &entry.grown) {
+        *bytes.entry(grown.key).or_default() += u64::from(grown.bytes);
+    }
+    bytes
+}
+
+/// What an applied entry asks of the shard.
+#[derive(Debug)]
+pub enum LogEvent {
+    /// Consumers of the partition may now read this many more bytes.
+    Committed { partition: PartitionKey, bytes: u32 },
+    /// Apply this command of group 0 to the catalog.
+    Command { command: Command, ticket: Option<CommandTicket> },
+    /// A partition's log start has moved.
+    LogStart { partition: PartitionKey, request: Option<LogStartRequest> },
+    /// A batch of records about consumer groups was applied.
+    Coordinator { batch: u64 },
+}

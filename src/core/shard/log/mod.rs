@@ -1,0 +1,605 @@
+//! The log of one Raft group: its journal, its replica and its partitions, which move together.
+//! `replication` adds the work with the group's other members.
+//!
+//! Every entry goes the same way: queue -> append -> (flush and replicate, side by side) -> commit
+//! -> apply. This file keeps the order; `append` turns the queue into entries.
+//!
+//! - `request_queue`: checked batches that wait to be appended
+//! - `append/`: turns the queue into entries. `control` adds what isn't records, and `transactions`
+//!   the markers
+//! - `transactions`: the group's transactions, and what applied entries do to them
+//! - `replay`: puts an entry that was read from disk or came from the leader into its partitions
+//! - `entry`, `outcome`: what an entry does when it is applied, and what happens to a producer's
+//!   batch
+//! - `partitions`: the partitions of a group, by slot and by key
+//! - `pending_responses`: produce requests that wait until their level is reached
+//! - `checkpoint`: the checkpoint file
+//! - `marker`: replaces the checkpoint file while the group receives a snapshot
+//! - `retention`: deletes old records, and forgets silent producers
+//! - `settled`: the group's dense files, and what the journal keeps for their sake
+//! - `brake`: slows producers while the journal is far beyond its size
+//! - `clocks`: compares this node's clock with those of other nodes. If it may be wrong, no record
+//!   is deleted for its age
+//! - `disk_space`: what a group may still write when the disk is full
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::coordinator::Store;
+use crate::journal::cache::CachedEntry;
+use crate::journal::format::Entry;
+use crate::journal::page::Page;
+use crate::journal::recovery::Truncation;
+use crate::journal::{Blocked, EntryStamp, Journal, JournalOutput};
+use crate::metadata::Command;
+use crate::replica::vote::VoteFile;
+use crate::replica::{Descriptor, Replica, Vote};
+use crate::shard::boundary::output::Output;
+use crate::shard::counters::GroupMetrics;
+use crate::shard::log::checkpoint::CheckpointState;
+use crate::shard::log::disk_space::DiskSpace;
+use crate::shard::log::entry::{AppendedEntry, ControlItem, LogEvent, Undecodable, bytes_grown};
+use crate::shard::log::outcome::PendingProduce;
+use crate::shard::log::partitions::Partitions;
+use crate::shard::log::pending_responses::{PendingResponses, Progress};
+use crate::shard::log::request_queue::RequestQueue;
+use crate::shard::log::settled::Settled;
+use crate::shard::log::transactions::GroupTransactions;
+use hutong_protocol::limits::{
+    JOURNAL_ENTRIES_IN_FLIGHT_MAX, JOURNAL_WRITE_BYTES_ENOUGH, JOURNAL_WRITES_IN_FLIGHT_MAX,
+    MemorySizes,
+};
+use hutong_protocol::model::ids::{GroupId, PartitionKey, WriteId};
+use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::time::{Now, Time, Wallclock};
+
+pub mod append;
+pub mod brake;
+pub mod checkpoint;
+pub mod clocks;
+pub mod disk_space;
+pub mod entry;
+pub mod marker;
+pub mod outcome;
+pub mod partitions;
+pub mod pending_responses;
+pub mod replay;
+pub mod request_queue;
+pub mod retention;
+pub mod settled;
+pub mod transactions;
+
+/// The log of a group.
+pub struct Log<P> {
+    pub id: GroupId,
+    pub memory: MemorySizes,
+    pub journal: Journal<P>,
+    pub replica: Replica,
+    pub partitions: Partitions,
+    pub settled: Settled,
+    /// The committed state of the consumer groups that this group stores.
+    pub consumer_groups: Store,
+    pub transactions: GroupTransactions,
+    pub queue: RequestQueue,
+    pub pending: PendingResponses<PendingProduce>,
+    pub checkpoint: CheckpointState,
+    pub metrics: GroupMetrics,
+    /// Items to append besides the queue, such as changes of the catalog and of log starts.
+    pub control: Vec<ControlItem>,
+    vote_file: VoteFile,
+    /// Items that were cut off while somebody waited for them.
+    pub lost: Vec<ControlItem>,
+    /// The term in which this node led at the last check.
+    led: Option<Term>,
+    serves: bool,
+    /// Entries that were appended but not applied yet, oldest first.
+    entries: VecDeque<AppendedEntry>,
+    applied: Chain,
+    /// Whether the entry behind `applied` is committed and can't be decoded.
+    is_stuck: bool,
+    progress: Progress,
+    /// Whether the disk has room for more.
+    pub space: DiskSpace,
+    /// Whether requests found no room in the journal in the last turn.
+    pub waits_for_room: bool,
+    /// Votes that Raft has asked to write to the vote file, and that aren't there yet.
+    votes: Votes,
+}
+
+/// The writes of the vote file. Only one is under way at a time, since a crash during two could
+/// tear both of its slots. Later votes wait, and only the last of them is written.
+#[derive(Clone, Copy, Debug, Default)]
+struct Votes {
+    /// How many of Raft's votes the current write covers.
+    out: Option<u64>,
+    /// The next vote to write, and how many of Raft's votes it covers.
+    waiting: Option<(Vote, u64)>,
+    /// Set if entries were cut off the journal and the vote file doesn't say so yet. `Some(true)`
+    /// means that the current write says so.
+    cut: Option<bool>,
+}
+
+/// What a log begins with.
+pub struct LogParts<P> {
+    pub memory: MemorySizes,
+    pub id: GroupId,
+    pub journal: Journal<P>,
+    pub replica: Replica,
+    pub partitions: Partitions,
+    pub consumer_groups: Store,
+    pub transactions: crate::transactions::Store,
+    pub vote_file: VoteFile,
+    pub applied: Chain,
+    pub checkpoint: CheckpointState,
+    pub entries: VecDeque<AppendedEntry>,
+}
+
+impl<P: Page> Log<P> {
+    /// A log that continues from what is on disk.
+    pub fn new(parts: LogParts<P>) -> Log<P> {
+        let (append, mut space) = (parts.journal.append_position(), DiskSpace::default());
+        space.go_on_from(parts.applied.index);
+        Log {
+            id: parts.id,
+            memory: parts.memory,
+            progress: Progress {
+                append,
+                flush: append,
+                received: append,
+                commit: parts.applied.end,
+            },
+            journal: parts.journal.with_unwritten_max(parts.memory.unwritten),
+            replica: parts.replica,
+            partitions: parts.partitions,
+            settled: Settled::default(),
+            consumer_groups: parts.consumer_groups,
+            transactions: GroupTransactions::new(parts.transactions),
+            queue: RequestQueue::default(),
+            pending: PendingResponses::default(),
+            checkpoint: parts.checkpoint,
+            metrics: GroupMetrics::default(),
+            control: Vec::new(),
+            vote_file: parts.vote_file,
+            lost: Vec::new(),
+            led: None,
+            serves: false,
+            entries: parts.entries,
+            applied: parts.applied,
+            is_stuck: false,
+            space,
+            waits_for_room: false,
+            votes: Votes::default(),
+        }
+    }
+
+    /// Raft wants this vote on disk.
+    pub fn wants_vote(&mut self, vote: Vote) {
+        let count = self.votes.waiting.map_or(0, |(_, count)| count);
+        self.votes.waiting = Some((vote, count + 1));
+    }
+
+    /// Entries were cut off the journal at `cut`. No entry is written behind it until the vote file
+    /// says so.
+    pub fn note_truncation(&mut self, cut: Position) {
+        self.vote_file.truncation = Some(Truncation { position: cut, term: self.replica.term() });
+        self.votes.cut = Some(false);
+        let vote = self.vote_file.vote;
+        self.votes.waiting.get_or_insert((vote, 0));
+    }
+
+    /// Writes to the vote file how much of the journal is on disk, if that has changed. After a
+    /// crash, a start can then tell entries that have rotted from entries that were never written.
+    pub fn note_flushed(&mut self) {
+        let is_news = self.journal.flush_position() != self.vote_file.flushed;
+        if is_news && self.last_entry().index.0 > 0 {
+            let vote = self.vote_file.vote;
+            self.votes.waiting.get_or_insert((vote, 0));
+        }
+    }
+
+    /// Whether the vote file on disk says how much of the journal is on disk. If it doesn't, it is
+    /// written.
+    pub fn note_flushed_first(&mut self) -> bool {
+        if self.journal.flush_position() != self.vote_file.flushed {
+            self.votes.waiting.get_or_insert((self.vote_file.vote, 0));
+        }
+        self.votes.out.is_none() && self.votes.waiting.is_none()
+    }
+
+    /// The next write of the vote file, if there is one and no other is under way: where, and what.
+    pub fn poll_vote(&mut self) -> Option<(u64, P)> {
+        let (vote, count) = self.votes.waiting.take_if(|_| self.votes.out.is_none())?;
+        self.votes.out = Some(count);
+        self.votes.cut = self.votes.cut.map(|_| true);
+        self.vote_file.flushed = self.journal.flush_position();
+        let (at, slot) = self.vote_file.next(vote);
+        Some((at, P::build(slot.len(), |into| into.copy_from_slice(&slot))))
+    }
+
+    /// Appends an entry of Raft's own. Returns false if there is no room.
+    pub fn append_empty(&mut self, term: Term, index: LogIndex, now: Now) -> bool {
+        if self.room(hutong_protocol::limits::ENTRY_ALIGN_BYTES).is_err() {
+            return false;
+        }
+        let stamp = self.stamp(term, index, now.wallclock);
+        let appended = self.journal.append(stamp, &[], |_| {});
+        let bytes = (appended.end.0 - appended.position.0) as u32;
+        let entry = AppendedEntry {
+            index,
+            term,
+            crc: appended.crc,
+            end: appended.end,
+            appended_at: now.time,
+            flushed_at: None,
+            requests: 0,
+            grown: Vec::new(),
+            edges: Vec::new(),
+            control: Vec::new(),
+            undecodable: None,
+        };
+        let descriptor = Descriptor { position: appended.position, bytes, crc: appended.crc };
+        self.replica.placed(index, descriptor);
+        self.took(entry, appended.end);
+        true
+    }
+
+    /// An entry is in the journal and in Raft's log.
+    pub fn took(&mut self, entry: AppendedEntry, end: Position) {
+        self.progress.append = end;
+        self.entries.push_back(entry);
+    }
+
+    /// Removes the entries from `from` on. Returns them, with the checksum of the last entry that
+    /// is left.
+    pub fn cut_entries(&mut self, from: LogIndex) -> (VecDeque<AppendedEntry>, u32) {
+        assert!(from > self.applied.index, "what is applied is committed");
+        let keep = self.entries.partition_point(|entry| entry.index < from);
+        let cut = self.entries.split_off(keep);
+        let last_crc = self.entries.back().map_or(self.applied.crc, |entry| entry.crc);
+        (cut, last_crc)
+    }
+
+    /// Whether a change of members was begun and isn't applied yet.
+    pub fn changes_members(&self) -> bool {
+        let appended = self.entries.iter().flat_map(|entry| &entry.control);
+        appended.chain(&self.control).any(|item| matches!(item, ControlItem::Members(_)))
+    }
+
+    /// The latest level that the cluster is raised to by an entry that isn't applied yet.
+    pub fn level_appended(&self) -> Option<Level> {
+        let appended = self.entries.iter().flat_map(|entry| &entry.control);
+        let levels = appended.filter_map(|item| match item {
+            ControlItem::Command { command: Command::RaiseLevel { to, .. }, .. } => Some(*to),
+            _ => None,
+        });
+        levels.max()
+    }
+
+    /// This node's coordinator of consumer groups is gone. The next one numbers its batches from
+    /// the beginning, so the old numbers are forgotten.
+    pub fn forget_batches(&mut self) {
+        let control = self.entries.iter_mut().flat_map(|entry| &mut entry.control);
+        for item in control {
+            if let ControlItem::Coordinator { batch, .. } = item {
+                *batch = None;
+            }
+        }
+    }
+
+    /// The end of a partition after all entries that were appended but not applied.
+    pub fn end_of_appended(&self, key: PartitionKey) -> Option<Offset> {
+        let grown = self.entries.iter().rev().flat_map(|entry| &entry.grown);
+        grown.filter(|grown| grown.key == key).map(|grown| grown.end).next()
+    }
+
+    /// Entries were cut off the journal at `cut`.
+    pub fn cut_progress(&mut self, cut: Position) {
+        self.progress.append = cut;
+        self.progress.flush = self.progress.flush.min(cut);
+        self.progress.received = self.progress.received.min(cut);
+    }
+
+    /// The term, index, leader and time for the header of a new entry.
+    pub fn stamp(&self, term: Term, index: LogIndex, appended_at: Wallclock) -> EntryStamp {
+        EntryStamp { term, index, leader: self.replica.node(), appended_at }
+    }
+
+    /// Whether an entry of `bytes` bytes can be appended now.
+    ///
+    /// # Errors
+    /// What the entry has to wait for.
+    pub fn room(&self, bytes: usize) -> Result<(), Blocked> {
+        self.journal.room(bytes)
+    }
+
+    /// Whether the waiting requests should wait longer, because enough entries are neither on this
+    /// node's disk nor on a majority's yet. For small requests that need the disk anyway, one entry
+    /// is enough, and they form the next one together (`journal/writes`).
+    pub fn has_enough_under_way(&self) -> bool {
+        let enough = if self.queue.hurries() {
+            JOURNAL_ENTRIES_IN_FLIGHT_MAX
+        } else if self.queue.bytes() >= JOURNAL_WRITE_BYTES_ENOUGH {
+            JOURNAL_WRITES_IN_FLIGHT_MAX
+        } else {
+            1
+        };
+        let at = self.entries.len().checked_sub(enough);
+        // What a majority has is applied later in this turn.
+        at.and_then(|at| self.entries.get(at)).is_some_and(|entry| {
+            entry.end > self.progress.flush && entry.index > self.replica.committed_index()
+        })
+    }
+
+    /// Whether producers must wait for the followers, because the entries that aren't committed
+    /// take too much memory.
+    pub fn is_too_far_ahead(&self) -> bool {
+        let Some(last) = self.entries.back() else { return false };
+        let is_far = |from: Position| last.end.0 - from.0 >= self.memory.uncommitted as u64;
+        is_far(self.applied.end) && {
+            // Entries that were committed in this turn aren't applied yet.
+            let committed = self.replica.committed_index();
+            let first = self.entries.partition_point(|entry| entry.index <= committed);
+            self.entries.get(first).is_some_and(|entry| is_far(entry.end))
+        }
+    }
+
+    /// When the oldest entry that isn't applied was appended.
+    pub fn unapplied_since(&self) -> Option<Time> {
+        self.entries.front().map(|entry| entry.appended_at)
+    }
+
+    /// An entry was appended to the journal. It is now proposed to Raft.
+    pub fn appended(&mut self, entry: AppendedEntry, descriptor: Descriptor) {
+        let hurried = entry.control.iter().any(ControlItem::is_for_all);
+        self.replica.propose(entry.index, descriptor, hurried);
+        let end = entry.end;
+        self.took(entry, end);
+    }
+
+    /// A write of the journal is on disk.
+    pub fn on_written(&mut self, write: WriteId, now: Time) {
+        let Some(flushed) = self.journal.on_written(write) else { return };
+        self.progress.flush = flushed;
+        let newly = self
+            .entries
+            .iter_mut()
+            .filter(|entry| entry.end <= flushed && entry.flushed_at.is_none());
+        for entry in newly {
+            entry.flushed_at = Some(now);
+            self.metrics.flush_stage(now.since(entry.appended_at), entry.requests);
+        }
+        self.replica.on_flushed(flushed);
+    }
+
+    /// The write of the vote file is done.
+    pub fn on_vote_written(&mut self) {
+        for _ in 0..self.votes.out.take().unwrap_or(0) {
+            self.replica.on_vote_written();
+        }
+        if self.votes.cut == Some(true) {
+            self.votes.cut = None;
+            self.journal.release_writes();
+        }
+    }
+
+    /// Whether no write of this group is under way, not even a repair.
+    pub fn is_quiet(&self) -> bool {
+        let votes = self.votes.out.is_some() || self.votes.waiting.is_some();
+        let files = self.checkpoint.is_writing() || self.settled.is_keeping;
+        self.journal.is_at_rest() && !votes && !files
+    }
+
+    /// Whether this node led at the last check. Then somebody may still wait for an answer.
+    pub fn led(&self) -> bool {
+        self.led.is_some()
+    }
+
+    /// Term, vote and the last truncation, as they were last written.
+    pub fn vote_file(&self) -> VoteFile {
+        self.vote_file
+    }
+
+    /// The journal was given up. It begins anew at its current end.
+    pub fn forget_all(&mut self) {
+        let nothing = Chain { end: self.journal.append_position(), ..Chain::default() };
+        self.go_on_from(nothing, Partitions::default(), Store::default(), Default::default());
+    }
+
+    /// Continues from a checkpoint, with no entries behind it in the journal.
+    pub fn go_on_from(
+        &mut self,
+        applied: Chain,
+        partitions: Partitions,
+        consumer_groups: Store,
+        transactions: crate::transactions::Store,
+    ) {
+        let end = applied.end;
+        self.partitions = partitions;
+        self.consumer_groups = consumer_groups;
+        self.transactions.resign();
+        self.transactions.store = transactions;
+        self.checkpoint = CheckpointState::new(end);
+        self.progress = Progress { append: end, flush: end, received: end, commit: end };
+        self.entries.clear();
+        self.lost.clear();
+        self.space.go_on_from(applied.index);
+        (self.applied, self.led, self.serves) = (applied, None, false);
+    }
+
+    /// Advances the commit position and applies the entries before it. A node that is alone is its
+    /// own majority.
+    ///
+    /// # Errors
+    /// Once, if a committed entry can't be decoded. Nothing is applied from then on.
+    pub fn apply(&mut self, now: Time, mut event: impl FnMut(LogEvent)) -> Result<(), Undecodable> {
+        let (index, commit) = self.replica.committed();
+        // Raft may know of a commit before the entry has found room in the journal.
+        self.progress.commit = commit.min(self.progress.append).max(self.progress.commit);
+        let received = self.replica.received().unwrap_or(self.progress.commit);
+        self.progress.received = received.max(self.progress.commit).min(self.progress.append);
+        // An entry may be applied before it is on this node's disk. A majority has it, and a client
+        // that knows that its record is durable may read it.
+        while self.entries.front().is_some_and(|entry| entry.index <= index) && !self.is_stuck {
+            let entry = self.entries.pop_front().expect("it was just seen");
+            let index = entry.index;
+            if let Err(why) = self.apply_entry(entry, now, &mut event) {
+                (self.is_stuck, self.serves) = (true, false);
+                return Err(Undecodable { index, why });
+            }
+        }
+        assert!(self.progress.commit <= self.progress.append);
+        assert!(self.progress.flush <= self.progress.append);
+        self.serves = self.replica.is_leader() && self.applied.term == self.replica.term();
+        Ok(())
+    }
+
+    /// Whether an entry couldn't be decoded. A part of it may be applied, so the group's state must
+    /// not go into a checkpoint.
+    pub fn is_stuck(&self) -> bool {
+        self.is_stuck
+    }
+
+    fn apply_entry(
+        &mut self,
+        entry: AppendedEntry,
+        now: Time,
+        event: &mut impl FnMut(LogEvent),
+    ) -> Result<(), String> {
+        if let Some(why) = entry.undecodable {
+            return Err(why);
+        }
+        self.outline(entry.end);
+        let flushed_at = entry.flushed_at.unwrap_or(now);
+        self.metrics.commit_stage(now.since(flushed_at), entry.requests);
+        transactions::apply_edges(&entry.edges, &mut self.partitions);
+        for grown in entry.grown {
+            let Some(partition) = self.partitions.get_live(grown.partition, grown.key) else {
+                continue;
+            };
+            partition.commit(grown.end);
+            event(LogEvent::Committed { partition: grown.key, bytes: grown.bytes });
+        }
+        for item in entry.control {
+            match item {
+                ControlItem::Command { command, ticket } => {
+                    self.space.note_command(&command, entry.index);
+                    event(LogEvent::Command { command, ticket });
+                }
+                ControlItem::LogStart { partition, offset, request } => {
+                    if let Some(partition) = self.partitions.by_key_mut(partition) {
+                        if offset > partition.log_start() {
+                            self.space.freed = entry.index;
+                        }
+                        partition.trim(offset);
+                    }
+                    event(LogEvent::LogStart { partition, request });
+                }
+                ControlItem::Coordinator { data, batch } => {
+                    let store = &self.transactions.store;
+                    transactions::apply_group_records(&data, store, &mut self.consumer_groups)?;
+                    if let Some(batch) = batch {
+                        event(LogEvent::Coordinator { batch });
+                    }
+                }
+                ControlItem::Transactions(batch) => {
+                    let GroupTransactions { store, leader, .. } = &mut self.transactions;
+                    transactions::apply_records(&batch.records, store, &mut self.consumer_groups)?;
+                    if let Some(leader) = leader.as_mut().filter(|it| it.term() == entry.term) {
+                        leader.applied(batch.number);
+                    }
+                }
+                ControlItem::Members(members) => {
+                    self.replica.change_members(&members);
+                    // After a restart, only a checkpoint can tell that this change was committed.
+                    self.checkpoint.hurry(entry.end);
+                }
+            }
+        }
+        self.applied =
+            Chain { index: entry.index, term: entry.term, crc: entry.crc, end: entry.end };
+        Ok(())
+    }
+
+    /// Gives out the writes and segment changes that the journal asks for.
+    pub fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+        let group = self.id;
+        while let Some(output) = self.journal.poll_output() {
+            outputs.push_back(match output {
+                JournalOutput::Write { write, segment, at, page } => {
+                    Output::WriteJournal { group, write, segment, at, page }
+                }
+                JournalOutput::CreateSegment { segment, header } => {
+                    Output::CreateSegment { group, segment, header }
+                }
+                JournalOutput::GrowSegment { segment, bytes, header } => {
+                    Output::GrowSegment { group, segment, bytes, header }
+                }
+                JournalOutput::RemoveSegment { segment } => {
+                    Output::RemoveSegment { group, segment }
+                }
+            });
+        }
+    }
+
+    /// Evicts the oldest entries if the cache exceeds its limit. From then on they are read from
+    /// disk.
+    pub fn evict(&mut self) {
+        let mut runs = 0;
+        self.journal.evict(self.applied.end, |CachedEntry { page, position, .. }| {
+            runs += Entry::of_page(page.bytes(), position).header.run_count as usize;
+        });
+        self.partitions.evict(runs, self.journal.cache_start());
+        // Raft's own messages can only carry entries from the cache.
+        let first = self.journal.first_cached().map(|entry| LogIndex(entry.index.0 - 1));
+        self.replica.compact(first.unwrap_or(self.applied.index));
+    }
+
+    /// How many bytes of each partition aren't applied yet.
+    pub fn unapplied_bytes(&self) -> BTreeMap<PartitionKey, u64> {
+        bytes_grown(&self.entries)
+    }
+
+    /// How far each acknowledgement level has come.
+    pub fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    /// The last entry that was applied.
+    pub fn applied(&self) -> Chain {
+        self.applied
+    }
+
+    /// The last entry in the journal.
+    pub fn last_entry(&self) -> Chain {
+        self.entries.back().map_or(self.applied, |entry| Chain {
+            index: entry.index,
+            term: entry.term,
+            crc: entry.crc,
+            end: entry.end,
+        })
+    }
+
+    /// Whether all that was appended has been applied, and is on disk.
+    pub fn is_settled(&self) -> bool {
+        self.entries.is_empty() && self.journal.writes_in_flight() == 0
+    }
+
+    /// Whether this node leads the group and has applied an entry of its own term. Then it has
+    /// applied all recovered entries as well.
+    pub fn is_serving(&self) -> bool {
+        self.serves
+    }
+
+    /// Whether this node knows the leader and has applied an entry of the leader's term. Then it
+    /// has applied everything that was committed when the leader was elected.
+    pub fn is_current(&self) -> bool {
+        self.replica.leader().is_some() && self.applied.term == self.replica.term()
+    }
+
+    /// Whether this node has lost its lead since the last call.
+    pub fn has_lost_leadership(&mut self) -> bool {
+        let led = self.led;
+        self.led = self.replica.is_leader().then(|| self.replica.term());
+        led.is_some() && led != self.led
+    }
+}

@@ -1,0 +1,136 @@
+//! The partitions of a group, by slot and by key.
+
+use rustc_hash::FxHashMap;
+
+use crate::partition::Partition;
+use hutong_protocol::model::ids::{NodeId, PartitionKey};
+use hutong_protocol::model::position::{LogIndex, Position};
+use hutong_protocol::model::time::{Time, Wallclock};
+
+/// The index of a partition in its group. It stays the same as long as the partition exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PartitionSlot(pub u32);
+
+/// After this many runs have left the cache, the next partition updates its index.
+const EVICTED_AT_ONCE: usize = 32;
+
+/// The partitions of a group, by slot and by key.
+#[derive(Debug, Default)]
+pub struct Partitions {
+    slots: Vec<Option<Partition>>,
+    free: Vec<PartitionSlot>,
+    by_key: FxHashMap<PartitionKey, PartitionSlot>,
+    /// How many runs have left the cache since a partition last updated its index. `next_evicted`
+    /// is the slot of that partition.
+    evicted_runs: usize,
+    next_evicted: usize,
+    /// The last entry that was received from a leader. The check of the wall clock learns the
+    /// leader's time from it.
+    pub(crate) replayed: Option<Replayed>,
+    /// Whether their producers were checked for expiry since they were read from disk.
+    pub(crate) has_checked_producers: bool,
+}
+
+/// When an entry was created, by the clock of its leader, and when it arrived here.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Replayed {
+    pub index: LogIndex,
+    pub leader: NodeId,
+    pub appended_at: Wallclock,
+    pub came_at: Time,
+}
+
+impl Partitions {
+    /// Adds a partition, unless there already is one with the same key.
+    pub fn insert(&mut self, partition: Partition) {
+        if self.by_key.contains_key(&partition.key) {
+            return;
+        }
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            PartitionSlot(self.slots.len() as u32 - 1)
+        });
+        self.by_key.insert(partition.key, slot);
+        self.slots[slot.0 as usize] = Some(partition);
+    }
+
+    /// Removes a partition.
+    pub fn remove(&mut self, key: PartitionKey) {
+        if let Some(slot) = self.by_key.remove(&key) {
+            self.slots[slot.0 as usize] = None;
+            self.free.push(slot);
+        }
+    }
+
+    /// The slot of a partition.
+    #[inline(always)]
+    pub fn slot(&self, key: PartitionKey) -> Option<PartitionSlot> {
+        self.by_key.get(&key).copied()
+    }
+
+    /// The partition in a slot.
+    pub fn get(&self, slot: PartitionSlot) -> Option<&Partition> {
+        self.slots.get(slot.0 as usize)?.as_ref()
+    }
+
+    /// The same as `get`, but mutable.
+    pub fn get_mut(&mut self, slot: PartitionSlot) -> Option<&mut Partition> {
+        self.slots.get_mut(slot.0 as usize)?.as_mut()
+    }
+
+    /// Notes that runs have left the cache, which now begins at `cache_start`. The partitions
+    /// update their indexes in turn, only a few at a time. To look up the partition of each run
+    /// would cost more than to append the run, because with ten thousand partitions none is in the
+    /// CPU's cache. Until its turn comes, a partition keeps at most the runs that left during one
+    /// round.
+    pub fn evict(&mut self, runs: usize, cache_start: Position) {
+        self.evicted_runs += runs;
+        while self.evicted_runs >= EVICTED_AT_ONCE {
+            self.evicted_runs -= EVICTED_AT_ONCE;
+            self.next_evicted = (self.next_evicted + 1) % self.slots.len().max(1);
+            if let Some(Some(partition)) = self.slots.get_mut(self.next_evicted) {
+                partition.index.evict_before(cache_start);
+            }
+        }
+    }
+
+    /// The partition in a slot, if it still has that key.
+    pub fn get_live(&mut self, slot: PartitionSlot, key: PartitionKey) -> Option<&mut Partition> {
+        self.get_mut(slot).filter(|partition| partition.key == key)
+    }
+
+    /// The partition with a key.
+    pub fn by_key(&self, key: PartitionKey) -> Option<&Partition> {
+        self.get(self.slot(key)?)
+    }
+
+    /// The same as `by_key`, but mutable.
+    pub fn by_key_mut(&mut self, key: PartitionKey) -> Option<&mut Partition> {
+        self.get_mut(self.slot(key)?)
+    }
+
+    /// All partitions, in the order of their slots.
+    pub fn iter(&self) -> impl Iterator<Item = &Partition> {
+        self.slots.iter().flatten()
+    }
+
+    /// The same as `iter`, but mutable.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
+        self.slots.iter_mut().flatten()
+    }
+
+    /// How many partitions there are.
+    pub fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    /// Whether there are no partitions.
+    pub fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
+    /// How many slots there are, including free ones.
+    pub fn slot_count(&self) -> usize {
+        self.slots.len()
+    }
+}

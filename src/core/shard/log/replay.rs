@@ -1,0 +1,219 @@
+//! Puts an entry that this node didn't make from requests into the partitions it belongs to.
+//! Recovery has read it from disk, or the leader has sent it.
+
+use crate::journal::format::{Entry, Run, RunKind};
+use crate::metadata::Command;
+use crate::partition::Partition;
+use crate::partition::index::RunPlace;
+use crate::partition::producers::Sequence;
+use crate::replica::Members;
+use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
+use crate::shard::log::partitions::{Partitions, Replayed};
+use crate::shard::log::transactions::Edge;
+use crate::transactions::Batch;
+use hutong_protocol::kafka::control_batch::Marker;
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Time;
+
+/// Grows the partitions of `entry`, and returns what applying it will do.
+///
+/// Runs of partitions that `is_deleted` knows to be gone for good are skipped. If such a partition
+/// still exists, it is removed at once. A checkpoint would otherwise hold the partition without the
+/// skipped records, and a restart may not know yet that it was deleted.
+pub fn replay(
+    entry: &Entry<'_>,
+    partitions: &mut Partitions,
+    appended_at: Time,
+    is_deleted: impl Fn(PartitionKey) -> bool,
+) -> AppendedEntry {
+    let header = &entry.header;
+    partitions.replayed = Some(Replayed {
+        index: header.index,
+        leader: header.leader,
+        appended_at: header.appended_at,
+        came_at: appended_at,
+    });
+    let mut appended = AppendedEntry {
+        index: header.index,
+        term: header.term,
+        crc: entry.crc,
+        end: entry.end(),
+        appended_at,
+        flushed_at: None,
+        requests: 0,
+        grown: Vec::new(),
+        edges: Vec::new(),
+        control: Vec::new(),
+        undecodable: None,
+    };
+    appended.undecodable = runs(entry, partitions, is_deleted, &mut appended).err();
+    appended
+}
+
+/// Ends at the first run that can't be decoded, and says why.
+fn runs(
+    entry: &Entry<'_>,
+    partitions: &mut Partitions,
+    is_deleted: impl Fn(PartitionKey) -> bool,
+    appended: &mut AppendedEntry,
+) -> Result<(), String> {
+    let mut count = 0;
+    for (run, data) in entry.runs() {
+        count += 1;
+        match run.kind {
+            RunKind::Records if is_deleted(run.partition) => partitions.remove(run.partition),
+            // The run doesn't begin at offset 0, but the partition is missing, or is empty because
+            // an outdated catalog made it anew. So the partition was deleted. The node that skipped
+            // its earlier runs knew that before the leader did, and took a checkpoint without it.
+            RunKind::Records
+                if run.base_offset > Offset(0)
+                    && partitions
+                        .by_key(run.partition)
+                        .is_none_or(|partition| partition.log_end() == Offset(0)) => {}
+            RunKind::Records => {
+                appended.grown.push(records(entry, &run, data, partitions, &mut appended.edges)?);
+            }
+            RunKind::Command => {
+                let command = Command::decode(entry.data(data));
+                let command = command.map_err(|why| format!("in a command, {why}"))?;
+                appended.control.push(ControlItem::Command { command, ticket: None });
+            }
+            RunKind::LogStart => appended.control.push(ControlItem::LogStart {
+                partition: run.partition,
+                offset: run.base_offset,
+                request: None,
+            }),
+            RunKind::Coordinator => appended
+                .control
+                .push(ControlItem::Coordinator { data: entry.data(data).to_vec(), batch: None }),
+            RunKind::Transactions => {
+                let batch = Batch { records: entry.data(data).to_vec(), ..Batch::default() };
+                appended.control.push(ControlItem::Transactions(batch));
+            }
+            RunKind::Members => {
+                let members = Members::decode(&mut entry.data(data));
+                let members = members.map_err(|why| format!("in a list of members, {why}"))?;
+                appended.control.push(ControlItem::Members(members));
+            }
+        }
+    }
+    if count < entry.header.run_count {
+        return Err(format!("run {count} has an unknown kind or a wrong size"));
+    }
+    Ok(())
+}
+
+fn records(
+    entry: &Entry<'_>,
+    run: &Run,
+    data: std::ops::Range<usize>,
+    partitions: &mut Partitions,
+    edges: &mut Vec<Edge>,
+) -> Result<Grown, String> {
+    if partitions.slot(run.partition).is_none() {
+        // The catalog may lag behind this journal, since it is in another group's.
+        partitions.insert(Partition::new(run.partition));
+    }
+    let slot = partitions.slot(run.partition).expect("it was just ensured");
+    let partition = partitions.get_mut(slot).expect("it was just ensured");
+    // The runs behind an undecodable one are missing here.
+    if run.base_offset != partition.log_end() {
+        return Err(format!("the offsets of partition key {} have a gap", run.partition));
+    }
+    let (bytes, mut read) = (entry.data(data.clone()), 0);
+    for (at, batch) in record_batch::batches(bytes) {
+        read = at.end;
+        if batch.is_transactional() {
+            let end = Marker::read(&bytes[at]).map(|it| (it.commit, it.coordinator_epoch));
+            if batch.is_control() && end.is_none() {
+                return Err(format!("partition key {} has an unknown marker", run.partition));
+            }
+            let (producer_id, offset) = (batch.producer_id, Offset(batch.base_offset));
+            edges.push(Edge { partition: run.partition, producer_id, offset, end });
+        }
+        // A marker has no sequence number.
+        if batch.producer_id >= 0 && !batch.is_control() {
+            let sequence = Sequence {
+                producer_id: batch.producer_id,
+                epoch: batch.producer_epoch,
+                first: batch.base_sequence,
+                count: batch.record_count,
+            };
+            partition.remember(&sequence, Offset(batch.base_offset));
+        }
+    }
+    if read < bytes.len() {
+        return Err(format!("partition key {} has bytes that are no batch", run.partition));
+    }
+    // If no record of the run has a timestamp, they count as old as their entry.
+    let undated = run.max_timestamp < 0;
+    let max_timestamp = if undated { entry.header.appended_at.0 } else { run.max_timestamp };
+    partition.append(
+        entry.header.term,
+        RunPlace {
+            base_offset: run.base_offset,
+            last_offset: run.last_offset,
+            entry: entry.header.position,
+            at: data.start as u32,
+            bytes: run.bytes,
+            max_timestamp,
+        },
+    );
+    Ok(Grown { partition: slot, key: run.partition, end: partition.log_end(), bytes: run.bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::format::{EntryHeader, write_entry};
+    use hutong_protocol::model::ids::NodeId;
+    use hutong_protocol::model::position::{LogIndex, Position, Term};
+    use hutong_protocol::model::time::Wallclock;
+
+    const KEY: PartitionKey = PartitionKey(4);
+
+    /// An entry with one empty record at this offset.
+    fn entry_at(offset: i64) -> Vec<u8> {
+        let header = EntryHeader {
+            position: Position(4096),
+            index: LogIndex(offset as u64 + 1),
+            term: Term(1),
+            leader: NodeId(1),
+            previous_crc: 0,
+            flushed: Position(0),
+            appended_at: Wallclock(0),
+            run_count: 1,
+            body_bytes: 0,
+        };
+        let run = Run {
+            kind: RunKind::Records,
+            partition: KEY,
+            base_offset: Offset(offset),
+            last_offset: Offset(offset),
+            bytes: 0,
+            batches: 0,
+            max_timestamp: 0,
+        };
+        let mut bytes = vec![0; 4096];
+        write_entry(&mut bytes, &header, &[run], |_| {});
+        bytes
+    }
+
+    #[test]
+    fn a_deleted_partition_goes_with_the_first_run_that_is_passed_over() {
+        let mut partitions = Partitions::default();
+        let mut replay_at = |offset, deleted: bool| {
+            let bytes = entry_at(offset);
+            let entry = Entry::read(&bytes, Position(4096)).expect("it is whole");
+            let appended = replay(&entry, &mut partitions, Time(0), |_| deleted);
+            (appended.grown.len(), partitions.by_key(KEY).map(Partition::log_end))
+        };
+        assert_eq!(replay_at(0, false), (1, Some(Offset(1))));
+        assert_eq!(replay_at(1, false), (1, Some(Offset(2))));
+        assert_eq!(replay_at(2, true), (0, None));
+        // A node that doesn't know of the deletion skips the runs that follow, too.
+        assert_eq!(replay_at(3, false), (0, None));
+    }
+}

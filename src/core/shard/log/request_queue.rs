@@ -1,0 +1,245 @@
+//! The queue of record batches that were checked and wait to be appended.
+//!
+//! Its size in bytes is limited. When it is full, the shard stops reading from its clients. Nothing
+//! is dropped.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::log::partitions::PartitionSlot;
+use crate::transactions::Pass;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::time::Time;
+
+/// A record batch that waits to be appended.
+///
+/// It is small, because there are as many as there are requests. The fields of the batch's own
+/// header aren't copied here. Bytes that were read from a socket together are kept once for all
+/// their batches.
+#[derive(Clone, Debug)]
+pub struct QueuedBatch {
+    pub partition: PartitionSlot,
+    /// The partition's key. By the time the batch is appended, the slot may belong to another
+    /// partition.
+    pub key: PartitionKey,
+    pub place: BatchPlace,
+    /// Whether the topic uses the append time as the records' timestamp.
+    pub append_time: bool,
+    /// Whether the topic has replaced a deleted one, so that its producers may continue with their
+    /// old sequence numbers.
+    pub goes_on: bool,
+    /// The transaction that it belongs to.
+    pub pass: Option<Pass>,
+    pub qos: Qos,
+    pub queued_at: Time,
+    pub deadline: Time,
+    pub answer: ProduceAnswer,
+}
+
+/// Where a batch's bytes are. It is only valid for the queue that returned it.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchPlace {
+    /// The number of the read that brought the batch.
+    read: u64,
+    at: u32,
+    pub bytes: u32,
+}
+
+/// Bytes that were read from a socket together. They are kept as long as any of their batches
+/// waits.
+#[derive(Debug)]
+struct Read {
+    bytes: Bytes,
+    batches: u32,
+}
+
+/// Who gets the outcome of a batch.
+#[derive(Clone, Debug)]
+pub enum ProduceAnswer {
+    /// Nobody, because of `acks=0`.
+    None,
+    /// A request that has only this batch.
+    Single(SingleProduce),
+    /// A request with several batches. `part` is the number of this one.
+    Multi { request: usize, part: usize },
+}
+
+/// The data for the response to a request with one batch.
+#[derive(Clone, Debug)]
+pub struct SingleProduce {
+    pub ticket: Ticket,
+    pub correlation_id: i32,
+    pub version: i16,
+    /// The topic's name or id, as in the request.
+    pub topic: Rc<[u8]>,
+    pub partition: i32,
+}
+
+/// The queue of one group.
+#[derive(Debug)]
+pub struct RequestQueue {
+    batches: VecDeque<QueuedBatch>,
+    /// The reads that the batches came from, in the same order.
+    reads: VecDeque<Read>,
+    /// The number of the first read in `reads`.
+    first_read: u64,
+    bytes: usize,
+    /// No batch has an earlier deadline than this. It may be too early, because it isn't updated
+    /// when a batch leaves.
+    earliest_deadline: Time,
+    /// Whether a batch has come since the queue was last empty that is answered before it is on any
+    /// disk.
+    hurries: bool,
+}
+
+impl Default for RequestQueue {
+    fn default() -> Self {
+        RequestQueue {
+            batches: VecDeque::new(),
+            reads: VecDeque::new(),
+            first_read: 0,
+            bytes: 0,
+            earliest_deadline: Time::NEVER,
+            hurries: false,
+        }
+    }
+}
+
+impl RequestQueue {
+    /// Keeps the bytes of the next batch to be pushed, which are `records` of `read`. Batches of
+    /// the same read that follow each other share one reference to it.
+    #[inline(always)]
+    pub fn place(&mut self, read: &Bytes, records: Range<usize>) -> BatchPlace {
+        let same =
+            |last: &Read| last.bytes.as_ptr() == read.as_ptr() && last.bytes.len() == read.len();
+        match self.reads.back_mut() {
+            Some(last) if same(last) => last.batches += 1,
+            _ => self.reads.push_back(Read { bytes: read.clone(), batches: 1 }),
+        }
+        let read = self.first_read + self.reads.len() as u64 - 1;
+        // A frame has far fewer bytes than fit into a `u32`, and so has a read.
+        BatchPlace { read, at: records.start as u32, bytes: records.len() as u32 }
+    }
+
+    /// Adds a batch at the end.
+    #[inline]
+    pub fn push(&mut self, batch: QueuedBatch) {
+        self.bytes += batch.place.bytes as usize;
+        self.earliest_deadline = self.earliest_deadline.min(batch.deadline);
+        self.hurries |= matches!(batch.qos, Qos::Received | Qos::Replicated);
+        self.batches.push_back(batch);
+    }
+
+    /// The size of the batch at an index.
+    pub fn next_bytes(&self, at: usize) -> Option<usize> {
+        self.batches.get(at).map(|batch| batch.place.bytes as usize)
+    }
+
+    /// The bytes of a batch in this queue.
+    #[inline]
+    pub fn bytes_of(&self, batch: &QueuedBatch) -> &[u8] {
+        let BatchPlace { read, at, bytes } = batch.place;
+        let read = &self.reads[(read - self.first_read) as usize].bytes;
+        &read[at as usize..(at + bytes) as usize]
+    }
+
+    /// The batch at an index, counted from the front. It must exist.
+    pub fn get(&self, at: usize) -> &QueuedBatch {
+        &self.batches[at]
+    }
+
+    /// Takes the batch at the front.
+    #[inline(always)]
+    pub fn pop(&mut self) -> Option<QueuedBatch> {
+        let batch = self.batches.pop_front()?;
+        self.bytes -= batch.place.bytes as usize;
+        self.let_go(&batch);
+        if self.batches.is_empty() {
+            (self.earliest_deadline, self.hurries) = (Time::NEVER, false);
+        }
+        Some(batch)
+    }
+
+    /// Forgets a batch's place. Reads at the front are dropped once none of their batches waits.
+    #[inline(always)]
+    fn let_go(&mut self, batch: &QueuedBatch) {
+        let at = (batch.place.read - self.first_read) as usize;
+        self.reads[at].batches -= 1;
+        while self.reads.front().is_some_and(|read| read.batches == 0) {
+            self.reads.pop_front();
+            self.first_read += 1;
+        }
+    }
+
+    /// Removes and returns the batches whose deadlines have passed. There are few, because the
+    /// queue moves in every turn unless the disk hangs.
+    pub fn take_expired(&mut self, now: Time) -> Vec<QueuedBatch> {
+        if self.earliest_deadline > now {
+            return Vec::new();
+        }
+        let (expired, kept): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.batches).into_iter().partition(|it| it.deadline <= now);
+        self.batches = kept.into();
+        for batch in &expired {
+            self.bytes -= batch.place.bytes as usize;
+            self.let_go(batch);
+        }
+        let deadlines = self.batches.iter().map(|batch| batch.deadline);
+        self.earliest_deadline = deadlines.min().unwrap_or(Time::NEVER);
+        self.hurries &= !self.batches.is_empty();
+        expired
+    }
+
+    /// When `take_expired` must be called next. It may be a little early, but never late.
+    pub fn next_deadline(&self) -> Option<Time> {
+        (self.earliest_deadline < Time::NEVER).then_some(self.earliest_deadline)
+    }
+
+    /// Whether no batch waits.
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// How many batches wait.
+    pub fn len(&self) -> usize {
+        self.batches.len()
+    }
+
+    /// The size of the waiting batches.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether a client may wait only until its batch is in memory. So the batch must not wait for
+    /// a disk.
+    pub fn hurries(&self) -> bool {
+        self.hurries
+    }
+}
+
+/// How much waits in all groups of a shard. It is summed up once a turn, and counted on while
+/// requests are taken.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Backlog {
+    /// The size of the batches that wait to be appended.
+    pub bytes: usize,
+    /// How many requests wait to be appended, or for a position or a deadline.
+    pub requests: usize,
+}
+
+impl Backlog {
+    /// Whether the shard must stop reading requests.
+    pub fn is_full(&self, bytes_max: usize) -> bool {
+        self.bytes >= bytes_max
+    }
+
+    /// Whether the shard may read requests again.
+    pub fn has_room_again(&self, bytes_max: usize) -> bool {
+        self.bytes <= bytes_max / 2
+    }
+}

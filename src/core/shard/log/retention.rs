@@ -1,0 +1,208 @@
+//! Deletes records that their topics no longer want to keep, and forgets silent producers.
+//!
+//! At regular intervals, each partition is compared with its topic's `retention.ms` and
+//! `retention.bytes`. If records can be deleted, the partition's log start moves, and an entry in
+//! the journal says so. Whole segments are deleted once no partition needs them and the last
+//! checkpoint covers them.
+//!
+//! Nothing is deleted because of its age while this node's clock is far from those of the other
+//! nodes.
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::partition::Partition;
+use crate::partition::index::Retention;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::log::Log;
+use crate::shard::log::clocks::Clocks;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::settled::Settled;
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::time::{Now, Time};
+
+/// How often partitions are checked.
+pub const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The shortest time between two log lines about deleted records.
+const REPORT_INTERVAL: Duration = Duration::from_secs(600);
+
+/// A checkpoint is taken if one check has forgotten this many producers, about 50 kB of it.
+const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
+
+/// When the next check is due, and what has to be logged.
+#[derive(Debug)]
+pub struct Upkeep {
+    next: Time,
+    pub clocks: Clocks,
+    /// Whether this node's clock was far from the others' at the last check.
+    astray: bool,
+    removed: Removed,
+    next_report: Time,
+}
+
+/// The records that were deleted since the last log line.
+#[derive(Debug, Default)]
+pub struct Removed {
+    records: i64,
+    partitions: usize,
+    /// One of the partitions: its topic, its number, and its new log start.
+    example: Option<(String, i32, Offset)>,
+}
+
+impl Upkeep {
+    /// The first check comes one interval after the start.
+    pub fn new(now: Time) -> Upkeep {
+        Upkeep {
+            next: now + RETENTION_INTERVAL,
+            clocks: Clocks::default(),
+            astray: false,
+            removed: Removed::default(),
+            next_report: now,
+        }
+    }
+
+    /// Whether a check is due. If so, the next one is due an interval later.
+    pub fn is_due(&mut self, now: Time) -> bool {
+        let due = self.next <= now;
+        if due {
+            self.next = now + RETENTION_INTERVAL;
+        }
+        due
+    }
+
+    /// Makes the next check due now.
+    pub fn hurry(&mut self, now: Time) {
+        self.next = now;
+    }
+
+    /// When the next check is due.
+    pub fn next(&self) -> Time {
+        self.next
+    }
+
+    /// Moves the log starts of a group's partitions, according to their topics' settings.
+    pub fn retire<P: Page>(&mut self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
+        // The log starts of the last check may still be waiting to be appended.
+        let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
+        if !log.control.iter().any(is_move) {
+            let moves = moves(log, catalog, now, !self.astray, &mut self.removed);
+            log.control.extend(moves);
+        }
+    }
+
+    /// Forgets a group's silent producers. Each member does that for itself, as in Kafka.
+    pub fn expire_producers<P: Page>(&self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
+        let ms = catalog.broker_config().producer_expiration_ms();
+        let old = Retention { timestamp: Some(now.wallclock.0.saturating_sub(ms)), bytes: None };
+        let is_first =
+            !self.astray && !std::mem::replace(&mut log.partitions.has_checked_producers, true);
+        let mut forgotten = 0;
+        for partition in log.partitions.iter_mut().filter(|it| !it.producers.is_empty()) {
+            if is_first {
+                let end = retained_from(partition, &log.settled, &old);
+                partition.note_old_producers(end, now.time);
+            }
+            forgotten += partition.expire_producers(Duration::from_millis(ms as u64), now.time);
+        }
+        if forgotten >= FORGOTTEN_FOR_CHECKPOINT {
+            log.checkpoint.hurry(log.applied().end);
+        }
+    }
+
+    /// Checks whether this node's clock can be right. Returns a log line if that has changed.
+    pub fn look_at_clock<P>(&mut self, now: Now) -> Option<Output<P>> {
+        let ahead = self.clocks.astray(now);
+        if ahead.is_some() == self.astray {
+            return None;
+        }
+        self.astray = ahead.is_some();
+        let Some(ahead_ms) = ahead else {
+            let line = "this node's clock agrees with the other nodes' again: records and offsets \
+                        are deleted by their age";
+            return Some(Output::Log { level: LogLevel::Info, line: line.into() });
+        };
+        let (seconds, way) =
+            (ahead_ms.unsigned_abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });
+        let line = format!(
+            "this node's clock is {seconds} s {way} the other nodes': it deletes no records and \
+             offsets by their age until the clocks agree; set the wrong one right"
+        );
+        Some(Output::Log { level: LogLevel::Warn, line })
+    }
+
+    /// Returns a log line about deleted records. The first ones are logged at once. Later ones are
+    /// added up until the next line.
+    pub fn report<P>(&mut self, now: Time) -> Option<Output<P>> {
+        if now < self.next_report {
+            return None;
+        }
+        let (topic, number, offset) = self.removed.example.take()?;
+        self.next_report = now + REPORT_INTERVAL;
+        let Removed { records, partitions, .. } = std::mem::take(&mut self.removed);
+        let line = format!(
+            "deleted {records} old records as retention.ms and retention.bytes say, {partitions} \
+             times the first of a partition; partition {number} of topic {topic} begins at offset \
+             {offset} now"
+        );
+        Some(Output::Log { level: LogLevel::Info, line })
+    }
+}
+
+/// The log starts that must move.
+fn moves<P: Page>(
+    log: &Log<P>,
+    catalog: &Catalog,
+    now: Now,
+    by_age: bool,
+    removed: &mut Removed,
+) -> Vec<ControlItem> {
+    let mut moves = Vec::new();
+    for partition in log.partitions.iter() {
+        let Some((topic, number)) = catalog.partition(partition.key) else { continue };
+        let config = &topic.config;
+        let retention_ms = config.retention_ms.filter(|_| by_age);
+        let retention = Retention {
+            timestamp: retention_ms.map(|ms| now.wallclock.0.saturating_sub(ms)),
+            bytes: config.retention_bytes,
+        };
+        let offset = retained_from(partition, &log.settled, &retention);
+        if offset > partition.log_start() {
+            removed.records += offset.0 - partition.log_start().0;
+            removed.partitions += 1;
+            removed.example.get_or_insert_with(|| (topic.name.to_string(), number, offset));
+            moves.push(ControlItem::LogStart { partition: partition.key, offset, request: None });
+        }
+    }
+    moves
+}
+
+/// Where a partition would begin under `retention`.
+fn retained_from(partition: &Partition, settled: &Settled, retention: &Retention) -> Offset {
+    let in_journal = partition.index.retained_from(retention, partition.high_watermark());
+    let offset = in_journal.max(settled.retained_from(partition, retention));
+    offset.unwrap_or_default().max(partition.log_start())
+}
+
+/// The oldest position that this node's partitions and jobs need.
+fn needed<P: Page>(log: &Log<P>) -> Position {
+    let oldest = log.partitions.iter().filter_map(Partition::oldest_position);
+    oldest.chain(log.settled.pin()).min().unwrap_or(Position(u64::MAX))
+}
+
+/// Where the journal could begin once a checkpoint up to `until` is on disk.
+pub fn start_after<P: Page>(log: &Log<P>, until: Position) -> Position {
+    let segment = log.journal.locate(needed(log).min(until)).0;
+    let start = log.journal.entry_start(Position(segment.0 * log.journal.segment_bytes()));
+    start.max(log.journal.start())
+}
+
+/// Frees the segments that no partition needs. Other members need everything from `pinned` on.
+/// Returns how many segments were freed.
+pub fn trim<P: Page>(log: &mut Log<P>, pinned: Option<Position>) -> usize {
+    let needed = pinned.into_iter().fold(needed(log), Position::min);
+    let freed = log.journal.trim(needed.min(log.checkpoint.position));
+    log.settled.outlines.trim(log.journal.locate(log.journal.start()).0);
+    freed
+}

@@ -1,0 +1,281 @@
+//! The records of a group that have left its journal for dense files. `shard/settle` moves them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::dense::block::bytes_of;
+use crate::dense::outline::Outlines;
+use crate::dense::shelf::Flaw;
+use crate::dense::{Block, Cleaned, Shelf};
+use crate::journal::format::Entry;
+use crate::journal::page::Page;
+use crate::partition::Partition;
+use crate::partition::index::Retention;
+use crate::shard::log::Log;
+use crate::shard::log::brake::Brake;
+use crate::shard::log::partitions::Partitions;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::time::Time;
+
+/// A group's dense files, and what its journal must keep for their sake.
+#[derive(Debug, Default)]
+pub struct Settled {
+    pub shelf: Shelf,
+    /// When the work on the files is planned next, besides with each check of retention.
+    pub due: Option<Time>,
+    /// Whether records may be missing or flawed. It saves a search through all blocks.
+    pub may_lack: bool,
+    /// A job reads the journal from here on.
+    pub reading: Option<Position>,
+    /// That job keeps a segment. No snapshot may put another file in its place meanwhile.
+    pub is_keeping: bool,
+    pub outlines: Outlines,
+    pub brake: Brake,
+    /// Where the checkpoint on disk still looks for settled records in the journal. `saving` has
+    /// the partitions of which the checkpoint that is being written knows better.
+    unsaved: BTreeMap<PartitionKey, (Position, Offset)>,
+    saving: BTreeMap<PartitionKey, (Position, Offset)>,
+    /// Why compacted partitions aren't compacted further.
+    pub waits: BTreeMap<PartitionKey, Waits>,
+    pub metrics: SettledMetrics,
+}
+
+/// What a group's jobs have done since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SettledMetrics {
+    /// The length of the files that were made from the journal.
+    pub settled_bytes: u64,
+    /// The part of that which are kept segments.
+    pub kept_bytes: u64,
+    /// The length of the files that merges have made.
+    pub merged_bytes: u64,
+    /// The size of the blocks that compaction has gone through.
+    pub compacted_bytes: u64,
+    /// The length of the files that were made from records of other nodes.
+    pub pulled_bytes: u64,
+    /// How many blocks and files were found damaged.
+    pub damaged: u64,
+    /// How many ranges of offsets are missing now.
+    pub missing: u64,
+}
+
+/// What the compaction of a partition waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Waits {
+    /// Its new records are still in the journal.
+    Settling,
+    /// They are younger than `min.compaction.lag.ms`.
+    Lag,
+    /// They are fewer than `min.cleanable.dirty.ratio` asks for.
+    Ratio,
+    /// An open transaction has begun before them, or in their block.
+    Transaction,
+    /// Its tombstones and markers stay until all members have compacted that far.
+    Members,
+    /// It is due, or under way.
+    Turn,
+    /// The disk has no room for the next piece.
+    Space,
+    /// Some of its records are missing or damaged.
+    Repair,
+}
+
+impl Waits {
+    /// The word in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Waits::Settling => "settling",
+            Waits::Lag => "lag",
+            Waits::Ratio => "ratio",
+            Waits::Transaction => "transaction",
+            Waits::Members => "members",
+            Waits::Turn => "turn",
+            Waits::Space => "space",
+            Waits::Repair => "repair",
+        }
+    }
+}
+
+/// The size of a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Kept {
+    /// Its batches in the journal and in dense files.
+    pub bytes: u64,
+    pub settled_bytes: u64,
+    /// The settled bytes that no compaction has reached.
+    pub dirty_bytes: u64,
+    pub waits: Option<Waits>,
+}
+
+impl Settled {
+    /// Begins with the files that a start has found.
+    pub fn new(shelf: Shelf) -> Settled {
+        let damaged = shelf.unreadable.len() as u64;
+        let metrics = SettledMetrics { damaged, ..SettledMetrics::default() };
+        Settled { shelf, metrics, ..Settled::default() }
+    }
+
+    /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
+    pub fn adopt(&mut self, partitions: &Partitions) {
+        self.trim(partitions);
+        (self.unsaved, self.saving, self.outlines) = Default::default();
+        partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
+        self.may_lack = partitions.iter().any(|partition| !self.missing(partition).is_empty());
+        if self.may_lack || !self.shelf.unreadable.is_empty() {
+            self.plan_now();
+        }
+    }
+
+    /// Forgets the blocks that none of these partitions needs.
+    pub fn trim(&mut self, partitions: &Partitions) {
+        // An outdated catalog may have made a deleted partition anew.
+        let live = |key| partitions.by_key(key).filter(|partition| !partition.is_new());
+        self.shelf.trim(|key| live(key).map(Partition::log_start));
+    }
+
+    /// Lets the partitions forget the aborted transactions whose markers compaction has dropped.
+    ///
+    /// Each member does so for itself. An entry that told all of them would also reach a new member
+    /// that has just got the aborted records with the journal.
+    pub fn forget_aborted(&mut self, partitions: &mut Partitions) {
+        let with_aborted = partitions.iter().filter(|it| it.aborted_count() > 0);
+        let due = with_aborted.filter_map(|it| Some((it.key, self.shelf.cleaned(it.key)?.dropped)));
+        for (key, dropped) in due.collect::<Vec<_>>() {
+            let Some(partition) = partitions.by_key_mut(key) else { continue };
+            let known_from = partition.forgotten().max(partition.log_start());
+            // Blocks of other nodes may cover records that a start would still find in the journal.
+            partition.forget_aborted(dropped.min(self.saved_until(partition)));
+            self.distrust(key, known_from..partition.forgotten());
+        }
+    }
+
+    /// Has the blocks replaced that may hold records of forgotten transactions. They are left from
+    /// before a snapshot, or count again because a newer file is lost.
+    pub fn distrust(&mut self, key: PartitionKey, forgotten: Range<Offset>) {
+        let stale: Vec<Block> = self.shelf.never_compacted(key, forgotten).collect();
+        for block in &stale {
+            self.may_lack |= self.shelf.set_flaw(key, block, Flaw::Stale);
+        }
+    }
+
+    /// The offsets of a partition that neither the journal nor an intact block has.
+    pub fn missing(&self, partition: &Partition) -> Vec<Range<Offset>> {
+        let (key, start) = (partition.key, partition.log_start());
+        // Readers prefer blocks to the journal, so all of them must be intact.
+        let covered = self.shelf.end(key).max(start);
+        self.shelf.missing(key, start..covered.max(partition.journal_from()))
+    }
+
+    /// Whether no block at all covers some settled offsets behind this one, as after a lost file.
+    pub fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
+        self.may_lack && {
+            let blocks = self.shelf.blocks_from(partition.key, offset);
+            let firsts = blocks.iter().skip(1).map(|it| it.first).chain([partition.journal_from()]);
+            blocks.iter().zip(firsts).any(|(block, following)| block.next < following)
+        }
+    }
+
+    /// Has the work planned in the next turn.
+    pub fn plan_now(&mut self) {
+        self.plan_by(Time(0));
+    }
+
+    /// Has the work planned at this time, or earlier.
+    pub fn plan_by(&mut self, time: Time) {
+        self.due = Some(self.due.map_or(time, |due| due.min(time)));
+    }
+
+    /// A partition no longer needs the journal at this position, where it had this offset.
+    pub fn released(&mut self, key: PartitionKey, position: Position, offset: Offset) {
+        self.unsaved.entry(key).or_insert((position, offset));
+    }
+
+    /// The oldest position that only the checkpoint on disk needs.
+    pub fn unsaved(&self) -> Option<Position> {
+        self.unsaved.values().chain(self.saving.values()).map(|(position, _)| *position).min()
+    }
+
+    /// The offset from which a start would look for a partition's records in the journal.
+    pub fn saved_until(&self, partition: &Partition) -> Offset {
+        let old = self.saving.get(&partition.key).or(self.unsaved.get(&partition.key));
+        old.map_or(partition.journal_from(), |(_, offset)| *offset)
+    }
+
+    /// A checkpoint was taken.
+    pub fn on_checkpoint_taken(&mut self) {
+        // If the last one has failed, its older places still count.
+        self.unsaved.append(&mut self.saving);
+        self.saving = std::mem::take(&mut self.unsaved);
+    }
+
+    /// It is on disk.
+    pub fn on_checkpoint_written(&mut self) {
+        if !self.saving.is_empty() || !self.unsaved.is_empty() {
+            self.plan_now();
+        }
+        self.saving.clear();
+    }
+
+    /// The journal must not be trimmed from this position on.
+    pub fn pin(&self) -> Option<Position> {
+        self.unsaved().into_iter().chain(self.reading).min()
+    }
+
+    /// The end of the blocks that `retention` lets go.
+    pub fn retained_from(&self, partition: &Partition, retention: &Retention) -> Option<Offset> {
+        let mut behind = self.shelf.bytes(partition.key);
+        let blocks = self.shelf.blocks_from(partition.key, Offset(0));
+        let mut next = partition.log_start();
+        behind += partition.journal_bytes_from(blocks.last()?.next);
+        for block in blocks.iter().take_while(|block| block.next <= partition.high_watermark()) {
+            behind -= u64::from(block.bytes);
+            // An empty block says nothing about the age of missing records before it.
+            let is_unknown = block.bytes == 0 && block.first > next;
+            if block.next <= next || is_unknown {
+                continue;
+            }
+            if retention.drops(behind, block.max_timestamp) != Some(true) {
+                break;
+            }
+            next = block.next;
+        }
+        Some(next)
+    }
+
+    /// Whether these new log starts end at least half of what a file still has.
+    pub fn frees_file(&self, log_starts: &BTreeMap<PartitionKey, Offset>) -> bool {
+        let mut ended = BTreeMap::new();
+        for (key, start) in log_starts {
+            let blocks = self.shelf.blocks_from(*key, Offset(0)).iter();
+            for block in blocks.take_while(|block| block.next <= *start) {
+                *ended.entry(block.file).or_insert(0) += u64::from(block.bytes);
+            }
+        }
+        ended.iter().any(|(file, bytes)| 2 * bytes >= self.shelf.files()[file].live_bytes)
+    }
+}
+
+impl<P: Page> Log<P> {
+    /// Notes the runs of the entry that is applied next, and ends here. They get a quarter as much
+    /// memory as the cache.
+    pub(super) fn outline(&mut self, end: Position) {
+        let cached = self.journal.cached_from(self.applied().end).filter(|it| it.end == end);
+        let Some(cached) = cached else { return };
+        let entry = Entry::of_page(cached.page.bytes(), cached.position);
+        let memory_bytes = self.journal.cache_bytes_max() / 4;
+        self.settled.outlines.note(&entry, self.journal.locate(cached.position), memory_bytes);
+    }
+
+    /// The size of one of the group's partitions.
+    pub fn kept(&self, partition: &Partition) -> Kept {
+        let (key, shelf) = (partition.key, &self.settled.shelf);
+        let settled_bytes = shelf.bytes(key);
+        let dirty_bytes = shelf
+            .cleaned(key)
+            .map(Cleaned::until)
+            .map_or(settled_bytes, |until| bytes_of(shelf.blocks_from(key, until)));
+        let bytes = settled_bytes + partition.journal_bytes_from(shelf.end(key));
+        Kept { bytes, settled_bytes, dirty_bytes, waits: self.settled.waits.get(&key).copied() }
+    }
+}

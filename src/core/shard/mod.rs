@@ -1,0 +1,332 @@
+//! THE CORE: everything that belongs to one CPU, without any I/O.
+//!
+//! [`Shard::handle`] takes events and the time, and [`Shard::advance`] does one turn.
+//! [`Shard::poll_output`] returns the actions, and [`Shard::next_deadline`] says when to come back.
+//! The driver and the simulator use these four functions and nothing else.
+//!
+//! These rules hold between the core and its driver:
+//!
+//! 1. A turn is any number of `handle`, one `advance`, and then `poll_output` until it returns
+//!    `None`.
+//! 2. The time never goes back. The core stores deadlines, never elapsed durations.
+//! 3. Each `WriteJournal`, `ReadJournal`, `ReadDense`, `RunJob`, `WriteVote`, `CreateSegment` and
+//!    `WriteCheckpoint` gets exactly one completion, successful or not.
+//! 4. The core alone decides about order. The outputs of a turn may be carried out in any order and
+//!    at the same time. Only outputs for the same connection or the same shard must stay in order.
+//! 5. A failed write is `Fatal`, because the contents of the disk are unknown after it.
+//! 6. `handle` can't fail. A client's mistakes become error responses or a closed connection.
+//!    Broken invariants are assertions.
+//! 7. Every queue has a bound in `limits`. A full queue leads to `PauseReading` or an error. Only
+//!    messages to other nodes and shards are dropped, and only those that may be lost.
+//! 8. Payload bytes are passed across the boundary by handle, and never copied there.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use slab::Slab;
+
+use crate::journal::page::Page;
+use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::metadata::Catalog;
+use crate::shard::boundary::input::Input;
+use crate::shard::boundary::output::Output;
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::access::audit::Reported;
+use crate::shard::clients::access::checks::Checks;
+use crate::shard::clients::access::quotas::Quotas;
+use crate::shard::clients::admin::AdminRequests;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::consumer_groups::ConsumerGroups;
+use crate::shard::clients::fetch::Fetches;
+use crate::shard::clients::produce::MultiProduce;
+use crate::shard::clients::produce::answers::LastTemplate;
+use crate::shard::clients::produce::deleted_topics::DeletedTopics;
+use crate::shard::clients::producer_ids::ProducerIds;
+use crate::shard::clients::random::Random;
+use crate::shard::clients::transactions::Transactions;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::catalog_control::CatalogControl;
+use crate::shard::counters::ShardMetrics;
+use crate::shard::log::append::Workspace;
+use crate::shard::log::entry::LogEvent;
+use crate::shard::log::request_queue::Backlog;
+use crate::shard::log::retention::Upkeep;
+use crate::shard::peers::Peers;
+use crate::shard::repair::Repairs;
+use crate::shard::replication::groups::Groups;
+use crate::shard::replication::snapshot_transfer::member_reads::MemberReads;
+use crate::shard::start::open;
+use crate::shard::turn::access::AccessUpkeep;
+use crate::shard::turn::layout::Holdings;
+use crate::shard::turn::leaders::Leadership;
+use crate::shard::turn::level::{LevelChanges, level_on_disk};
+use crate::shard::turn::nodes::{RAFT_TICK, groups_of_shard};
+use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
+use hutong_protocol::model::ids::{CATALOG_SHARD, ConnectionId, DIALED_CONNECTION, GroupId};
+use hutong_protocol::model::time::{Now, Time};
+
+pub mod boundary;
+pub mod clients;
+pub mod cluster;
+pub mod counters;
+pub mod log;
+pub mod peers;
+pub mod repair;
+pub mod replication;
+pub mod report;
+mod settle;
+pub mod start;
+mod turn;
+
+pub use boundary::config::{NodeAddress, ShardConfig};
+pub use boundary::endpoints::{Endpoint, Endpoints};
+pub use boundary::{input, message, output};
+
+/// The part of the broker that runs on one CPU.
+pub struct Shard<P: Page> {
+    config: ShardConfig,
+    cluster: Cluster,
+    groups: Groups<P>,
+    control: CatalogControl,
+    connections: Connections<P>,
+    sessions: Sessions,
+    login_checks: Checks,
+    quotas: Quotas,
+    reported: Reported,
+    access: AccessUpkeep,
+    produce_requests: Slab<MultiProduce>,
+    produce_template: LastTemplate,
+    deleted_topics: DeletedTopics,
+    /// The index in the catalog of the topic that the last batch was for.
+    last_topic: u32,
+    fetches: Fetches<P>,
+    repairs: Repairs,
+    /// The work on each group's dense files.
+    settling: BTreeMap<GroupId, settle::Plan>,
+    admin_requests: AdminRequests,
+    producer_ids: ProducerIds,
+    consumer_groups: ConsumerGroups,
+    transactions: Transactions,
+    upkeep: Upkeep,
+    random: Random,
+    metrics: ShardMetrics,
+    /// Lines about clients' mistakes aren't logged before this time.
+    next_complaint: Time,
+    /// Events for the next turn, with the times at which they came. Connections keep their own
+    /// events.
+    inputs: VecDeque<(Now, Input<P>)>,
+    outputs: VecDeque<Output<P>>,
+    workspace: Workspace,
+    /// The connections to shards of other nodes.
+    peers: Peers<P>,
+    /// When Raft's clock ticks next.
+    next_tick: Time,
+    leadership: Leadership,
+    /// Journal reads for other nodes.
+    member_reads: MemberReads<P>,
+    holdings: Holdings,
+    level: LevelChanges,
+    /// Until when a starting shard waits for things that it can also do without.
+    ready_by: Option<Time>,
+    /// Clients that sent requests before this shard could answer, with the times of these requests.
+    early_clients: Vec<(ConnectionId, Time)>,
+    /// Since when none of this shard's groups has had a known leader.
+    unled_since: Option<Time>,
+    events: Vec<(usize, LogEvent)>,
+    /// How much waits in the queues of all groups. It is only used while requests are accepted.
+    backlog: Backlog,
+    /// Connections that are paused because the request queue is full.
+    queue_waiters: Vec<ConnectionId>,
+    state: State,
+    /// This turn left work for another one, which should follow at once.
+    again: bool,
+    /// The number of bytes that were decompressed in this turn to count records.
+    decompressed_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Starting,
+    Serving,
+    Stopping,
+    Stopped,
+}
+
+impl<P: Page> Shard<P> {
+    /// Recovers this shard's groups from the disk. `files` must be in ascending order of groups.
+    ///
+    /// # Errors
+    /// Names the group, segment and position of the data that can't be trusted.
+    pub fn open(
+        mut config: ShardConfig,
+        files: Vec<GroupFiles>,
+        source: &mut dyn SegmentSource,
+        now: Now,
+    ) -> Result<Shard<P>, String> {
+        config.journal_cache_bytes /= files.len().max(1);
+        let mut groups = Vec::with_capacity(files.len());
+        let mut catalog = Catalog::new(config.groups, &config.formed, config.formed_level);
+        let mut outputs = VecDeque::new();
+        for files in &files {
+            let opened = open::open_group(&config, files, source)?;
+            groups.push(opened.group);
+            catalog = opened.catalog.unwrap_or(catalog);
+            let notes = opened.notes.into_iter();
+            outputs.extend(notes.map(|(level, line)| Output::Log { level, line }));
+        }
+        let mut peers = Peers::new(&config, own_groups(&config, &catalog, &files), now.time);
+        if config.shard == CATALOG_SHARD {
+            peers.at_level(level_on_disk(&catalog, &groups));
+        }
+        let scrub_seed = Random::new(config.seed).next_u64();
+        Ok(Shard {
+            cluster: Cluster::new(&config),
+            groups: Groups::new(config.shard, config.shards, groups),
+            control: CatalogControl::new(catalog),
+            connections: Connections::new(config.connections_max_idle),
+            sessions: Sessions::new(&config.access),
+            login_checks: Checks::default(),
+            quotas: Quotas::default(),
+            reported: Reported::default(),
+            access: AccessUpkeep::default(),
+            produce_requests: Slab::new(),
+            produce_template: LastTemplate::default(),
+            deleted_topics: DeletedTopics::default(),
+            last_topic: 0,
+            fetches: Fetches::new(&config.memory, config.seed ^ now.wallclock.0 as u64),
+            repairs: Repairs::new(config.scrub_bytes_per_second, scrub_seed, now.time),
+            settling: BTreeMap::new(),
+            admin_requests: AdminRequests::default(),
+            producer_ids: ProducerIds::default(),
+            consumer_groups: ConsumerGroups::default(),
+            transactions: Transactions::default(),
+            upkeep: Upkeep::new(now.time),
+            random: Random::new(config.seed),
+            metrics: ShardMetrics::default(),
+            next_complaint: Time(0),
+            inputs: VecDeque::new(),
+            outputs,
+            workspace: Workspace::default(),
+            peers,
+            next_tick: now.time + RAFT_TICK,
+            leadership: Leadership::new(now.time),
+            member_reads: MemberReads::default(),
+            holdings: Holdings::default(),
+            level: LevelChanges::default(),
+            ready_by: None,
+            early_clients: Vec::new(),
+            unled_since: None,
+            events: Vec::new(),
+            backlog: Backlog::default(),
+            queue_waiters: Vec::new(),
+            state: State::Starting,
+            again: true,
+            decompressed_bytes: 0,
+            config,
+        })
+    }
+
+    /// Queues one event for the next turn. Connections keep their own events, and all others wait
+    /// in `inputs`.
+    pub fn handle(&mut self, now: Now, input: Input<P>) {
+        match input {
+            Input::ConnectionOpened { connection, .. } if connection.0 & DIALED_CONNECTION != 0 => {
+                self.peers.on_opened(connection, now.time);
+            }
+            Input::ConnectionOpened { connection, host, listener } => {
+                self.accept(connection, host, listener, now);
+            }
+            Input::Secured { connection, peer } => self.on_secured(connection, &peer, now),
+            Input::CertificateRefused { connection, why } => {
+                self.on_certificate_refused(connection, &why, now);
+            }
+            Input::Frames { connection, frames } if self.peers.is_link(connection) => {
+                self.peers.on_frames(connection, frames, now.time);
+            }
+            Input::Frames { connection, frames } => self.connections.received(connection, frames),
+            Input::Receiving { connection } => self.connections.receiving(connection),
+            Input::Sent { connection, bytes } if self.peers.is_link(connection) => {
+                self.peers.on_sent(connection, bytes);
+            }
+            Input::Sent { connection, bytes } => self.connections.sent(connection, bytes),
+            Input::DialFailed { connection, reason } => {
+                self.peers.on_dial_failed(connection, &reason, now.time);
+            }
+            Input::ConnectionClosed { connection } => {
+                self.peers.on_closed(connection);
+                self.fetches.on_connection_closed(connection);
+                self.connections.closed(connection);
+                self.login(now).on_closed(connection);
+                self.quotas.closed(connection);
+            }
+            input => self.inputs.push_back((now, input)),
+        }
+    }
+
+    /// The next action for the driver. `None` ends the turn.
+    pub fn poll_output(&mut self) -> Option<Output<P>> {
+        self.outputs.pop_front()
+    }
+
+    /// When to call `advance` again if no event comes.
+    pub fn next_deadline(&self) -> Option<Time> {
+        if self.again {
+            return Some(Time(0));
+        }
+        let groups = self.groups.iter().flat_map(|group| {
+            let (queued, settling) = (group.queue.next_deadline(), group.settled.due);
+            let held = group.settled.brake.deadline().filter(|_| !group.queue.is_empty());
+            [group.pending.next_deadline(), group.space_deadline(), queued, held, settling]
+        });
+        let others = [
+            self.connections.next_deadline(),
+            self.access.deadline,
+            self.fetches.next_deadline(),
+            self.repairs.next_deadline(),
+            self.admin_requests.next_deadline(),
+            self.producer_ids.next_deadline(),
+            self.consumer_groups.next_deadline(),
+            Some(self.upkeep.next()),
+            self.next_member_deadline(),
+            self.holdings.next_deadline(),
+            self.level.next_deadline(),
+            self.ready_by.filter(|_| self.state == State::Starting),
+            self.early_clients.first().map(|(_, since)| *since + EARLY_CLIENTS_MAX),
+        ];
+        let next = groups.chain(others).flatten().min();
+        if !self.transactions.is_used {
+            return next;
+        }
+        let is_serving = self.state == State::Serving;
+        self.transactions.next_deadline(&self.groups, is_serving).into_iter().chain(next).min()
+    }
+
+    /// The configuration of this shard.
+    pub fn config(&self) -> &ShardConfig {
+        &self.config
+    }
+
+    /// This shard's copy of the catalog.
+    pub fn catalog(&self) -> &Catalog {
+        &self.control.catalog
+    }
+
+    /// The groups that run on this shard.
+    pub fn groups(&self) -> &Groups<P> {
+        &self.groups
+    }
+
+    /// The number of produce responses that were sent because their level was reached.
+    pub fn released(&self) -> u64 {
+        self.metrics.released
+    }
+}
+
+/// The groups that run on a shard, as far as it knows at its start.
+fn own_groups(config: &ShardConfig, catalog: &Catalog, files: &[GroupFiles]) -> Vec<GroupId> {
+    let mut own = groups_of_shard(catalog.layout(), config.shard, config.shards);
+    // This shard's catalog may not know groups that were added after the cluster was formed.
+    own.extend(files.iter().map(|files| files.group));
+    own.sort_unstable();
+    own.dedup();
+    own
+}

@@ -1,0 +1,134 @@
+//! Decides which shards of other nodes this shard dials, and when.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::shard::peers::link::Place;
+use hutong_protocol::model::ids::{ConnectionId, NodeId};
+use hutong_protocol::model::time::Time;
+
+/// The pause before a lost connection is dialed again. It doubles with each failure,
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// but never exceeds this.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The shards of other nodes that this shard connects to.
+#[derive(Debug, Default)]
+pub struct Dials {
+    places: BTreeMap<Place, Dial>,
+}
+
+#[derive(Debug)]
+struct Dial {
+    state: State,
+    failures: u32,
+    /// It is dialed only once for each call of `want_once`, and not again after a failure.
+    is_once: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum State {
+    Waiting(Time),
+    Dialing(ConnectionId),
+    Connected,
+    /// It isn't dialed until `want_once` asks for it.
+    Resting,
+}
+
+impl Dials {
+    /// Keeps connections to exactly these shards of a node. Existing connections stay open.
+    pub fn want(&mut self, node: NodeId, places: &[Place], now: Time) {
+        let unwanted = |place: &Place, dial: &Dial| {
+            place.node == node && !places.contains(place) && dial.state != State::Connected
+        };
+        self.places.retain(|place, dial| !unwanted(place, dial));
+        for place in places {
+            let (state, failures, is_once) = (State::Waiting(now), 0, false);
+            self.places.entry(*place).or_insert(Dial { state, failures, is_once });
+        }
+    }
+
+    /// Dials a shard once, unless it is already being dialed or kept connected.
+    pub fn want_once(&mut self, place: Place, now: Time) {
+        let resting = Dial { state: State::Resting, failures: 0, is_once: true };
+        let dial = self.places.entry(place).or_insert(resting);
+        if dial.state == State::Resting {
+            dial.state = State::Waiting(now);
+        }
+    }
+
+    /// Stops dialing all nodes except these.
+    pub fn forget_all_but(&mut self, nodes: &[NodeId]) {
+        self.places.retain(|place, _| nodes.contains(&place.node));
+    }
+
+    /// A shard that must be dialed now.
+    pub fn due(&self, now: Time) -> Option<Place> {
+        let is_due = |dial: &Dial| matches!(dial.state, State::Waiting(at) if at <= now);
+        self.places.iter().find(|(_, dial)| is_due(dial)).map(|(place, _)| *place)
+    }
+
+    /// When the next shard must be dialed.
+    pub fn next(&self) -> Option<Time> {
+        let times = self.places.values().filter_map(|dial| match dial.state {
+            State::Waiting(at) => Some(at),
+            _ => None,
+        });
+        times.min()
+    }
+
+    /// Records that a shard is being dialed.
+    pub fn began(&mut self, place: Place, connection: ConnectionId) {
+        if let Some(dial) = self.places.get_mut(&place) {
+            dial.state = State::Dialing(connection);
+        }
+    }
+
+    /// A dialed connection is open. Returns the shard that it leads to.
+    pub fn opened(&mut self, connection: ConnectionId) -> Option<Place> {
+        let (place, dial) = self.find(connection)?;
+        dial.state = State::Connected;
+        Some(place)
+    }
+
+    /// A dial has failed. Returns the shard that couldn't be reached.
+    pub fn failed(&mut self, connection: ConnectionId, now: Time) -> Option<Place> {
+        let (place, _) = self.find(connection)?;
+        self.lost(place, now);
+        Some(place)
+    }
+
+    /// A connection was lost or refused.
+    pub fn lost(&mut self, place: Place, now: Time) {
+        if let Some(dial) = self.places.get_mut(&place) {
+            let pause = PAUSE_MIN.saturating_mul(1 << dial.failures.min(10)).min(PAUSE_MAX);
+            dial.failures += 1;
+            dial.state = if dial.is_once { State::Resting } else { State::Waiting(now + pause) };
+        }
+    }
+
+    /// Dials a shard again without a pause. It isn't at fault that the two sides didn't agree.
+    pub fn again(&mut self, place: Place, now: Time) {
+        if let Some(dial) = self.places.get_mut(&place) {
+            dial.state = State::Waiting(now);
+        }
+    }
+
+    /// The handshake succeeded: the other side is the expected shard.
+    pub fn agreed(&mut self, place: Place) {
+        if let Some(dial) = self.places.get_mut(&place) {
+            dial.failures = 0;
+        }
+    }
+
+    /// The number of failures since the last successful handshake with a shard.
+    pub fn failures(&self, place: Place) -> u32 {
+        self.places.get(&place).map_or(0, |dial| dial.failures)
+    }
+
+    fn find(&mut self, connection: ConnectionId) -> Option<(Place, &mut Dial)> {
+        let mut dials = self.places.iter_mut();
+        let found = dials.find(|(_, dial)| dial.state == State::Dialing(connection))?;
+        Some((*found.0, found.1))
+    }
+}

@@ -1,0 +1,53 @@
+//! Dials nodes that should have dialed this one.
+//!
+//! Of two nodes, the one with the lower id dials, at the address that it was given for the other.
+//! If the other node runs elsewhere, or another process uses its id, it would wait forever, and
+//! nobody would report why. So a node that misses another one for a while dials it itself. Either
+//! they agree then, or both sides learn the reason.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::shard::peers::Peers;
+use crate::shard::peers::link::Place;
+use hutong_protocol::model::ids::{NodeId, ShardId};
+use hutong_protocol::model::time::Time;
+
+/// How long a node may be missing before this one dials it. A running node dials at least once a
+/// second, so two nodes hardly ever dial each other at the same time.
+const PATIENCE: Duration = Duration::from_millis(1500);
+
+/// How often to look for missing nodes.
+const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The nodes that should have dialed this one but aren't connected.
+#[derive(Debug, Default)]
+pub struct Missed {
+    /// When this node dials each of them.
+    dial_at: BTreeMap<NodeId, Time>,
+    next_look: Time,
+}
+
+impl<P> Peers<P> {
+    /// Dials the nodes that should have dialed this one, each time that `PATIENCE` has passed.
+    pub(super) fn greet_missed(&mut self, now: Time) {
+        if now < self.missed.next_look {
+            return;
+        }
+        self.missed.next_look = now + LOOK_INTERVAL;
+        let own = self.hello.node;
+        let lower = self.members.iter().copied().filter(|node| *node < own);
+        let missed: Vec<NodeId> = lower.filter(|node| !self.is_up(*node)).collect();
+        self.missed.dial_at.retain(|node, _| missed.contains(node));
+        for node in missed {
+            let dial_at = self.missed.dial_at.entry(node).or_insert(now + PATIENCE);
+            if *dial_at > now {
+                continue;
+            }
+            *dial_at = now + PATIENCE;
+            let mut places = self.places_on(node);
+            places.insert(Place { node, shard: ShardId(0) });
+            places.into_iter().for_each(|place| self.dials.want_once(place, now));
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Receives the requests and answers of other nodes' shards, and turns them into events.
+
+use bytes::Bytes;
+
+use crate::metadata::Layout;
+use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::hello::VISITOR;
+use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
+use crate::shard::peers::link::Asked;
+use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
+use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
+use crate::shard::peers::visit::Visit;
+use crate::shard::peers::wire::{self, MembersTold, Request};
+use crate::shard::peers::{Peers, hello};
+use hutong_protocol::duplex::{Frame, Frames, Kind};
+use hutong_protocol::limits::FRAME_BYTES_MAX;
+use hutong_protocol::model::ids::{ConnectionId, GroupId, NodeId};
+use hutong_protocol::model::position::{LogIndex, Position, Term};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::time::Time;
+
+/// An event from another node, or about one.
+#[derive(Debug)]
+pub enum PeerEvent {
+    /// A node is connected.
+    Up { node: NodeId, shards: u16, endpoints: Endpoints },
+    /// The last connection to a node was closed.
+    Down { node: NodeId },
+    /// A Raft message for a group, and where to send the answer.
+    Raft { from: NodeId, group: GroupId, message: Bytes, reply: ReplyTo },
+    /// A member has received a Raft message, and holds all entries up to `index` in memory. The
+    /// index is 0 if the member doesn't say.
+    Received { from: NodeId, group: GroupId, term: Term, index: LogIndex },
+    /// Another member asks how far a group's journal reaches on this node.
+    Where { group: GroupId, reply: ReplyTo },
+    /// Another member of a group can't write to its disk now.
+    Unfit { node: NodeId, group: GroupId, is_full: bool },
+    /// Another node stops in order, and needn't linger.
+    Leaves { node: NodeId },
+    /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
+    Stands { from: NodeId, group: GroupId, standing: Standing, unasked: bool },
+    /// A leader offers this member a snapshot.
+    Offered { from: NodeId, group: GroupId, offer: Offer, reply: ReplyTo },
+    /// A part of a snapshot has arrived.
+    Part { group: GroupId, head: PartHead, bytes: Bytes, reply: ReplyTo },
+    /// Another node asks for the members of a group that this node leads.
+    AsksMembers { group: GroupId, reply: ReplyTo },
+    /// The members of a group, as its leader reports them.
+    Members { group: GroupId, told: MembersTold },
+    /// Another node asks for the layout that this node follows.
+    AsksLayout { reply: ReplyTo },
+    /// A newer layout, from a node that follows it.
+    Layout(Box<Layout>),
+    /// A request from a visitor: a tool, or a node that isn't part of the cluster yet.
+    Visit { visit: Visit, reply: ReplyTo },
+    /// A node leads a group and is ready to serve its clients.
+    Leads { node: NodeId, group: GroupId, term: Term },
+    /// A command for the catalog, proposed by another node.
+    Propose { command: Bytes, reply: ReplyTo },
+    /// The result of a proposal: the catalog's version after the command. `None` if the other node
+    /// isn't the leader, or if its connection closed and the result is unknown.
+    Proposed { proposal: u64, version: Option<u64> },
+    /// A node or a tool asks about a journal.
+    Asked { question: JournalQuestion, reply: ReplyTo },
+    /// A node that hasn't opened its journals asks which entries of a group are damaged here and
+    /// can't be repaired.
+    AsksDamaged { group: GroupId, reply: ReplyTo },
+    /// A node sends the entry that it holds at such a place.
+    Given { from: NodeId, place: JournalPlace, entry: Bytes },
+    /// The answer to a request for the journal entry that follows position `at`. `bytes` is `None`
+    /// if the other node doesn't have it.
+    Entry { from: NodeId, group: GroupId, at: Position, bytes: Option<Bytes> },
+    /// Another member asks about a group's settled records.
+    AsksSettled { from: NodeId, group: GroupId, question: SettledQuestion, reply: ReplyTo },
+    /// The answer to such a question.
+    Settled { from: NodeId, group: GroupId, number: u64, answer: SettledAnswer },
+    /// Messages about transactions, for the leader of a group.
+    Transact { group: GroupId, messages: Bytes },
+    /// The cluster is about to rise to this level, and this node must mark its data directory for
+    /// it.
+    AsksMark { level: Level, reply: ReplyTo },
+    /// The level that a node's data directory is marked for, or why it can't be marked.
+    Marked { from: NodeId, marked: Result<Level, String> },
+    /// Another node's data directory is marked for a later level. This node must try to mark its
+    /// own directory for that level before it talks to the other one.
+    MustMark { level: Level },
+    /// This node has lost its data directory, and must stop.
+    Lost { reason: String },
+    /// A connection was closed because it lacks the right for this action.
+    Denied { connection: ConnectionId, action: String, why: String },
+    /// A line for the log.
+    Note(String),
+}
+
+impl<P> Peers<P> {
+    /// Handles the frames that a connection has received. An error says why to close the
+    /// connection.
+    pub(super) fn take_frames(
+        &mut self,
+        connection: ConnectionId,
+        bytes: &Bytes,
+        now: Time,
+    ) -> Result<(), String> {
+        let mut frames = Frames::new(bytes, FRAME_BYTES_MAX);
+        while let Some(frame) = frames.cut().map_err(|error| error.to_string())? {
+            let Some(link) = self.links.get_mut(&connection) else { return Ok(()) };
+            match frame.kind {
+                Kind::Request => {
+                    link.incoming.check(frame.serial).map_err(|error| error.to_string())?;
+                    self.take_request(connection, &frame, bytes, now)?;
+                }
+                Kind::Answer => {
+                    let asked = link.outstanding.answered(frame.serial);
+                    let asked = asked.map_err(|error| error.to_string())?;
+                    self.take_answer(connection, asked, frame.payload, now)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn take_request(
+        &mut self,
+        connection: ConnectionId,
+        frame: &Frame<'_>,
+        bytes: &Bytes,
+        now: Time,
+    ) -> Result<(), String> {
+        let request = Request::decode(frame.payload).map_err(|error| error.to_string())?;
+        let at_once =
+            !matches!(request, Request::Raft { at_once: false, .. } | Request::Transact { .. });
+        let reply = ReplyTo { connection, serial: frame.serial, at_once };
+        if self.denies(&request, reply, now) {
+            return Ok(());
+        }
+        // Somebody who sends the first request of a connection isn't known yet.
+        let mut from = VISITOR;
+        if let Some(kind) = request.kind() {
+            from = self.sender(connection, kind)?;
+            if kind.answer() == Answer::Empty {
+                self.answer(reply, |_| {});
+            }
+        }
+        self.handle(from, request, reply, bytes, now)
+    }
+
+    /// The node that has sent a request of this kind, or `VISITOR`. An error if the sender must not
+    /// send it.
+    fn sender(&mut self, connection: ConnectionId, kind: RequestKind) -> Result<NodeId, String> {
+        let link = self.links.get(&connection);
+        let visits = link.is_some_and(|link| link.visitor.is_some());
+        match link.and_then(|link| link.peer) {
+            Some(peer) => {
+                if kind != RequestKind::Refuse {
+                    self.has_accepted(connection);
+                }
+                Ok(peer.place.node)
+            }
+            None if visits && kind.senders() == Senders::All => Ok(VISITOR),
+            None => Err("it speaks before it says who it is".into()),
+        }
+    }
+
+    /// Does what a request asks for, or makes an event of it for the shard.
+    fn handle(
+        &mut self,
+        from: NodeId,
+        request: Request<'_>,
+        reply: ReplyTo,
+        bytes: &Bytes,
+        now: Time,
+    ) -> Result<(), String> {
+        let event = match request {
+            Request::Hello(hello) => {
+                let link = self.links.get(&reply.connection);
+                if link.is_some_and(|link| link.peer.is_some() || link.dialed.is_some()) {
+                    return Err("it says twice who it is".into());
+                }
+                self.on_hello(reply, hello, now);
+                return Ok(());
+            }
+            Request::Refuse(refusal) => {
+                self.on_refusal(from, &refusal);
+                return Ok(());
+            }
+            Request::Epoch { epoch } => {
+                self.heard_epoch(reply.connection, epoch);
+                return Ok(());
+            }
+            Request::Visit(visit) => PeerEvent::Visit { visit, reply },
+            Request::Propose { command } => {
+                PeerEvent::Propose { command: wire::share(bytes, command), reply }
+            }
+            Request::Layout => PeerEvent::AsksLayout { reply },
+            Request::Mark { level } => PeerEvent::AsksMark { level, reply },
+            Request::Raft { group, message, .. } => {
+                let message = wire::share(bytes, message);
+                PeerEvent::Raft { from, group, message, reply }
+            }
+            Request::Leads { group, term } => PeerEvent::Leads { node: from, group, term },
+            Request::Members { group } => PeerEvent::AsksMembers { group, reply },
+            Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
+            Request::Leaves => PeerEvent::Leaves { node: from },
+            Request::Where { group } => PeerEvent::Where { group, reply },
+            Request::Standing { group, standing } => {
+                PeerEvent::Stands { from, group, standing, unasked: true }
+            }
+            Request::Offer { group, offer } => PeerEvent::Offered { from, group, offer, reply },
+            Request::Part { group, head, bytes: part } => {
+                PeerEvent::Part { group, head, bytes: wire::share(bytes, part), reply }
+            }
+            Request::Journal(question) => PeerEvent::Asked { question, reply },
+            Request::Settled { group, question } => {
+                PeerEvent::AsksSettled { from, group, question, reply }
+            }
+            Request::Transact { group, messages } => {
+                PeerEvent::Transact { group, messages: wire::share(bytes, messages) }
+            }
+            Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
+            Request::Give { node, place, entry } => {
+                PeerEvent::Given { from: node, place, entry: wire::share(bytes, entry) }
+            }
+        };
+        self.events.push(event);
+        Ok(())
+    }
+
+    fn take_answer(
+        &mut self,
+        connection: ConnectionId,
+        asked: Asked,
+        payload: &[u8],
+        now: Time,
+    ) -> Result<(), String> {
+        let link = self.links.get(&connection).expect("it was just looked at");
+        let from = link.peer.map(|peer| peer.place.node);
+        match (asked, from) {
+            (Asked::Raft { group }, Some(from)) => {
+                let (term, index) = wire::received(payload).map_err(|error| error.to_string())?;
+                self.events.push(PeerEvent::Received { from, group, term, index });
+            }
+            (Asked::Propose { proposal }, _) => {
+                let version = wire::proposed(payload).map_err(|error| error.to_string())?;
+                self.events.push(PeerEvent::Proposed { proposal, version });
+            }
+            (Asked::Hello { version }, _) => {
+                let answer = hello::hello_answer(payload).map_err(|error| error.to_string())?;
+                self.on_hello_answer(connection, version, answer, now);
+            }
+            (Asked::Mark, Some(from)) => {
+                let marked = wire::marked(payload).map_err(|error| error.to_string())?;
+                self.events.push(PeerEvent::Marked { from, marked });
+            }
+            (Asked::Where { group }, Some(from)) => {
+                let standing = Standing::decode(payload).map_err(|error| error.to_string())?;
+                let unasked = false;
+                self.events.push(PeerEvent::Stands { from, group, standing, unasked });
+            }
+            (Asked::Members { group }, _) => {
+                let members = wire::members(payload).map_err(|error| error.to_string())?;
+                if let Some(told) = members {
+                    self.heard_epoch(connection, told.epoch);
+                    self.events.push(PeerEvent::Members { group, told });
+                }
+            }
+            (Asked::Entry { group, at }, Some(from)) => {
+                let bytes = (!payload.is_empty()).then(|| Bytes::copy_from_slice(payload));
+                self.events.push(PeerEvent::Entry { from, group, at, bytes });
+            }
+            (Asked::Layout, _) => {
+                let layout = wire::layout(payload).map_err(|error| error.to_string())?;
+                self.events.extend(layout.map(|layout| PeerEvent::Layout(Box::new(layout))));
+            }
+            (Asked::Settled { group, number }, Some(from)) => {
+                let answer = SettledAnswer::decode(payload).map_err(|error| error.to_string())?;
+                self.events.push(PeerEvent::Settled { from, group, number, answer });
+            }
+            (Asked::Nothing, _) | (Asked::Settled { .. }, None) => {}
+            (
+                Asked::Raft { .. } | Asked::Where { .. } | Asked::Entry { .. } | Asked::Mark,
+                None,
+            ) => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,291 @@
+//! The first message of each side of a connection: who it is, and which versions it speaks.
+//!
+//! Nodes of neighbouring releases work together, so a hello names a range of versions. The two
+//! sides use the newest version that both know (`handshake`). Fields that a later version adds come
+//! last.
+
+use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
+use crate::shard::peers::refusal::Refusal;
+use crate::shard::peers::wire::{
+    NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, nodes, put_nodes, put_text,
+};
+use hutong_protocol::limits::SHARDS_MAX;
+use hutong_protocol::model::ids::{NodeId, ShardId};
+use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST, Release};
+
+/// The first version whose hello has the oldest version that a node speaks, its release and its
+/// levels.
+pub const RANGES_FROM: u16 = 8;
+
+/// The node id in the hello of a tool, or of a node that hasn't joined or isn't open yet. Such a
+/// sender may only send a `Visit`, ask about journals and the layout, and offer entries for damaged
+/// ones.
+pub const VISITOR: NodeId = NodeId(u32::MAX);
+
+/// Who one side of a connection is, and the settings that must be equal in the whole cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hello {
+    /// The newest protocol version that it speaks.
+    pub version: u16,
+    pub cluster_id: String,
+    pub node: NodeId,
+    pub shard: ShardId,
+    /// A random number of this process. It tells a restarted node from a second process with the
+    /// same id.
+    pub incarnation: u64,
+    /// A random number of the data directory. If the directory was wiped, the node has lost its
+    /// votes, and this number shows that.
+    pub directory: u128,
+    /// The number of the node's shards.
+    pub shards: u16,
+    /// The number of groups that the cluster was formed with.
+    pub groups: u32,
+    pub segment_bytes: u64,
+    /// Where clients reach the node's shard 0.
+    pub endpoints: Endpoints,
+    /// The nodes that formed the cluster, ascending.
+    pub formed: Vec<NodeId>,
+    /// The oldest protocol version that it speaks.
+    pub oldest: u16,
+    /// The name of its release, for log lines and messages.
+    pub release: String,
+    pub levels: Levels,
+}
+
+/// The cluster levels that a node knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Levels {
+    /// The newest level that its program supports.
+    pub known: Level,
+    /// The level that the cluster was formed at.
+    pub formed: Level,
+    /// The level that its data directory is marked for. Programs that don't support this level
+    /// refuse to open the directory.
+    pub marked: Level,
+    /// The level of its catalog. Its journals have no data of a later level.
+    pub current: Level,
+}
+
+impl Levels {
+    /// The levels of a node whose release doesn't have levels yet.
+    pub const FIRST: Levels = Levels {
+        known: Level::FIRST,
+        formed: Level::FIRST,
+        marked: Level::FIRST,
+        current: Level::FIRST,
+    };
+}
+
+impl Hello {
+    /// The hello of a tool for the cluster with this id, or for any cluster if the id is empty.
+    pub fn of_visitor(cluster_id: &str) -> Hello {
+        Hello {
+            version: PROTOCOL_VERSION,
+            cluster_id: cluster_id.into(),
+            node: VISITOR,
+            shard: ShardId(0),
+            incarnation: 0,
+            directory: 0,
+            shards: 1,
+            groups: 0,
+            segment_bytes: 0,
+            endpoints: Endpoints::unnamed("", 0),
+            formed: Vec::new(),
+            oldest: PEER_PROTOCOL_OLDEST,
+            release: Release::this().name,
+            levels: Levels::FIRST,
+        }
+    }
+
+    /// The same hello in a version that the other side can read.
+    pub fn spoken_in(&self, version: u16) -> Hello {
+        Hello { version: version.min(self.version), ..self.clone() }
+    }
+
+    /// The release of the sender.
+    pub fn program(&self) -> Release {
+        let Hello { version, release, levels, .. } = self;
+        Release { name: release.clone(), protocol: *version, level: levels.known }
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.version.to_le_bytes());
+        put_text(&self.cluster_id, out);
+        out.extend(self.node.0.to_le_bytes());
+        out.extend(self.shard.0.to_le_bytes());
+        out.extend(self.incarnation.to_le_bytes());
+        out.extend(self.directory.to_le_bytes());
+        out.extend(self.shards.to_le_bytes());
+        out.extend(self.groups.to_le_bytes());
+        out.extend(self.segment_bytes.to_le_bytes());
+        let first = self.endpoints.first();
+        put_text(&first.host, out);
+        out.extend(first.port.to_le_bytes());
+        put_nodes(&self.formed, out);
+        if self.version >= RANGES_FROM {
+            let Levels { known, formed, marked, current } = self.levels;
+            out.extend(self.oldest.to_le_bytes());
+            put_text(&self.release, out);
+            for level in [known, formed, marked, current] {
+                out.extend(level.0.to_le_bytes());
+            }
+            out.push(self.endpoints.all().len() as u8);
+            for Endpoint { listener, host, port } in self.endpoints.all() {
+                put_text(listener, out);
+                put_text(host, out);
+                out.extend(port.to_le_bytes());
+            }
+        }
+    }
+
+    /// Of a hello in a later version, only the known fields are read. New fields come last.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Hello, NotUnderstood> {
+        let mut reader = PeerFields::new(bytes);
+        let version = reader.u16()?;
+        let mut hello = Hello {
+            version,
+            cluster_id: reader.text()?,
+            node: NodeId(reader.u32()?),
+            shard: ShardId(reader.u16()?),
+            incarnation: reader.u64()?,
+            directory: u128::from_le_bytes(reader.array()?),
+            shards: reader.u16()?,
+            groups: reader.u32()?,
+            segment_bytes: reader.u64()?,
+            endpoints: Endpoints::unnamed(reader.text()?, reader.u16()?),
+            formed: match version {
+                PEER_PROTOCOL_OLDEST.. => nodes(&mut reader)?,
+                _ => Vec::new(),
+            },
+            oldest: version,
+            release: String::new(),
+            levels: Levels::FIRST,
+        };
+        if version >= RANGES_FROM {
+            hello.oldest = reader.u16()?;
+            hello.release = reader.text()?;
+            let mut level = || reader.u16().map(Level);
+            hello.levels =
+                Levels { known: level()?, formed: level()?, marked: level()?, current: level()? };
+            let count = reader.u8()?;
+            let endpoints = (0..count).map(|_| {
+                let (listener, host) = (reader.text()?, reader.text()?);
+                Ok(Endpoint { listener, host, port: reader.u16()? })
+            });
+            let endpoints = endpoints.collect::<Result<_, NotUnderstood>>()?;
+            hello.endpoints = Endpoints::new(endpoints).ok_or(NotUnderstood)?;
+        }
+        // Other shards calculate with these numbers.
+        if !(1..=SHARDS_MAX).contains(&hello.shards) || hello.shard.0 >= hello.shards {
+            return Err(NotUnderstood);
+        }
+        let is_known = (PEER_PROTOCOL_OLDEST..=PROTOCOL_VERSION).contains(&version);
+        (!is_known || reader.rest.is_empty()).then_some(hello).ok_or(NotUnderstood)
+    }
+}
+
+/// Appends the answer to a hello: this node's own hello, or a refusal.
+pub fn put_hello_answer(answer: &Result<Hello, Refusal>, out: &mut Vec<u8>) {
+    match answer {
+        Ok(hello) => {
+            out.push(0);
+            hello.encode(out);
+        }
+        Err(refusal) => {
+            out.push(1);
+            refusal.encode(out);
+        }
+    }
+}
+
+/// Reads the answer to a hello.
+pub fn hello_answer(payload: &[u8]) -> Result<Result<Hello, Refusal>, NotUnderstood> {
+    let (kind, rest) = payload.split_first().ok_or(NotUnderstood)?;
+    match kind {
+        0 => Ok(Ok(Hello::decode(rest)?)),
+        1 => Ok(Err(Refusal::decode(&mut PeerFields::new(rest))?)),
+        _ => Err(NotUnderstood),
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::shard::peers::wire::Request;
+
+    /// Node 3 of a cluster of two.
+    pub fn hello() -> Hello {
+        Hello {
+            version: PROTOCOL_VERSION,
+            cluster_id: "c".repeat(30),
+            node: NodeId(3),
+            shard: ShardId(1),
+            incarnation: 77,
+            directory: 1 << 100,
+            shards: 2,
+            groups: 6,
+            segment_bytes: 1 << 27,
+            endpoints: Endpoints::new(vec![
+                Endpoint { listener: "INSIDE".into(), host: "localhost".into(), port: 9092 },
+                Endpoint { listener: "OUTSIDE".into(), host: "b1".into(), port: 19092 },
+            ])
+            .expect("there are some"),
+            formed: vec![NodeId(1), NodeId(3)],
+            oldest: PEER_PROTOCOL_OLDEST,
+            release: "0.2.0 (abc)".into(),
+            levels: Levels {
+                known: Level(5),
+                formed: Level(1),
+                marked: Level(4),
+                current: Level(3),
+            },
+        }
+    }
+
+    #[test]
+    fn a_hello_with_impossible_shards_is_refused() {
+        for (shard, shards) in [(0, 0), (2, 2), (0, SHARDS_MAX + 1)] {
+            let mut bytes = Vec::new();
+            Hello { shard: ShardId(shard), shards, ..hello() }.encode(&mut bytes);
+            assert_eq!(Hello::decode(&bytes), Err(NotUnderstood), "{shard} of {shards}");
+        }
+    }
+
+    #[test]
+    fn answers_come_back_as_they_were() {
+        for answer in [Ok(hello()), Err("another cluster".to_string().into())] {
+            let mut bytes = Vec::new();
+            put_hello_answer(&answer, &mut bytes);
+            assert_eq!(hello_answer(&bytes), Ok(answer));
+        }
+    }
+
+    fn said(hello: &Hello) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        Request::Hello(hello.clone()).encode(&mut bytes);
+        bytes
+    }
+
+    /// Nodes that only speak version 7 accept exactly these bytes.
+    #[test]
+    fn a_hello_of_version_7_stays_what_it_was() {
+        let oldest = hello().spoken_in(7);
+        let bytes = said(&oldest);
+        let formed = [2, 0, 1, 0, 0, 0, 3, 0, 0, 0];
+        assert!(bytes.starts_with(b"HUTONG\x7f\xff\x07\0\x1e\0cccc"));
+        assert!(bytes.ends_with(&[&b"\x09\0localhost\x84\x23"[..], &formed].concat()));
+        let endpoints = Endpoints::unnamed("localhost", 9092);
+        let (release, levels) = (String::new(), Levels::FIRST);
+        let known = Hello { oldest: 7, release, levels, endpoints, ..oldest };
+        assert_eq!(Request::decode(&bytes), Ok(Request::Hello(known)));
+        assert_eq!(Request::decode(&[&bytes[..], &[0]].concat()), Err(NotUnderstood));
+    }
+
+    #[test]
+    fn a_hello_of_a_later_version_is_read_as_far_as_it_is_known() {
+        let later = Hello { version: PROTOCOL_VERSION + 1, ..hello() };
+        let bytes = [said(&later), vec![9; 30]].concat();
+        assert_eq!(Request::decode(&bytes), Ok(Request::Hello(later)));
+        assert_eq!(Request::decode(&[said(&hello()), vec![9]].concat()), Err(NotUnderstood));
+    }
+}

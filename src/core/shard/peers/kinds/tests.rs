@@ -1,0 +1,146 @@
+//! Tests that each request has the bytes that nodes of other releases know.
+
+use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::refusal::Refusal;
+use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
+use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
+use crate::shard::peers::wire::{Reach, Request};
+use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
+use hutong_protocol::model::release::Level;
+
+const GROUP: GroupId = GroupId(6);
+const TERM: Term = Term(9);
+const PLACE: JournalPlace =
+    JournalPlace { group: GROUP, at: Position(0x3000), previous_crc: Some(0xabcd) };
+const CHAIN: Chain =
+    Chain { index: LogIndex(5), term: Term(2), crc: 0x0102_0304, end: Position(0x4000) };
+const OFFER: Offer =
+    Offer { start: Position(0x1000), until: CHAIN, checkpoint_bytes: 7, term: TERM };
+
+/// A request, and its bytes in hexadecimal with a space after each field.
+type Example = (Request<'static>, &'static str);
+
+fn about_nodes() -> Vec<Example> {
+    let refusal = Refusal { is_lost: true, ..Refusal::from("no".to_string()) };
+    vec![
+        (Request::Propose { command: b"cmd" }, "03 636d64"),
+        (Request::Refuse(Refusal { speaks: 7, ..refusal.clone() }), "06 0200 6e6f 01"),
+        (Request::Refuse(Refusal { speaks: 8, ..refusal }), "06 0200 6e6f 01 0800"),
+        (Request::Epoch { epoch: 1 << 40 }, "07 0000000000010000"),
+        (Request::Layout, "08"),
+        (Request::Mark { level: Level(2) }, "0e 0200"),
+    ]
+}
+
+fn about_groups() -> Vec<Example> {
+    let raft = |at_once| Request::Raft { group: GROUP, at_once, message: b"raft" };
+    vec![
+        (raft(false), "01 06000000 00 72616674"),
+        (raft(true), "01 06000000 01 72616674"),
+        (Request::Leads { group: GROUP, term: TERM }, "02 06000000 0900000000000000"),
+        (Request::Where { group: GROUP }, "04 06000000"),
+        (Request::Members { group: GROUP }, "05 06000000"),
+        (Request::Transact { group: GROUP, messages: b"ab" }, "18 06000000 6162"),
+        (Request::Leaves, "1c"),
+        (Request::Unfit { group: GROUP, is_full: false }, "0d 06000000 00"),
+        (Request::Unfit { group: GROUP, is_full: true }, "0d 06000000 01"),
+    ]
+}
+
+fn about_snapshots() -> Vec<Example> {
+    let part = |of, at| Request::Part {
+        group: GROUP,
+        head: PartHead { snapshot: LogIndex(5), of, at },
+        bytes: b"part",
+    };
+    let stands = |standing| Request::Standing { group: GROUP, standing };
+    let reach = Reach { last: CHAIN, applied: Chain::default() };
+    let filled = Filled { offer: OFFER, checkpoint: 3, last: CHAIN, flushed: Position(0x2000) };
+    vec![
+        (
+            Request::Offer { group: GROUP, offer: OFFER },
+            "0a 06000000 0010000000000000 \
+             0500000000000000 0200000000000000 04030201 0040000000000000 \
+             0700000000000000 0900000000000000",
+        ),
+        (part(PartOf::Checkpoint, 1), "0b 06000000 0500000000000000 00 0100000000000000 70617274"),
+        (part(PartOf::Journal, 2), "0b 06000000 0500000000000000 01 0200000000000000 70617274"),
+        (stands(Standing::Absent), "0c 06000000"),
+        (
+            stands(Standing::Reaches(reach)),
+            "0c 06000000 00 \
+             0500000000000000 0200000000000000 04030201 0040000000000000 \
+             0000000000000000 0000000000000000 00000000 0000000000000000",
+        ),
+        (
+            stands(Standing::Empty { term: TERM, given_up: Some(LogIndex(8)) }),
+            "0c 06000000 01 0900000000000000 0800000000000000",
+        ),
+        (
+            stands(Standing::Filling(filled)),
+            "0c 06000000 02 0010000000000000 \
+             0500000000000000 0200000000000000 04030201 0040000000000000 \
+             0700000000000000 0900000000000000 \
+             0300000000000000 \
+             0500000000000000 0200000000000000 04030201 0040000000000000 0020000000000000",
+        ),
+    ]
+}
+
+fn about_journals() -> Vec<Example> {
+    let unknown = JournalPlace { previous_crc: None, ..PLACE };
+    let asked = Request::Journal;
+    let settled = |question| Request::Settled { group: GROUP, question };
+    let (key, until) = (PartitionKey(4), Offset(7));
+    let give = Request::Give { node: NodeId(3), place: PLACE, entry: b"entry" };
+    vec![
+        (asked(JournalQuestion::Entry(PLACE)), "10 06000000 0030000000000000 01 cdab0000"),
+        (asked(JournalQuestion::Sums(unknown)), "11 06000000 0030000000000000 00 00000000"),
+        (asked(JournalQuestion::Held(PLACE)), "12 06000000 0030000000000000 01 cdab0000"),
+        (
+            asked(JournalQuestion::Led(PLACE, TERM)),
+            "13 06000000 0030000000000000 01 cdab0000 0900000000000000",
+        ),
+        (Request::Damaged { group: GROUP }, "14 06000000"),
+        (
+            settled(SettledQuestion::Records(vec![(key, Offset(1)..until)])),
+            "16 06000000 04000000 0100000000000000 0700000000000000",
+        ),
+        (
+            settled(SettledQuestion::Cleaned(vec![CleanedAsked { key, until, age_ms: 2 }])),
+            "17 06000000 04000000 0700000000000000 0200000000000000",
+        ),
+        (give, "15 03000000 06000000 0030000000000000 01 cdab0000 656e747279"),
+    ]
+}
+
+#[test]
+fn each_request_has_the_bytes_that_other_releases_know() {
+    let examples = [about_nodes(), about_groups(), about_snapshots(), about_journals()].concat();
+    for (request, expected) in &examples {
+        let mut bytes = Vec::new();
+        request.encode(&mut bytes);
+        let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(found, expected.replace(' ', ""), "{request:?}");
+        assert_eq!(Request::decode(&bytes).as_ref(), Ok(request));
+    }
+    for kind in RequestKind::ALL {
+        let has_example = examples.iter().any(|(request, _)| request.kind() == Some(*kind));
+        assert!(has_example, "give {kind:?} an example in this file");
+    }
+}
+
+#[test]
+fn a_disk_may_be_full_if_release_0_1_0_tells_of_it() {
+    let told = Request::decode(&[13, 6, 0, 0, 0]);
+    assert_eq!(told, Ok(Request::Unfit { group: GROUP, is_full: true }));
+}
+
+#[test]
+fn a_request_goes_only_to_nodes_that_know_it() {
+    let mark = Request::Mark { level: Level(2) };
+    assert!(!mark.is_known_in(7) && mark.is_known_in(8));
+    assert!(Request::Layout.is_known_in(7));
+}

@@ -1,0 +1,61 @@
+//! Tells other nodes which layout this node follows, and fetches newer ones.
+//!
+//! Members of group 0 get each layout through the catalog. A node that was removed from group 0,
+//! was away for a while or has just started learns from other nodes that there is a newer layout,
+//! and asks for it.
+
+use std::time::Duration;
+
+use crate::shard::peers::Peers;
+use crate::shard::peers::link::{Asked, Link, Place};
+use crate::shard::peers::wire::Request;
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::time::Time;
+
+/// A node that has sent nothing for this long gets a request, so that it answers.
+const QUIET: Duration = Duration::from_millis(150);
+
+impl<P> Peers<P> {
+    /// Tells the epoch of this node's layout to all nodes that haven't heard it yet, and asks one
+    /// of the nodes with the newest layout for it. Only accepted nodes of the cluster are
+    /// connected, so they can be believed.
+    ///
+    /// Nodes that have been silent get a request as well. Their answers show that they still run,
+    /// which matters when another process connects with the same id.
+    pub fn compare_layouts(&mut self, now: Time) {
+        let own = self.epoch;
+        let places: Vec<Place> = self.up.keys().copied().collect();
+        let mut newest = None;
+        for place in places {
+            let Some(link) = self.up.get(&place).and_then(|it| self.links.get(it)) else {
+                continue;
+            };
+            newest = newest.max((link.epoch > own).then_some((link.epoch, place)));
+            let is_news = link.told_epoch < own;
+            if is_news || now.since(link.last_heard) > QUIET {
+                let told = Request::Epoch { epoch: if is_news { own } else { 0 } };
+                if self.ask(place, Asked::Nothing, &told) {
+                    self.link_to(place).told_epoch = own;
+                }
+            }
+        }
+        // The epoch is reset so that a node is asked only once each time it announces one.
+        // Otherwise a node that announces a layout but has none would be asked forever.
+        if let Some((_, place)) = newest
+            && self.ask(place, Asked::Layout, &Request::Layout)
+        {
+            self.link_to(place).epoch = 0;
+        }
+    }
+
+    pub(super) fn heard_epoch(&mut self, connection: ConnectionId, epoch: u64) {
+        if let Some(link) = self.links.get_mut(&connection) {
+            link.epoch = link.epoch.max(epoch);
+        }
+    }
+
+    fn link_to(&mut self, place: Place) -> &mut Link<P> {
+        let link = self.up.get(&place).and_then(|connection| self.links.get_mut(connection));
+        link.expect("something was just sent there")
+    }
+}

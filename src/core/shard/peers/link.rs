@@ -1,0 +1,235 @@
+//! One connection to a shard of another node, from its first byte to its last.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::shard::boundary::output::Part;
+use crate::shard::peers::trust::Trust;
+use hutong_protocol::duplex::{HEAD_BYTES, Incoming, Kind, Outstanding, Serial, head};
+use hutong_protocol::limits::PEER_REQUESTS_MAX;
+use hutong_protocol::model::ids::{GroupId, NodeId, ShardId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::Time;
+
+/// Most frames fit into this. They are written field by field, and would grow several times.
+const SMALL_FRAME_BYTES: usize = 256;
+
+/// A connection is closed if the other side owes an answer and has sent nothing for this long. It
+/// is also closed if no further request has fitted for this long because an answer is missing.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// What a request asked for. It is kept until the answer comes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Asked {
+    /// The protocol version of the hello that was sent.
+    Hello {
+        version: u16,
+    },
+    Raft {
+        group: GroupId,
+    },
+    /// The request only told something. Its answer is empty.
+    Nothing,
+    Layout,
+    Mark,
+    Where {
+        group: GroupId,
+    },
+    Members {
+        group: GroupId,
+    },
+    Settled {
+        group: GroupId,
+        number: u64,
+    },
+    /// The journal entry that follows position `at`.
+    Entry {
+        group: GroupId,
+        at: Position,
+    },
+    /// `proposal` identifies whoever waits for the result.
+    Propose {
+        proposal: u64,
+    },
+}
+
+/// A shard of another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    pub node: NodeId,
+    pub shard: ShardId,
+}
+
+/// The shard at the other end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    pub place: Place,
+    /// See [`Hello`](super::hello::Hello).
+    pub incarnation: u64,
+    pub directory: u128,
+    /// The newest version of the protocol that both sides speak.
+    pub version: u16,
+}
+
+/// A connection.
+#[derive(Debug)]
+pub struct Link<P> {
+    /// The shard that was dialed. `None` if the other side dialed.
+    pub dialed: Option<Place>,
+    /// The shard at the other end, once the handshake is done.
+    pub peer: Option<Peer>,
+    /// The other side has sent more than its hello, so it has accepted this node.
+    pub has_accepted: bool,
+    /// The epoch of the layout that the other side follows. It is 0 once that layout was requested.
+    pub epoch: u64,
+    /// The last layout epoch that was sent to the other side.
+    pub told_epoch: u64,
+    /// The newest protocol version of the other side, if that is a tool. A tool may ask about
+    /// journals.
+    pub visitor: Option<u16>,
+    /// What the other side may do as long as it is no `peer`.
+    pub trust: Trust,
+    pub outstanding: Outstanding<Asked>,
+    pub incoming: Incoming,
+    /// Frames that have arrived but weren't handled yet.
+    pub received: Vec<Bytes>,
+    pub last_heard: Time,
+    /// When to close the connection, if its node was removed from the cluster.
+    pub leaves_at: Option<Time>,
+    /// Since when at least one answer has been missing.
+    waits_since: Option<Time>,
+    /// Since when no further request has fitted because an answer is missing.
+    full_since: Option<Time>,
+    /// What is sent at the end of the turn. `tail` collects small frames, which follow the `parts`.
+    parts: Vec<Part<P>>,
+    tail: Vec<u8>,
+    answers: usize,
+    unsent_bytes: usize,
+    unsent_bytes_max: usize,
+}
+
+impl<P> Link<P> {
+    /// A new connection.
+    pub fn new(dialed: Option<Place>, unsent_bytes_max: usize, now: Time) -> Link<P> {
+        Link {
+            dialed,
+            peer: None,
+            has_accepted: false,
+            epoch: 0,
+            told_epoch: 0,
+            visitor: None,
+            trust: Trust::NONE,
+            outstanding: Outstanding::new(PEER_REQUESTS_MAX),
+            incoming: Incoming::default(),
+            received: Vec::new(),
+            last_heard: now,
+            leaves_at: None,
+            waits_since: None,
+            full_since: None,
+            parts: Vec::new(),
+            tail: Vec::new(),
+            answers: 0,
+            unsent_bytes: 0,
+            unsent_bytes_max,
+        }
+    }
+
+    /// Sends a request. `payload` appends its bytes, and `pages` follow without being copied.
+    /// Returns false if there is no room for the request.
+    pub fn ask(
+        &mut self,
+        asked: Asked,
+        payload: impl FnOnce(&mut Vec<u8>),
+        pages: Vec<Part<P>>,
+    ) -> bool {
+        if self.is_choked() {
+            return false;
+        }
+        let Some(serial) = self.outstanding.ask(asked) else { return false };
+        self.put(Kind::Request, serial, payload, pages);
+        true
+    }
+
+    /// Why the connection must be closed, if it must. The text continues a sentence that begins
+    /// with the name of the other side.
+    pub fn why_given_up(&mut self, now: Time) -> Option<String> {
+        match self.outstanding.is_empty() {
+            true => self.waits_since = None,
+            false => _ = self.waits_since.get_or_insert(now),
+        }
+        match self.outstanding.is_full() {
+            true => _ = self.full_since.get_or_insert(now),
+            false => self.full_since = None,
+        }
+        if self.leaves_at.is_some_and(|at| at <= now) {
+            return Some("isn't of this cluster any more".into());
+        }
+        let silent_since = self.waits_since.map(|since| since.max(self.last_heard));
+        if silent_since.is_some_and(|since| now.since(since) > SILENCE_MAX) {
+            return Some(format!("has been silent for {SILENCE_MAX:?}"));
+        }
+        let is_full = self.full_since.is_some_and(|since| now.since(since) > SILENCE_MAX);
+        is_full.then(|| {
+            format!(
+                "has not answered one of the last {PEER_REQUESTS_MAX} requests: it is connected to \
+                 anew"
+            )
+        })
+    }
+
+    /// Whether the socket is so far behind that no further requests are sent for now.
+    pub fn is_choked(&self) -> bool {
+        self.unsent_bytes > self.unsent_bytes_max
+    }
+
+    /// Answers a request.
+    pub fn answer(&mut self, serial: Serial, payload: impl FnOnce(&mut Vec<u8>)) {
+        self.put(Kind::Answer, serial, payload, Vec::new());
+        self.answers += 1;
+    }
+
+    /// The number of answers that wait to be sent.
+    pub fn answers_unsent(&self) -> usize {
+        self.answers
+    }
+
+    fn put(
+        &mut self,
+        kind: Kind,
+        serial: Serial,
+        payload: impl FnOnce(&mut Vec<u8>),
+        pages: Vec<Part<P>>,
+    ) {
+        let at = self.tail.len();
+        self.tail.reserve(SMALL_FRAME_BYTES);
+        self.tail.extend([0; HEAD_BYTES]);
+        payload(&mut self.tail);
+        let page_bytes: usize = pages.iter().map(Part::len).sum();
+        let payload_bytes = self.tail.len() - at - HEAD_BYTES + page_bytes;
+        self.tail[at..at + HEAD_BYTES].copy_from_slice(&head(kind, serial, payload_bytes));
+        self.unsent_bytes += HEAD_BYTES + payload_bytes;
+        if !pages.is_empty() {
+            self.settle();
+            self.parts.extend(pages);
+        }
+    }
+
+    fn settle(&mut self) {
+        if !self.tail.is_empty() {
+            self.parts.push(Part::Bytes(std::mem::take(&mut self.tail).into()));
+        }
+    }
+
+    /// Takes everything that is to be sent now.
+    pub fn take_parts(&mut self) -> Vec<Part<P>> {
+        self.settle();
+        self.answers = 0;
+        std::mem::take(&mut self.parts)
+    }
+
+    /// The socket has accepted this many bytes.
+    pub fn sent(&mut self, bytes: usize) {
+        self.unsent_bytes = self.unsent_bytes.saturating_sub(bytes);
+    }
+}

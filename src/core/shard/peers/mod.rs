@@ -1,0 +1,530 @@
+//! Connections to the shards of other nodes, and the messages on them.
+//!
+//! Each shard has its own connection to each shard of another node that runs groups of this shard,
+//! or would run them. The members of a group change, and a former member may not know yet that it
+//! is one no longer, so it must be told.
+//!
+//! Of two nodes, the one with the lower id dials. It retries forever, with growing pauses. The
+//! other node dials only if it misses that connection (`greetings`).
+//!
+//! Both sides begin with a hello. A node refuses the other one, with a reason, if that belongs to
+//! another cluster, has other fixed settings, or speaks no common protocol version. After the
+//! handshake, both sides send requests whenever they like (`duplex`), without waiting for earlier
+//! answers.
+//!
+//! - `kinds`: the list of all requests between nodes. A new request begins with a line here
+//! - `wire`: the bytes of the messages between nodes
+//! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
+//!   questions about journals and settled records
+//! - `visit`: the bytes of requests from tools and from nodes that want to join
+//! - `pulse`: a shard's traffic and latencies for the page, and their bytes
+//! - `link`: one connection
+//! - `dials`: decides which shards of other nodes this shard dials, and when
+//! - `greetings`: dials nodes that should have dialed this one
+//! - `hello`: the first message of each side
+//! - `handshake`: checks who the other node is, and which protocol version both nodes speak
+//! - `trust`: the right that each request needs
+//! - `refusal`: why two nodes refuse to work together
+//! - `speaking`, `hearing`: the requests to other nodes, and the requests from them
+//! - `layouts`: notices that another node has a newer layout, and asks for it
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::metadata::Layout;
+use crate::shard::boundary::config::{NodeAddress, ShardConfig};
+use crate::shard::boundary::output::{Output, Part};
+use crate::shard::peers::dials::Dials;
+use crate::shard::peers::greetings::Missed;
+use crate::shard::peers::hello::Hello;
+use crate::shard::peers::link::{Asked, Link, Peer, Place};
+use crate::shard::peers::refusal::Refused;
+use crate::shard::peers::settled_wire::SettledAnswer;
+use crate::shard::peers::trust::Trust;
+use crate::shard::peers::wire::Request;
+use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, GroupId, NodeId};
+use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST, Release};
+use hutong_protocol::model::time::Time;
+
+mod dials;
+mod greetings;
+pub mod handshake;
+mod hearing;
+pub mod hello;
+pub mod kinds;
+mod layouts;
+pub mod link;
+pub mod pulse;
+pub mod refusal;
+pub mod repair_wire;
+pub mod settled_wire;
+pub mod snapshot_wire;
+mod speaking;
+pub mod trust;
+pub mod visit;
+pub mod wire;
+
+pub use hearing::PeerEvent;
+
+/// A node that was heard from within this time still runs. Silent nodes are made to answer more
+/// often than that.
+const ALIVE: Duration = Duration::from_millis(600);
+
+/// How long a removed node stays connected. It asks for news several times a second.
+const FAREWELL: Duration = Duration::from_secs(10);
+
+/// The connections of this shard to shards of other nodes.
+pub struct Peers<P> {
+    hello: Hello,
+    /// Whether this node's data directory couldn't be marked for a level.
+    mark_fails: bool,
+    /// The nodes of the cluster.
+    members: BTreeSet<NodeId>,
+    /// The known addresses of the other nodes.
+    addresses: BTreeMap<NodeId, NodeAddress>,
+    /// Second addresses, where some nodes may be as well.
+    elsewhere: BTreeMap<NodeId, NodeAddress>,
+    /// The random number of each node's data directory, as far as the cluster knows it.
+    directories: BTreeMap<NodeId, u128>,
+    /// The number of shards of each node, from its hello.
+    shards: BTreeMap<NodeId, u16>,
+    /// The release of each node, from its latest hello.
+    programs: BTreeMap<NodeId, Release>,
+    /// Shards that get the next hello in the oldest version of the protocol.
+    of_oldest: BTreeSet<Place>,
+    /// The groups that run on this shard.
+    groups: Vec<GroupId>,
+    /// The epoch of the layout that this node follows. 0 if it has none yet.
+    epoch: u64,
+    links: BTreeMap<ConnectionId, Link<P>>,
+    /// How many bytes may wait for the socket of each link.
+    unsent_bytes_max: usize,
+    /// The connection to each shard that has passed the handshake.
+    up: BTreeMap<Place, ConnectionId>,
+    dials: Dials,
+    missed: Missed,
+    dialed: u64,
+    events: Vec<PeerEvent>,
+    refused: Refused,
+    /// Connections with frames that weren't handled yet.
+    heard: Vec<ConnectionId>,
+    /// Connections that the other side or the network has closed.
+    gone: Vec<ConnectionId>,
+    /// Connections with something to send.
+    dirty: BTreeSet<ConnectionId>,
+    /// Connections that must be closed, with the data to send first.
+    closing: Vec<(ConnectionId, Vec<Part<P>>)>,
+    pub metrics: PeerMetrics,
+}
+
+/// Bytes on all connections to other nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PeerMetrics {
+    pub received_bytes: u64,
+    /// Bytes that sockets have accepted.
+    pub sent_bytes: u64,
+}
+
+fn by_node<'a>(addresses: impl Iterator<Item = &'a NodeAddress>) -> BTreeMap<NodeId, NodeAddress> {
+    addresses.map(|address| (address.node, address.clone())).collect()
+}
+
+fn known_directories(config: &ShardConfig) -> BTreeMap<NodeId, u128> {
+    let known = config.nodes.iter().filter(|address| address.directory != 0);
+    known.map(|address| (address.node, address.directory)).collect()
+}
+
+impl<P> Peers<P> {
+    /// Starts without connections. `groups` are the known groups of this shard.
+    pub fn new(config: &ShardConfig, groups: Vec<GroupId>, now: Time) -> Peers<P> {
+        let others = config.nodes.iter().filter(|address| address.node != config.node);
+        let mut peers = Peers {
+            hello: handshake::own_hello(config),
+            mark_fails: false,
+            unsent_bytes_max: config.memory.peer_unsent,
+            members: config
+                .formed
+                .iter()
+                .chain(config.nodes.iter().map(|it| &it.node))
+                .copied()
+                .collect(),
+            addresses: by_node(others),
+            elsewhere: by_node(config.elsewhere.iter()),
+            directories: known_directories(config),
+            shards: BTreeMap::new(),
+            programs: BTreeMap::new(),
+            of_oldest: BTreeSet::new(),
+            groups,
+            epoch: 0,
+            links: BTreeMap::new(),
+            up: BTreeMap::new(),
+            dials: Dials::default(),
+            missed: Missed::default(),
+            dialed: 0,
+            events: Vec::new(),
+            refused: Refused::default(),
+            heard: Vec::new(),
+            gone: Vec::new(),
+            dirty: BTreeSet::new(),
+            closing: Vec::new(),
+            metrics: PeerMetrics::default(),
+        };
+        let nodes: Vec<NodeId> = peers.addresses.keys().copied().collect();
+        for node in nodes {
+            peers.plan(node, now);
+        }
+        peers
+    }
+
+    /// Follows a new layout. Nodes that it doesn't contain aren't dialed any more. A changed
+    /// address is used for the next dial.
+    pub fn follow(
+        &mut self,
+        layout: &Layout,
+        addresses: &[NodeAddress],
+        groups: Vec<GroupId>,
+        now: Time,
+    ) {
+        let known = layout.nodes.iter().filter(|(_, node)| node.directory != 0);
+        self.directories.extend(known.map(|(id, node)| (*id, node.directory)));
+        let others = addresses.iter().filter(|address| address.node != self.hello.node);
+        self.addresses = by_node(others);
+        self.groups = groups;
+        self.epoch = layout.epoch;
+        self.members = layout.nodes.keys().copied().collect();
+        let nodes: Vec<NodeId> = self.members.iter().copied().collect();
+        self.say_farewell(now);
+        self.dials.forget_all_but(&nodes);
+        for node in nodes {
+            self.plan(node, now);
+        }
+    }
+
+    /// Keeps removed nodes connected for a while. They may not know yet which groups they have
+    /// left, and nobody else would tell them. If a node has taken over the id of another one, the
+    /// connection to the old one is closed at once.
+    fn say_farewell(&mut self, now: Time) {
+        let mut gone = Vec::new();
+        for (connection, link) in &mut self.links {
+            let Some(peer) = &link.peer else { continue };
+            let node = peer.place.node;
+            if !self.members.contains(&node) {
+                link.leaves_at.get_or_insert(now + FAREWELL);
+                continue;
+            }
+            link.leaves_at = None;
+            if self.directories.get(&node).is_some_and(|known| *known != peer.directory) {
+                gone.push(*connection);
+            }
+        }
+        for connection in gone {
+            self.note(format!("{} isn't of this cluster any more", self.who(connection)));
+            self.close(connection, now);
+        }
+    }
+
+    /// Whether this is a connection to another node or a tool.
+    pub fn is_link(&self, connection: ConnectionId) -> bool {
+        self.links.contains_key(&connection)
+    }
+
+    /// Whether there is any such connection.
+    pub fn has_links(&self) -> bool {
+        !self.links.is_empty()
+    }
+
+    /// A dialed connection is open. Sends the hello.
+    pub fn on_opened(&mut self, connection: ConnectionId, now: Time) {
+        let Some(place) = self.dials.opened(connection) else {
+            // The shard doesn't need to be dialed any more.
+            return self.closing.push((connection, Vec::new()));
+        };
+        let mut link = Link::new(Some(place), self.unsent_bytes_max, now);
+        // Only once: the other node may run another release when it is dialed again.
+        let newest = match self.of_oldest.remove(&place) {
+            true => PEER_PROTOCOL_OLDEST,
+            false => self.hello.version,
+        };
+        let hello = self.hello.spoken_in(newest);
+        let asked = Asked::Hello { version: hello.version };
+        let hello = Request::Hello(hello);
+        link.ask(asked, |out| hello.encode(out), Vec::new());
+        self.links.insert(connection, link);
+        self.dirty.insert(connection);
+    }
+
+    /// A dial has failed.
+    pub fn on_dial_failed(&mut self, connection: ConnectionId, reason: &str, now: Time) {
+        if let Some(place) = self.dials.failed(connection, now) {
+            // It may come back with another release.
+            self.of_oldest.remove(&place);
+            let first = self.dials.failures(place) == 1;
+            if first {
+                let (node, shard) = (place.node, place.shard);
+                self.note(format!("can't reach node {node}, shard {shard}: {reason}"));
+            }
+            // The node may have fewer shards than before, but its shard 0 always exists.
+            self.plan(place.node, now);
+        }
+    }
+
+    /// Another node or a tool has connected. `frame` is its first frame.
+    pub fn adopt(&mut self, connection: ConnectionId, frame: Bytes, trust: Trust, now: Time) {
+        let mut link = Link::new(None, self.unsent_bytes_max, now);
+        link.trust = trust;
+        self.metrics.received_bytes += frame.len() as u64;
+        link.received.push(frame);
+        self.links.insert(connection, link);
+        self.heard.push(connection);
+    }
+
+    /// Frames have arrived on a connection.
+    pub fn on_frames(&mut self, connection: ConnectionId, frames: Bytes, now: Time) {
+        if let Some(link) = self.links.get_mut(&connection) {
+            link.last_heard = now;
+            self.metrics.received_bytes += frames.len() as u64;
+            link.received.push(frames);
+            self.heard.push(connection);
+        }
+    }
+
+    /// The socket has accepted this many bytes.
+    pub fn on_sent(&mut self, connection: ConnectionId, bytes: usize) {
+        if let Some(link) = self.links.get_mut(&connection) {
+            link.sent(bytes);
+            self.metrics.sent_bytes += bytes as u64;
+        }
+    }
+
+    /// A connection was closed. Frames that arrived before are still handled.
+    pub fn on_closed(&mut self, connection: ConnectionId) {
+        if self.links.contains_key(&connection) {
+            self.gone.push(connection);
+        }
+    }
+
+    fn forget(&mut self, connection: ConnectionId, now: Time) {
+        let Some(mut link) = self.links.remove(&connection) else { return };
+        self.dirty.remove(&connection);
+        if let Some(place) = link.dialed {
+            self.dials.lost(place, now);
+        }
+        for (_, asked) in link.outstanding.give_up() {
+            match (asked, link.peer) {
+                (Asked::Propose { proposal }, _) => {
+                    self.events.push(PeerEvent::Proposed { proposal, version: None });
+                }
+                (Asked::Settled { group, number }, Some(peer)) => {
+                    let (from, answer) = (peer.place.node, SettledAnswer::Nothing);
+                    self.events.push(PeerEvent::Settled { from, group, number, answer });
+                }
+                _ => {}
+            }
+        }
+        if let Some(Peer { place, .. }) = link.peer
+            && self.up.get(&place) == Some(&connection)
+        {
+            self.up.remove(&place);
+            if !self.is_up(place.node) {
+                self.events.push(PeerEvent::Down { node: place.node });
+            }
+        }
+    }
+
+    /// The release of a node, if it is connected.
+    pub fn program_of(&self, node: NodeId) -> Option<&Release> {
+        self.programs.get(&node).filter(|_| self.is_up(node))
+    }
+
+    /// A node's number of shards, if it is connected.
+    pub fn shards_of(&self, node: NodeId) -> Option<u16> {
+        self.shards.get(&node).copied().filter(|_| self.is_up(node))
+    }
+
+    /// Whether a connection is that of a tool which doesn't speak this version of the protocol.
+    pub fn is_visitor_before(&self, connection: ConnectionId, version: u16) -> bool {
+        let visitor = self.links.get(&connection).and_then(|link| link.visitor);
+        visitor.is_some_and(|speaks| speaks < version)
+    }
+
+    /// This node's data directory is now marked for a level.
+    pub fn marked(&mut self, level: Level) {
+        self.mark_fails = false;
+        let marked = &mut self.hello.levels.marked;
+        *marked = level.max(*marked);
+    }
+
+    /// This node's data directory couldn't be marked. Returns whether that is news.
+    pub fn mark_failed(&mut self) -> bool {
+        !std::mem::replace(&mut self.mark_fails, true)
+    }
+
+    /// The cluster is at this level, so all data directories are marked for it.
+    pub fn at_level(&mut self, level: Level) {
+        let levels = &mut self.hello.levels;
+        (levels.marked, levels.current) = (level.max(levels.marked), level);
+    }
+
+    /// Whether a node has at least one connection.
+    pub fn is_up(&self, node: NodeId) -> bool {
+        self.up.keys().any(|place| place.node == node)
+    }
+
+    /// The connected nodes that have accepted this one, with the random numbers of their data
+    /// directories.
+    pub fn seen_directories(&self) -> impl Iterator<Item = (NodeId, u128)> {
+        let links = self.up.values().filter_map(|connection| self.links.get(connection));
+        let peers = links.filter(|link| link.has_accepted).filter_map(|link| link.peer);
+        peers.map(|peer| (peer.place.node, peer.directory))
+    }
+
+    /// Whether all other nodes of the cluster have accepted this one.
+    pub fn has_heard_all(&self) -> bool {
+        let heard: BTreeSet<NodeId> = self.seen_directories().map(|(node, _)| node).collect();
+        self.members.iter().all(|node| *node == self.hello.node || heard.contains(node))
+    }
+
+    pub(super) fn has_accepted(&mut self, connection: ConnectionId) {
+        let link = self.links.get_mut(&connection).filter(|link| !link.has_accepted);
+        if let Some(link) = link
+            && let Some(peer) = link.peer
+        {
+            link.has_accepted = true;
+            self.refused.retain(|(node, _)| *node != peer.place.node);
+        }
+    }
+
+    /// The number of connected shards of other nodes.
+    pub fn count_up(&self) -> usize {
+        self.up.len()
+    }
+
+    /// The number of requests to other nodes that wait for an answer.
+    pub fn count_unanswered(&self) -> usize {
+        self.links.values().map(|link| link.outstanding.len()).sum()
+    }
+
+    /// When a node last sent something on one of its current connections to this shard.
+    pub fn last_heard(&self, node: NodeId) -> Option<Time> {
+        let places = self.up.iter().filter(|(place, _)| place.node == node);
+        let links = places.filter_map(|(_, connection)| self.links.get(connection));
+        links.map(|link| link.last_heard).max()
+    }
+
+    /// Handles all frames that have arrived, dials where that is due, and closes connections that
+    /// are silent for too long.
+    pub fn advance(&mut self, now: Time, outputs: &mut VecDeque<Output<P>>) {
+        for connection in std::mem::take(&mut self.heard) {
+            let Some(link) = self.links.get_mut(&connection) else { continue };
+            for frames in std::mem::take(&mut link.received) {
+                if let Err(problem) = self.take_frames(connection, &frames, now) {
+                    self.note(format!(
+                        "closed the connection to {}: {problem}",
+                        self.who(connection)
+                    ));
+                    self.close(connection, now);
+                    break;
+                }
+            }
+        }
+        for connection in std::mem::take(&mut self.gone) {
+            self.forget(connection, now);
+        }
+        let given_up = self.links.iter_mut().filter_map(|(connection, link)| {
+            let why = link.why_given_up(now)?;
+            Some((*connection, why))
+        });
+        for (connection, why) in given_up.collect::<Vec<_>>() {
+            self.note(format!("{} {why}", self.who(connection)));
+            self.close(connection, now);
+        }
+        self.greet_missed(now);
+        while let Some(place) = self.dials.due(now) {
+            let Some(address) = self.address_of(place) else {
+                self.dials.lost(place, now);
+                continue;
+            };
+            // The port may be too high, because a node may claim to have more shards than there are
+            // ports.
+            let port = address.port.saturating_add(place.shard.0);
+            let host = address.host.clone();
+            self.dialed += 1;
+            let connection = ConnectionId(DIALED_CONNECTION | self.dialed);
+            self.dials.began(place, connection);
+            outputs.push_back(Output::Dial { connection, host, port });
+        }
+    }
+
+    /// The address to dial. If a node has two, they are tried in turn.
+    fn address_of(&self, place: Place) -> Option<&NodeAddress> {
+        let is_second = self.dials.failures(place) % 2 == 1;
+        let elsewhere = self.elsewhere.get(&place.node).filter(|_| is_second);
+        elsewhere.or(self.addresses.get(&place.node))
+    }
+
+    /// Takes the events since the last call.
+    pub fn take_events(&mut self) -> Vec<PeerEvent> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// Adds the outputs that send all pending data, one write per connection.
+    pub fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+        for connection in std::mem::take(&mut self.dirty) {
+            let Some(link) = self.links.get_mut(&connection) else { continue };
+            let parts = link.take_parts();
+            if !parts.is_empty() {
+                outputs.push_back(Output::Respond { connection, parts });
+            }
+        }
+        for (connection, parts) in std::mem::take(&mut self.closing) {
+            if !parts.is_empty() {
+                outputs.push_back(Output::Respond { connection, parts });
+            }
+            outputs.push_back(Output::CloseConnection { connection });
+        }
+    }
+
+    /// When to call `advance` again if nothing arrives.
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.dials.next()
+    }
+
+    /// The connected shards of a node.
+    pub fn places_of(&self, node: NodeId) -> impl Iterator<Item = Place> {
+        self.up.keys().copied().filter(move |place| place.node == node)
+    }
+
+    /// Whether a connection's socket is so far behind that it gets nothing large now.
+    pub fn is_choked(&self, connection: ConnectionId) -> bool {
+        self.links.get(&connection).is_none_or(Link::is_choked)
+    }
+
+    /// All connected nodes.
+    pub fn nodes_up(&self) -> impl Iterator<Item = NodeId> {
+        let nodes: BTreeSet<NodeId> = self.up.keys().map(|place| place.node).collect();
+        nodes.into_iter()
+    }
+
+    fn close(&mut self, connection: ConnectionId, now: Time) {
+        // Pending data is still sent before the connection closes. Nothing more is read from it.
+        if let Some(link) = self.links.get_mut(&connection) {
+            self.closing.push((connection, link.take_parts()));
+        }
+        self.forget(connection, now);
+    }
+
+    fn who(&self, connection: ConnectionId) -> String {
+        let link = self.links.get(&connection);
+        let place = link.and_then(|link| link.peer.map(|peer| peer.place).or(link.dialed));
+        match place {
+            Some(Place { node, shard }) => format!("node {node}, shard {shard}"),
+            None => "somebody who hasn't said who it is".into(),
+        }
+    }
+
+    fn note(&mut self, line: String) {
+        self.events.push(PeerEvent::Note(line));
+    }
+}

@@ -1,0 +1,257 @@
+//! Why two nodes refuse to work together, and what follows from that.
+
+use std::collections::BTreeSet;
+
+use crate::shard::peers::hello::{Hello, RANGES_FROM};
+use crate::shard::peers::link::Place;
+use crate::shard::peers::wire::{NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text};
+use crate::shard::peers::{ALIVE, PeerEvent, Peers};
+use hutong_protocol::limits::NODES_MAX;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::time::Time;
+
+/// Anyone who connects may claim any node id, so the number of remembered reasons is limited.
+const REFUSED_MAX: usize = 2 * NODES_MAX;
+
+/// Why a node refuses to talk to another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// The reason, for the log of both nodes.
+    pub why: String,
+    /// The cluster knows the refused node with another data directory.
+    pub is_lost: bool,
+    /// The newest version of the peer protocol that the refusing node speaks.
+    pub speaks: u16,
+}
+
+/// Why nodes were refused, or have refused this one, since they were last connected.
+pub type Refused = BTreeSet<(NodeId, String)>;
+
+impl From<String> for Refusal {
+    fn from(why: String) -> Refusal {
+        Refusal { why, is_lost: false, speaks: PROTOCOL_VERSION }
+    }
+}
+
+impl Refusal {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        put_text(&self.why, out);
+        out.push(u8::from(self.is_lost));
+        if self.speaks >= RANGES_FROM {
+            out.extend(self.speaks.to_le_bytes());
+        }
+    }
+
+    /// In other versions, everything after the reason may be missing.
+    pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<Refusal, NotUnderstood> {
+        Ok(Refusal {
+            why: reader.text()?,
+            is_lost: reader.u8().is_ok_and(|is_lost| is_lost == 1),
+            speaks: reader.u16().unwrap_or(PEER_PROTOCOL_OLDEST),
+        })
+    }
+}
+
+/// The newest version of the peer protocol that both sides speak, if there is one.
+pub fn common_version(own: &Hello, other: &Hello) -> Option<u16> {
+    let version = own.version.min(other.version);
+    // Nodes of the oldest version know no other, and close connections that name one.
+    let is_alone = own.version == PEER_PROTOCOL_OLDEST && other.version != own.version;
+    (!is_alone && version >= own.oldest.max(other.oldest)).then_some(version)
+}
+
+/// Why a tool is refused. The text is shown to its user.
+pub fn refusal_of_visitor(own: &Hello, hello: &Hello) -> Option<String> {
+    if common_version(own, hello).is_none() {
+        return Some(format!(
+            "this tool speaks version {} of the peer protocol, and node {} version {}: take the \
+             one of the node's release",
+            hello.version, own.node, own.version
+        ));
+    }
+    let other = !hello.cluster_id.is_empty() && hello.cluster_id != own.cluster_id;
+    other.then(|| {
+        format!(
+            "node {} is of cluster '{}', and not of cluster '{}'",
+            own.node, own.cluster_id, hello.cluster_id
+        )
+    })
+}
+
+/// Why two nodes have nothing in common. Both sides produce the same text.
+fn strangers(own: &Hello, hello: &Hello) -> Option<String> {
+    let (one, other) = in_order(own, hello);
+    if common_version(own, hello).is_none() {
+        return Some(format!(
+            "node {} speaks version {} of the peer protocol, and node {} version {}: run the same \
+             release on all nodes, or two that follow each other",
+            one.node, one.version, other.node, other.version
+        ));
+    }
+    if one.cluster_id != other.cluster_id {
+        return Some(format!(
+            "node {} is of cluster '{}', and node {} of cluster '{}': check --cluster-id and \
+             --peers",
+            one.node, one.cluster_id, other.node, other.cluster_id
+        ));
+    }
+    (one.node == other.node)
+        .then(|| format!("two nodes have the id {}: give each its own", one.node))
+}
+
+fn in_order<'a>(own: &'a Hello, hello: &'a Hello) -> (&'a Hello, &'a Hello) {
+    if own.node <= hello.node { (own, hello) } else { (hello, own) }
+}
+
+fn listed(nodes: &[NodeId]) -> String {
+    let numbers: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    format!("{} {}", if nodes.len() == 1 { "node" } else { "nodes" }, numbers.join(", "))
+}
+
+/// Why one of two nodes can't follow the level of the other one's cluster. Both sides produce the
+/// same text.
+fn left_behind(own: &Hello, hello: &Hello) -> Option<String> {
+    let behind = |one: &Hello, other: &Hello| one.levels.known < other.levels.marked;
+    let (node, level) = match (behind(own, hello), behind(hello, own)) {
+        (true, _) => (own, hello.levels.marked),
+        (_, true) => (hello, own.levels.marked),
+        _ => return None,
+    };
+    Some(format!(
+        "the cluster is at level {level}, which node {} can't follow: it runs {}. Start it with \
+         release {} or a later one",
+        node.node,
+        node.program(),
+        level.release()
+    ))
+}
+
+/// Which fixed settings differ between two nodes of the same cluster. Both sides produce the same
+/// text.
+fn misfits(own: &Hello, hello: &Hello) -> Option<String> {
+    let (one, other) = in_order(own, hello);
+    let formed = |hello: &Hello| hello.levels.formed;
+    if formed(one) != formed(other) {
+        return Some(format!(
+            "node {} was made for a cluster that begins at level {}, and node {} for one that \
+             begins at level {}: start all nodes of a new cluster with the same release and the \
+             same --cluster-level, and the wrong one with an empty data directory",
+            one.node,
+            formed(one),
+            other.node,
+            formed(other)
+        ));
+    }
+    if one.formed != other.formed {
+        return Some(format!(
+            "node {} was made for a cluster formed of {}, and node {} for one of {}: give all \
+             nodes of a new cluster the same --peers, and the wrong one an empty data directory",
+            one.node,
+            listed(&one.formed),
+            other.node,
+            listed(&other.formed)
+        ));
+    }
+    let fit = one.groups == other.groups && one.segment_bytes == other.segment_bytes;
+    (!fit).then(|| {
+        format!(
+            "node {} was made with {} groups and segments of {} bytes, node {} with {} groups and \
+             segments of {} bytes: start all nodes of a new cluster with the same --groups and \
+             --segment-bytes, and the wrong one with an empty data directory",
+            one.node, one.groups, one.segment_bytes, other.node, other.groups, other.segment_bytes
+        )
+    })
+}
+
+impl<P> Peers<P> {
+    /// Why this node refuses another one, if it does.
+    pub(super) fn refusal(&self, hello: &Hello, now: Time) -> Option<Refusal> {
+        let (node, own) = (hello.node, self.hello.node);
+        if let Some(why) = strangers(&self.hello, hello) {
+            return Some(why.into());
+        }
+        if !self.members.contains(&node) {
+            let why = format!(
+                "node {node} is not of the cluster that node {own} knows: 'hutong cluster add' \
+                 adds one, under an id that was never used"
+            );
+            return Some(why.into());
+        }
+        let is_there_twice = self.is_there_twice(hello, now);
+        if self.directories.get(&node).is_some_and(|known| *known != hello.directory) {
+            let why = match is_there_twice {
+                true => format!(
+                    "node {node} runs, and another process with another data directory says that \
+                     it is node {node} as well: give that one a --node-id of its own"
+                ),
+                false => format!(
+                    "node {node} comes with another data directory than the one the cluster knows, \
+                     so what it held and whom it voted for is lost. Start it with its own \
+                     directory; if that is gone, 'hutong cluster remove {node}' and add a node \
+                     under a new id"
+                ),
+            };
+            return Some(Refusal { is_lost: true, ..why.into() });
+        }
+        let twice = || {
+            format!(
+                "another process is connected as node {node}: give each node its own --node-id and \
+                 data directory"
+            )
+        };
+        left_behind(&self.hello, hello)
+            .or_else(|| misfits(&self.hello, hello))
+            .or_else(|| is_there_twice.then(twice))
+            .map(Refusal::from)
+    }
+
+    /// The level that this node's data directory must be marked for before it talks to another
+    /// node. The other node may send data of that level.
+    ///
+    /// If the directory can't be marked, on a full disk for example, the cluster can't rise to that
+    /// level. Then this node still talks to nodes that have no data of it.
+    pub(super) fn must_mark(&self, hello: &Hello) -> Option<Level> {
+        let own = self.hello.levels.marked;
+        let is_needed = hello.levels.current > own || !self.mark_fails;
+        Some(hello.levels.marked).filter(|marked| *marked > own && is_needed)
+    }
+
+    fn is_there_twice(&self, hello: &Hello, now: Time) -> bool {
+        let place = Place { node: hello.node, shard: hello.shard };
+        let mut others = self.links.values().filter_map(|link| Some((link.peer?, link.last_heard)));
+        others.any(|(peer, heard)| {
+            peer.place == place && peer.incarnation != hello.incarnation && now.since(heard) < ALIVE
+        })
+    }
+
+    /// Logs why a node was refused, or has refused this one. Refused nodes try again and again, so
+    /// each reason is logged once.
+    pub(super) fn note_refusal(&mut self, node: NodeId, refusal: &Refusal, line: String) {
+        if self.refused.len() >= REFUSED_MAX {
+            self.refused.clear();
+        }
+        if self.refused.insert((node, refusal.why.clone())) {
+            self.note(line);
+        }
+    }
+
+    /// A node that has dialed this one refuses to talk to it.
+    pub(super) fn on_refusal(&mut self, from: NodeId, refusal: &Refusal) {
+        let line = format!("node {from} refuses this one: {}", refusal.why);
+        self.note_refusal(from, refusal, line);
+        self.end_if_lost(from, refusal);
+    }
+
+    /// Another node knows this one with an earlier data directory.
+    ///
+    /// If this node's cluster has never seen the other node, then this cluster is a second one,
+    /// formed by nodes that have lost their data. This node must stop. If it has seen the other
+    /// node, that one was away while this node replaced an earlier one, and this node continues.
+    pub(super) fn end_if_lost(&mut self, by: NodeId, refusal: &Refusal) {
+        if refusal.is_lost && !self.directories.contains_key(&by) {
+            let reason = format!("node {by} refuses this one: {}", refusal.why);
+            self.events.push(PeerEvent::Lost { reason });
+        }
+    }
+}

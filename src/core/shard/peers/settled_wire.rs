@@ -1,0 +1,184 @@
+//! The bytes of questions about settled records, and of their answers.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::dense::jobs::copy::Parcel;
+use crate::journal::format::checksum;
+use crate::shard::peers::Peers;
+use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::link::{Asked, Place};
+use crate::shard::peers::wire::{NotUnderstood, PeerFields, Request};
+use hutong_protocol::kafka::record_batch;
+use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
+use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+/// Offsets of a partition.
+pub type Wanted = (PartitionKey, Range<Offset>);
+
+/// A question to another member of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SettledQuestion {
+    /// Asks for the batches with these offsets.
+    Records(Vec<Wanted>),
+    /// Asks how far partitions were compacted some time ago.
+    Cleaned(Vec<CleanedAsked>),
+}
+
+/// A partition whose tombstones the sender would like to drop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CleanedAsked {
+    pub key: PartitionKey,
+    /// How far the sender had compacted it, `age_ms` ago.
+    pub until: Offset,
+    pub age_ms: i64,
+}
+
+/// The answer to a question.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SettledAnswer {
+    /// The receiver doesn't hold the group, or is too busy.
+    Nothing,
+    /// What it has of the first `done` ranges, and of the next one before `next`.
+    Records {
+        parcels: Vec<Parcel>,
+        done: u32,
+        next: Offset,
+    },
+    Cleaned(Vec<(PartitionKey, Offset)>),
+}
+
+impl SettledQuestion {
+    pub(super) fn kind(&self) -> RequestKind {
+        match self {
+            SettledQuestion::Records(_) => RequestKind::Records,
+            SettledQuestion::Cleaned(_) => RequestKind::Cleaned,
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            SettledQuestion::Records(wanted) => {
+                wanted.iter().for_each(|(key, it)| put(out, *key, &[it.start.0, it.end.0]));
+            }
+            SettledQuestion::Cleaned(asked) => {
+                asked.iter().for_each(|it| put(out, it.key, &[it.until.0, it.age_ms]));
+            }
+        }
+    }
+
+    pub(super) fn decode(kind: RequestKind, reader: PeerFields<'_>) -> Result<Self, NotUnderstood> {
+        Ok(match kind {
+            RequestKind::Records => {
+                SettledQuestion::Records(items(reader, |key, reader| Ok((key, offsets(reader)?)))?)
+            }
+            _ => SettledQuestion::Cleaned(items(reader, |key, reader| {
+                Ok(CleanedAsked { key, until: Offset(reader.i64()?), age_ms: reader.i64()? })
+            })?),
+        })
+    }
+}
+
+impl SettledAnswer {
+    /// Appends the answer and its checksum.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let start = out.len();
+        match self {
+            SettledAnswer::Nothing => return,
+            SettledAnswer::Records { parcels, done, next } => {
+                out.push(RequestKind::Records as u8);
+                out.extend(done.to_le_bytes());
+                out.extend(next.0.to_le_bytes());
+                for Parcel { key, offsets, max_timestamp, purged, dropped, batches } in parcels {
+                    let (start, end) = (offsets.start.0, offsets.end.0);
+                    put(out, *key, &[start, end, *max_timestamp, purged.0, dropped.0]);
+                    out.extend((batches.len() as u32).to_le_bytes());
+                    out.extend_from_slice(batches);
+                }
+            }
+            SettledAnswer::Cleaned(told) => {
+                out.push(RequestKind::Cleaned as u8);
+                told.iter().for_each(|(key, until)| put(out, *key, &[until.0]));
+            }
+        }
+        out.extend(checksum(&out[start..]).to_le_bytes());
+    }
+
+    /// Reads an answer.
+    ///
+    /// # Errors
+    /// If it is damaged, or has batches that don't belong to their offsets.
+    pub fn decode(payload: &[u8]) -> Result<SettledAnswer, NotUnderstood> {
+        if payload.is_empty() {
+            return Ok(SettledAnswer::Nothing);
+        }
+        let intact =
+            payload.split_last_chunk().filter(|(it, crc)| checksum(it).to_le_bytes() == **crc);
+        let mut reader = PeerFields::new(intact.ok_or(NotUnderstood)?.0);
+        match RequestKind::from_number(reader.u8()?) {
+            Some(RequestKind::Records) => {
+                let (done, next) = (reader.u32()?, Offset(reader.i64()?));
+                Ok(SettledAnswer::Records { parcels: items(reader, parcel)?, done, next })
+            }
+            Some(RequestKind::Cleaned) => {
+                items(reader, |key, it| Ok((key, Offset(it.i64()?)))).map(SettledAnswer::Cleaned)
+            }
+            _ => Err(NotUnderstood),
+        }
+    }
+}
+
+fn parcel(key: PartitionKey, reader: &mut PeerFields<'_>) -> Result<Parcel, NotUnderstood> {
+    let (offsets, max_timestamp) = (offsets(reader)?, reader.i64()?);
+    let (purged, dropped, bytes) = (Offset(reader.i64()?), Offset(reader.i64()?), reader.u32()?);
+    let batches = Bytes::copy_from_slice(reader.take(bytes as usize)?);
+    let (mut end, mut next) = (0, 0);
+    for (range, batch) in record_batch::batches(&batches) {
+        let last = batch.last_offset();
+        if !(next..=last).contains(&batch.base_offset) || !offsets.contains(&Offset(last)) {
+            return Err(NotUnderstood);
+        }
+        (end, next) = (range.end, last + 1);
+    }
+    let is_whole = end == batches.len();
+    let parcel = Parcel { key, offsets, max_timestamp, purged, dropped, batches };
+    is_whole.then_some(parcel).ok_or(NotUnderstood)
+}
+
+fn offsets(reader: &mut PeerFields<'_>) -> Result<Range<Offset>, NotUnderstood> {
+    let offsets = Offset(reader.i64()?)..Offset(reader.i64()?);
+    (!offsets.is_empty()).then_some(offsets).ok_or(NotUnderstood)
+}
+
+fn put(out: &mut Vec<u8>, key: PartitionKey, numbers: &[i64]) {
+    out.extend(key.0.to_le_bytes());
+    out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
+}
+
+/// Reads items up to the end of the message. Each begins with a partition's key.
+fn items<T>(
+    mut reader: PeerFields<'_>,
+    item: impl Fn(PartitionKey, &mut PeerFields<'_>) -> Result<T, NotUnderstood>,
+) -> Result<Vec<T>, NotUnderstood> {
+    let mut items = Vec::new();
+    while !reader.rest.is_empty() && items.len() < SETTLED_QUESTION_ITEMS_MAX {
+        items.push(item(PartitionKey(reader.u32()?), &mut reader)?);
+    }
+    reader.end().map(|()| items)
+}
+
+impl<P> Peers<P> {
+    /// Asks another member. The answer comes with `number`. Returns whether the request was sent.
+    pub fn ask_settled(
+        &mut self,
+        to: NodeId,
+        group: GroupId,
+        number: u64,
+        question: SettledQuestion,
+    ) -> bool {
+        let place = Place { node: to, shard: self.shard_of(to, group) };
+        self.ask(place, Asked::Settled { group, number }, &Request::Settled { group, question })
+    }
+}

@@ -1,0 +1,262 @@
+//! Messages for sending a snapshot to a member that lacks entries which its leader has trimmed.
+//! `docs/dev/peer-protocol.md` shows their bytes, and `replication/snapshot_transfer` uses them.
+
+use crate::shard::boundary::output::Part;
+use crate::shard::peers::Peers;
+use crate::shard::peers::link::{Asked, Place};
+use crate::shard::peers::wire::{NotUnderstood, Reach, Request};
+use hutong_protocol::model::fields::Fields;
+use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+
+const REACHES: u8 = 0;
+const EMPTY: u8 = 1;
+const FILLING: u8 = 2;
+
+const CHECKPOINT: u8 = 0;
+const JOURNAL: u8 = 1;
+
+/// A snapshot that a leader can send: a checkpoint, and the journal from `start` to the end of the
+/// last entry in the checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// The start of a segment. The journal is copied from there.
+    pub start: Position,
+    /// The last entry that the checkpoint covers.
+    pub until: Chain,
+    pub checkpoint_bytes: u64,
+    /// The term of the leader that offers the snapshot.
+    pub term: Term,
+}
+
+/// The two things that a snapshot consists of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartOf {
+    Checkpoint,
+    Journal,
+}
+
+/// Identifies a part of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartHead {
+    /// The index of the snapshot's last entry. It tells snapshots apart.
+    pub snapshot: LogIndex,
+    pub of: PartOf,
+    /// Where the part begins: a byte offset in the checkpoint, or a journal position.
+    pub at: u64,
+}
+
+/// How much of a snapshot a member has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Filled {
+    pub offer: Offer,
+    /// The number of bytes of the checkpoint that it has.
+    pub checkpoint: u64,
+    /// The last entry that it has. The index is 0 if it has none.
+    pub last: Chain,
+    /// Everything before this is on its disk.
+    pub flushed: Position,
+}
+
+/// The state of a member's replica of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// The member doesn't have the group.
+    Absent,
+    /// It has a journal, and takes part in the group.
+    Reaches(Reach),
+    /// It has discarded its journal, or is about to, and waits for a snapshot. It has acknowledged
+    /// nothing in a later term than `term`. `given_up` is the last discarded entry that anyone may
+    /// rely on, if it is known.
+    Empty { term: Term, given_up: Option<LogIndex> },
+    /// It is receiving a snapshot.
+    Filling(Filled),
+}
+
+impl Standing {
+    /// Appends its bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Standing::Absent => {}
+            Standing::Reaches(reach) => {
+                out.push(REACHES);
+                put_chain(&reach.last, out);
+                put_chain(&reach.applied, out);
+            }
+            Standing::Empty { term, given_up } => {
+                out.push(EMPTY);
+                out.extend(term.0.to_le_bytes());
+                // 0 stands for `None`, because there is no entry 0.
+                out.extend(given_up.unwrap_or_default().0.to_le_bytes());
+            }
+            Standing::Filling(filled) => {
+                out.push(FILLING);
+                filled.offer.encode(out);
+                out.extend(filled.checkpoint.to_le_bytes());
+                put_chain(&filled.last, out);
+                out.extend(filled.flushed.0.to_le_bytes());
+            }
+        }
+    }
+
+    /// Reads a standing.
+    ///
+    /// # Errors
+    /// If it is invalid.
+    pub fn decode(bytes: &[u8]) -> Result<Standing, NotUnderstood> {
+        let Some((kind, rest)) = bytes.split_first() else { return Ok(Standing::Absent) };
+        let mut reader = Fields::new(rest);
+        Ok(match *kind {
+            REACHES => {
+                Standing::Reaches(Reach { last: chain(&mut reader)?, applied: chain(&mut reader)? })
+            }
+            EMPTY => Standing::Empty {
+                term: Term(reader.u64()?),
+                given_up: Some(LogIndex(reader.u64()?)).filter(|index| index.0 > 0),
+            },
+            FILLING => Standing::Filling(Filled {
+                offer: Offer::decode(&mut reader)?,
+                checkpoint: reader.u64()?,
+                last: chain(&mut reader)?,
+                flushed: Position(reader.u64()?),
+            }),
+            _ => return Err(NotUnderstood),
+        })
+    }
+}
+
+impl Offer {
+    /// Appends its bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.start.0.to_le_bytes());
+        put_chain(&self.until, out);
+        out.extend(self.checkpoint_bytes.to_le_bytes());
+        out.extend(self.term.0.to_le_bytes());
+    }
+
+    /// Reads an offer.
+    ///
+    /// # Errors
+    /// If it is invalid.
+    pub fn decode(reader: &mut Fields<'_, NotUnderstood>) -> Result<Offer, NotUnderstood> {
+        Ok(Offer {
+            start: Position(reader.u64()?),
+            until: chain(reader)?,
+            checkpoint_bytes: reader.u64()?,
+            term: Term(reader.u64()?),
+        })
+    }
+}
+
+impl PartHead {
+    /// Appends its bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.snapshot.0.to_le_bytes());
+        out.push(match self.of {
+            PartOf::Checkpoint => CHECKPOINT,
+            PartOf::Journal => JOURNAL,
+        });
+        out.extend(self.at.to_le_bytes());
+    }
+
+    /// Reads the head of a part.
+    ///
+    /// # Errors
+    /// If it is invalid.
+    pub fn decode(reader: &mut Fields<'_, NotUnderstood>) -> Result<PartHead, NotUnderstood> {
+        let snapshot = LogIndex(reader.u64()?);
+        let of = match reader.take(1)? {
+            [CHECKPOINT] => PartOf::Checkpoint,
+            [JOURNAL] => PartOf::Journal,
+            _ => return Err(NotUnderstood),
+        };
+        Ok(PartHead { snapshot, of, at: reader.u64()? })
+    }
+}
+
+fn put_chain(chain: &Chain, out: &mut Vec<u8>) {
+    out.extend(chain.index.0.to_le_bytes());
+    out.extend(chain.term.0.to_le_bytes());
+    out.extend(chain.crc.to_le_bytes());
+    out.extend(chain.end.0.to_le_bytes());
+}
+
+fn chain(reader: &mut Fields<'_, NotUnderstood>) -> Result<Chain, NotUnderstood> {
+    Ok(Chain {
+        index: LogIndex(reader.u64()?),
+        term: Term(reader.u64()?),
+        crc: reader.u32()?,
+        end: Position(reader.u64()?),
+    })
+}
+
+impl<P> Peers<P> {
+    /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
+    /// whether the offer was sent.
+    pub fn offer_snapshot(&mut self, to: NodeId, group: GroupId, offer: Offer) -> bool {
+        let request = Request::Offer { group, offer };
+        let place = self.place_of(to, group);
+        self.ask(place, Asked::Where { group }, &request)
+    }
+
+    /// Sends a part of a snapshot. The member answers with its standing once the part is on its
+    /// disk. Returns whether the part was sent.
+    pub fn send_part(&mut self, to: NodeId, group: GroupId, head: PartHead, part: Part<P>) -> bool {
+        let request = Request::Part { group, head, bytes: &[] };
+        let place = self.place_of(to, group);
+        self.ask_with(place, Asked::Where { group }, &request, |_| {}, vec![part])
+    }
+
+    /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
+    pub fn tell_standing(&mut self, to: NodeId, group: GroupId, standing: Standing) -> bool {
+        let request = Request::Standing { group, standing };
+        let place = self.place_of(to, group);
+        self.ask(place, Asked::Nothing, &request)
+    }
+
+    fn place_of(&self, node: NodeId, group: GroupId) -> Place {
+        Place { node, shard: self.shard_of(node, group) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(index: u64) -> Chain {
+        let end = Position(index << 12);
+        Chain { index: LogIndex(index), term: Term(index / 2), crc: index as u32 ^ 0x55, end }
+    }
+
+    #[test]
+    fn standings_come_back_as_they_were() {
+        let (start, term) = (Position(4096), Term(7));
+        let offer = Offer { start, until: entry(9), checkpoint_bytes: 1 << 33, term };
+        let filled = Filled { offer, checkpoint: 77, last: entry(5), flushed: Position(8192) };
+        for standing in [
+            Standing::Absent,
+            Standing::Reaches(Reach { last: entry(8), applied: entry(6) }),
+            Standing::Empty { term, given_up: None },
+            Standing::Empty { term, given_up: Some(LogIndex(5)) },
+            Standing::Filling(filled),
+        ] {
+            let mut bytes = Vec::new();
+            standing.encode(&mut bytes);
+            assert_eq!(Standing::decode(&bytes), Ok(standing));
+            if bytes.len() > 1 {
+                bytes.pop();
+                assert_eq!(Standing::decode(&bytes), Err(NotUnderstood));
+            }
+        }
+        assert_eq!(Standing::decode(&[9]), Err(NotUnderstood));
+    }
+
+    #[test]
+    fn a_part_of_something_else_is_an_error() {
+        let head = PartHead { snapshot: LogIndex(3), of: PartOf::Journal, at: 1 << 21 };
+        let mut bytes = Vec::new();
+        head.encode(&mut bytes);
+        bytes[8] = 2;
+        assert_eq!(PartHead::decode(&mut Fields::new(&bytes)), Err(NotUnderstood));
+    }
+}

@@ -1,0 +1,154 @@
+//! Requests and answers that this shard sends to shards of other nodes.
+
+use crate::shard::boundary::output::Part;
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::Peers;
+use crate::shard::peers::link::{Asked, Place};
+use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::wire::Request;
+use hutong_protocol::limits::PEER_ANSWERS_HELD_MAX;
+use hutong_protocol::model::ids::{GroupId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::position::Term;
+use hutong_protocol::model::release::Level;
+
+impl<P> Peers<P> {
+    /// Sends a Raft message for a group, with the pages of its entries. `at_once` asks for an
+    /// immediate answer. It is needed if somebody here waits until the receiver has the entries in
+    /// memory. Returns whether the message was sent.
+    pub fn send_raft(
+        &mut self,
+        to: NodeId,
+        group: GroupId,
+        at_once: bool,
+        message: impl FnOnce(&mut Vec<u8>),
+        pages: Vec<Part<P>>,
+    ) -> bool {
+        // The message is written behind the rest of the request, without a copy.
+        let request = Request::Raft { group, at_once, message: &[] };
+        let place = Place { node: to, shard: self.shard_of(to, group) };
+        self.ask_with(place, Asked::Raft { group }, &request, message, pages)
+    }
+
+    /// Sends a command for the catalog to the leader of group 0. Returns whether it was sent.
+    pub fn propose(&mut self, to: NodeId, proposal: u64, command: &[u8]) -> bool {
+        let place = Place { node: to, shard: ShardId(0) };
+        let request = Request::Propose { command };
+        self.ask(place, Asked::Propose { proposal }, &request)
+    }
+
+    /// Asks a member how far its journal reaches. Returns whether the request was sent.
+    pub fn ask_where(&mut self, to: NodeId, group: GroupId) -> bool {
+        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let request = Request::Where { group };
+        self.ask(place, Asked::Where { group }, &request)
+    }
+
+    /// Asks a node for a journal entry. Returns whether the request was sent.
+    pub fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
+        let JournalPlace { group, at, .. } = place;
+        let to = Place { node: to, shard: self.shard_of(to, group) };
+        let request = Request::Journal(JournalQuestion::Entry(place));
+        self.ask(to, Asked::Entry { group, at }, &request)
+    }
+
+    /// Asks the leader of a group for the group's members.
+    pub fn ask_members(&mut self, to: NodeId, group: GroupId) -> bool {
+        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let request = Request::Members { group };
+        self.ask(place, Asked::Members { group }, &request)
+    }
+
+    /// Tells all connected nodes that this one leads a group.
+    pub fn tell_leads(&mut self, group: GroupId, term: Term) {
+        let places: Vec<Place> = self.up.keys().copied().collect();
+        for place in places {
+            self.tell_leads_to(place, group, term);
+        }
+    }
+
+    /// Tells all connected nodes that this one stops, and needn't linger.
+    pub fn tell_leaves(&mut self) {
+        for place in self.up.keys().copied().collect::<Vec<Place>>() {
+            self.ask(place, Asked::Nothing, &Request::Leaves);
+        }
+    }
+
+    /// Tells one shard of another node that this one leads a group.
+    pub fn tell_leads_to(&mut self, place: Place, group: GroupId, term: Term) {
+        let request = Request::Leads { group, term };
+        self.ask(place, Asked::Nothing, &request);
+    }
+
+    /// Tells another member of a group that this node can't write to its disk now, because it
+    /// `is_full` or too slow.
+    pub fn tell_unfit(&mut self, to: NodeId, group: GroupId, is_full: bool) {
+        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let request = Request::Unfit { group, is_full };
+        self.ask(place, Asked::Nothing, &request);
+    }
+
+    /// Sends messages about transactions to the leader of a group.
+    pub fn tell_transactions(&mut self, to: NodeId, group: GroupId, messages: &[u8]) {
+        let place = Place { node: to, shard: self.shard_of(to, group) };
+        self.ask(place, Asked::Nothing, &Request::Transact { group, messages });
+    }
+
+    /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
+    pub fn ask_mark(&mut self, to: NodeId, level: Level) -> bool {
+        let place = Place { node: to, shard: ShardId(0) };
+        let request = Request::Mark { level };
+        self.ask(place, Asked::Mark, &request)
+    }
+
+    /// Answers a request. Each write wakes up the other side, so an answer that nobody waits for is
+    /// held back until something else is sent.
+    pub fn answer(&mut self, to: ReplyTo, payload: impl FnOnce(&mut Vec<u8>)) {
+        if let Some(link) = self.links.get_mut(&to.connection) {
+            link.answer(to.serial, payload);
+            if to.at_once || link.answers_unsent() > PEER_ANSWERS_HELD_MAX {
+                self.dirty.insert(to.connection);
+            }
+        }
+    }
+
+    /// Sends all answers that are still held back.
+    pub fn send_held(&mut self) {
+        let held = self.links.iter().filter(|(_, link)| link.answers_unsent() > 0);
+        self.dirty.extend(held.map(|(connection, _)| *connection));
+    }
+
+    /// Sends a request. Returns whether it was sent: the shard must be connected, have room for the
+    /// request, and speak a version of the protocol that has it.
+    pub(super) fn ask(&mut self, place: Place, asked: Asked, request: &Request<'_>) -> bool {
+        self.ask_with(place, asked, request, |_| {}, Vec::new())
+    }
+
+    /// The same, with the end of the request outside of it. `rest` appends bytes, and `pages`
+    /// follow without being copied.
+    pub(super) fn ask_with(
+        &mut self,
+        place: Place,
+        asked: Asked,
+        request: &Request<'_>,
+        rest: impl FnOnce(&mut Vec<u8>),
+        pages: Vec<Part<P>>,
+    ) -> bool {
+        let Some(connection) = self.up.get(&place) else { return false };
+        let link = self.links.get_mut(connection).expect("what is up is there");
+        if !link.peer.is_some_and(|peer| request.is_known_in(peer.version)) {
+            return false;
+        }
+        self.dirty.insert(*connection);
+        let payload = |out: &mut Vec<u8>| {
+            request.encode(out);
+            rest(out);
+        };
+        link.ask(asked, payload, pages)
+    }
+
+    /// The shard of a node that runs a group, or would run it.
+    pub(super) fn shard_of(&self, node: NodeId, group: GroupId) -> ShardId {
+        let shards = self.shards.get(&node).copied().unwrap_or(self.hello.shards);
+        shard_of_group(group, shards)
+    }
+}

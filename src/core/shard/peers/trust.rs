@@ -1,0 +1,87 @@
+//! The right that each request of the peer protocol needs. `clients/access/gate` says who has it.
+
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::hello::{self, VISITOR};
+use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::refusal::Refusal;
+use crate::shard::peers::visit::{self, Visit};
+use crate::shard::peers::wire::Request;
+use crate::shard::peers::{PeerEvent, Peers};
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::time::Time;
+use hutong_protocol::security::acl::Operation;
+
+/// What the other end of a connection may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Trust {
+    /// Whether it may say that it is a node. A node may send every request.
+    pub as_node: bool,
+    /// The bits of the operations on the cluster that it may do as a visitor.
+    pub operations: u16,
+}
+
+impl Trust {
+    /// A stranger.
+    pub const NONE: Trust = Trust { as_node: false, operations: 0 };
+    /// A node.
+    pub const FULL: Trust = Trust { as_node: true, operations: u16::MAX };
+
+    /// Whether this allows everything that `other` does.
+    pub fn includes(self, other: Trust) -> bool {
+        (self.as_node || !other.as_node) && other.operations & !self.operations == 0
+    }
+
+    /// The action that is denied and the sentence for the sender, unless the request is allowed.
+    fn denies(self, request: &Request<'_>) -> Option<(String, String)> {
+        let operation = match (request, request.kind()) {
+            (Request::Hello(hello), _) if hello.node != VISITOR => {
+                let why = "a node must come to the nodes' listener with a certificate of their \
+                           CA: start it with --peer-certificate, --peer-key and --peer-ca";
+                return (!self.as_node)
+                    .then(|| (format!("act as node {}", hello.node), why.into()));
+            }
+            (Request::Hello(_), _) | (_, Some(RequestKind::Layout)) => Operation::Describe,
+            (Request::Visit(Visit::Change(_) | Visit::Raise { .. }), _) => Operation::Alter,
+            _ => Operation::ClusterAction,
+        };
+        (self.operations & operation.bit() == 0).then(|| {
+            let why = format!(
+                "this needs a node's certificate, or the login of a user who has the right \
+                 {operation} on the cluster"
+            );
+            (format!("{operation} on CLUSTER by the peer protocol"), why)
+        })
+    }
+}
+
+impl<P> Peers<P> {
+    /// Refuses a request and closes its connection if the sender lacks the right. Returns whether
+    /// it has done that.
+    pub(super) fn denies(&mut self, request: &Request<'_>, reply: ReplyTo, now: Time) -> bool {
+        let connection = reply.connection;
+        let link = self.links.get(&connection).filter(|link| link.peer.is_none());
+        let Some((action, why)) = link.and_then(|link| link.trust.denies(request)) else {
+            return false;
+        };
+        match request {
+            Request::Hello(_) => {
+                let refusal = Err(Refusal { speaks: self.hello.version, ..why.clone().into() });
+                self.answer(reply, |out| hello::put_hello_answer(&refusal, out));
+            }
+            Request::Visit(_) => {
+                self.answer(reply, |out| visit::put_answer(&Err(why.clone()), out))
+            }
+            _ => {}
+        }
+        self.events.push(PeerEvent::Denied { connection, action, why });
+        self.close(connection, now);
+        true
+    }
+
+    /// Closes a connection that has lost its rights, if it is one of the peer protocol.
+    pub fn dismiss(&mut self, connection: ConnectionId, now: Time) {
+        if self.is_link(connection) {
+            self.close(connection, now);
+        }
+    }
+}

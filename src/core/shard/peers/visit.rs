@@ -1,0 +1,475 @@
+//! Requests of visitors, which aren't nodes of the cluster: `hutong cluster`, which changes the
+//! cluster, and a node that wants to join and has no data yet. `docs/dev/peer-protocol.md` shows
+//! their bytes.
+//!
+//! A visitor says hello under the id `hello::VISITOR`, and sends one request after the other. Tools
+//! of release 0.1.0 send these requests without a hello, so nodes answer that, too. `trust` says
+//! which right each request needs.
+//!
+//! Each request carries the first protocol version that has it, so that nodes of earlier releases
+//! understand as much as possible.
+
+use crate::metadata::{CatalogError, Layout};
+use crate::shard::boundary::config::NodeAddress;
+use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
+use crate::shard::peers::hello::RANGES_FROM;
+use crate::shard::peers::wire::{
+    self, NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
+};
+use hutong_protocol::limits::NODES_MAX;
+use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST};
+
+/// The start of each visit, since a connection may begin with one. Read as a Kafka request, it
+/// would be Produce version 0, as a hello would.
+pub const MAGIC: &[u8; 8] = b"HUTONG\x7f\xfe";
+
+/// The refusal of a change while a node hears no controller. Commands know it by these words.
+pub const NO_MAJORITY: &str = "the cluster can't be changed now: the nodes that run are no \
+    majority of it. Nothing was changed; 'hutong cluster status' tells which nodes are missing";
+
+const JOIN: u8 = 1;
+const ADD: u8 = 2;
+const REMOVE: u8 = 3;
+const FORGET: u8 = 4;
+const DRAIN: u8 = 5;
+const ADD_GROUPS: u8 = 6;
+const TRANSFER: u8 = 7;
+const ENDS: u8 = 8;
+const RAISE: u8 = 9;
+const PULSE: u8 = 10;
+const BALANCE: u8 = 11;
+
+/// The first version of the protocol with [`Change::Balance`], and with the nodes' numbers of
+/// shards in a layout.
+pub const BALANCE_FROM: u16 = 9;
+
+/// A request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Visit {
+    /// A node with an empty data directory asks for the cluster's fixed settings and its current
+    /// nodes. `level` is the newest level that it can follow.
+    Join { cluster_id: String, node: NodeId, level: Level },
+    /// Changes the cluster's nodes or groups.
+    Change(Change),
+    /// Raises the cluster to this level. Only the leader of group 0 can do that.
+    Raise { to: Level },
+    /// Asks where the partitions of a group end, beginning with the slot `from`.
+    Ends { group: GroupId, from: u32 },
+    /// Asks for the shard's [`Pulse`](super::pulse::Pulse).
+    Pulse,
+    /// A request in another version of the protocol.
+    Foreign { version: u16 },
+}
+
+/// A change of the cluster's nodes or groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Adds a node, or changes its address.
+    Add { node: NodeId, host: String, port: u16 },
+    /// Removes a node. Its groups move to other nodes.
+    Remove { node: NodeId },
+    /// Forgets a removed node that holds no groups any more.
+    Forget { node: NodeId },
+    /// Stops a node from leading groups, or lets it lead again.
+    Drain { node: NodeId, drains: bool },
+    /// Makes another member the group's preferred leader.
+    Transfer { group: GroupId, to: NodeId },
+    /// Adds groups. If `copies` is 0, they get the usual number of replicas.
+    AddGroups { count: u32, copies: u16 },
+    /// Spreads replicas and leaders evenly over all shards. It is refused unless the layout has
+    /// this epoch, so that the moves are those that the sender has shown.
+    Balance { epoch: u64 },
+}
+
+/// The answer to [`Visit::Join`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Joining {
+    /// The node belongs to the cluster. It gets the settings that the cluster was formed with, and
+    /// the current nodes. The nodes that formed the cluster may all be gone.
+    Formed { formation: Formation, nodes: Vec<NodeAddress> },
+    /// The node can't join yet, for this reason. It may try again later.
+    NotYet(String),
+}
+
+/// The settings that a cluster was formed with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Formation {
+    pub nodes: Vec<NodeId>,
+    pub groups: u32,
+    pub segment_bytes: u64,
+    pub level: Level,
+}
+
+impl Change {
+    /// The layout after this change.
+    ///
+    /// # Errors
+    /// The reason why the change isn't possible. `is_up` tells whether a majority would be left.
+    /// `topics_in` returns the topics of a group, because only a group without topics may be given
+    /// up.
+    pub fn made_to(
+        &self,
+        layout: &Layout,
+        is_up: impl Fn(NodeId) -> bool,
+        topics_in: impl Fn(GroupId) -> Vec<String>,
+    ) -> Result<Layout, String> {
+        match self {
+            Change::Add { node, host, port } => layout.with_node(*node, host, *port),
+            Change::Remove { node } => layout.without_node(*node, is_up, topics_in),
+            Change::Forget { node } => layout.forgetting(*node),
+            Change::Drain { node, drains } => layout.draining(*node, *drains),
+            Change::Transfer { group, to } => match layout.preferring(*group, *to) {
+                Ok(_) if !is_up(*to) => {
+                    Err(format!("node {to} can't be reached, so it can't lead group {group}"))
+                }
+                next => next,
+            },
+            Change::AddGroups { count, copies } => {
+                let copies = match copies {
+                    0 => layout.copies_usual(),
+                    copies => usize::from(*copies),
+                };
+                layout.with_groups(*count, copies, is_up)
+            }
+            Change::Balance { epoch } if *epoch == layout.epoch => layout.balanced(is_up),
+            Change::Balance { .. } => Err(CatalogError::LayoutChanged.to_string()),
+        }
+    }
+}
+
+impl Visit {
+    /// The first version of the protocol that has the request.
+    fn version(&self) -> u16 {
+        match self {
+            Visit::Foreign { version } => *version,
+            Visit::Join { level: Level::FIRST, .. } => PEER_PROTOCOL_OLDEST,
+            Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
+            Visit::Change(Change::Balance { .. }) => BALANCE_FROM,
+            Visit::Change(_) | Visit::Ends { .. } => PEER_PROTOCOL_OLDEST,
+        }
+    }
+
+    /// The request's payload.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = MAGIC.to_vec();
+        out.extend(self.version().to_le_bytes());
+        match self {
+            Visit::Foreign { .. } => {}
+            Visit::Pulse => out.push(PULSE),
+            Visit::Join { cluster_id, node, level } => {
+                out.push(JOIN);
+                out.extend(node.0.to_le_bytes());
+                put_text(cluster_id, &mut out);
+                if *level > Level::FIRST {
+                    out.extend(level.0.to_le_bytes());
+                }
+            }
+            Visit::Raise { to } => {
+                out.push(RAISE);
+                out.extend(to.0.to_le_bytes());
+            }
+            Visit::Change(Change::Add { node, host, port }) => {
+                out.push(ADD);
+                out.extend(node.0.to_le_bytes());
+                put_text(host, &mut out);
+                out.extend(port.to_le_bytes());
+            }
+            Visit::Change(Change::Remove { node }) => put_node(REMOVE, *node, &mut out),
+            Visit::Change(Change::Forget { node }) => put_node(FORGET, *node, &mut out),
+            Visit::Change(Change::Drain { node, drains }) => {
+                put_node(DRAIN, *node, &mut out);
+                out.push(u8::from(*drains));
+            }
+            Visit::Change(Change::AddGroups { count, copies }) => {
+                out.push(ADD_GROUPS);
+                out.extend(count.to_le_bytes());
+                out.extend(copies.to_le_bytes());
+            }
+            Visit::Change(Change::Transfer { group, to }) => {
+                out.push(TRANSFER);
+                out.extend(group.0.to_le_bytes());
+                out.extend(to.0.to_le_bytes());
+            }
+            Visit::Change(Change::Balance { epoch }) => {
+                out.push(BALANCE);
+                out.extend(epoch.to_le_bytes());
+            }
+            Visit::Ends { group, from } => {
+                out.push(ENDS);
+                out.extend(group.0.to_le_bytes());
+                out.extend(from.to_le_bytes());
+            }
+        }
+        out
+    }
+
+    /// Reads a visitor's request. If it is in another version, only that version is read.
+    ///
+    /// # Errors
+    /// If it is no valid request of a visitor.
+    pub fn decode(payload: &[u8]) -> Result<Visit, NotUnderstood> {
+        let rest = payload.strip_prefix(MAGIC).ok_or(NotUnderstood)?;
+        let mut reader = PeerFields::new(rest);
+        let version = reader.u16()?;
+        if !(PEER_PROTOCOL_OLDEST..=PROTOCOL_VERSION).contains(&version) {
+            return Ok(Visit::Foreign { version });
+        }
+        let kind = reader.u8()?;
+        let mut node = || reader.u32().map(NodeId);
+        let visit = match kind {
+            JOIN => Visit::Join {
+                node: node()?,
+                cluster_id: reader.text()?,
+                level: match version {
+                    RANGES_FROM.. => Level(reader.u16()?),
+                    _ => Level::FIRST,
+                },
+            },
+            RAISE if version >= RANGES_FROM => Visit::Raise { to: Level(reader.u16()?) },
+            PULSE if version >= RANGES_FROM => Visit::Pulse,
+            ADD => Visit::Change(Change::Add {
+                node: node()?,
+                host: reader.text()?,
+                port: reader.u16()?,
+            }),
+            REMOVE => Visit::Change(Change::Remove { node: node()? }),
+            FORGET => Visit::Change(Change::Forget { node: node()? }),
+            DRAIN => Visit::Change(Change::Drain { node: node()?, drains: reader.u8()? != 0 }),
+            ADD_GROUPS => {
+                Visit::Change(Change::AddGroups { count: reader.u32()?, copies: reader.u16()? })
+            }
+            TRANSFER => {
+                let (group, to) = (GroupId(reader.u32()?), NodeId(reader.u32()?));
+                Visit::Change(Change::Transfer { group, to })
+            }
+            BALANCE if version >= BALANCE_FROM => {
+                Visit::Change(Change::Balance { epoch: reader.u64()? })
+            }
+            ENDS => Visit::Ends { group: GroupId(reader.u32()?), from: reader.u32()? },
+            _ => return Err(NotUnderstood),
+        };
+        reader.rest.is_empty().then_some(visit).ok_or(NotUnderstood)
+    }
+}
+
+fn put_node(kind: u8, node: NodeId, out: &mut Vec<u8>) {
+    out.push(kind);
+    out.extend(node.0.to_le_bytes());
+}
+
+/// Appends the answer to a visitor: the requested data, which may be empty, or the reason for the
+/// refusal.
+pub fn put_answer(answer: &Result<Vec<u8>, String>, out: &mut Vec<u8>) {
+    match answer {
+        Ok(bytes) => {
+            out.push(0);
+            out.extend(bytes);
+        }
+        Err(why) => {
+            out.push(1);
+            put_text(why, out);
+        }
+    }
+}
+
+/// Reads the answer to a visit.
+///
+/// # Errors
+/// If it is no valid answer.
+pub fn answer(payload: &[u8]) -> Result<Result<&[u8], String>, NotUnderstood> {
+    match payload.split_first().ok_or(NotUnderstood)? {
+        (0, rest) => Ok(Ok(rest)),
+        (1, rest) => Ok(Err(PeerFields::new(rest).text()?)),
+        _ => Err(NotUnderstood),
+    }
+}
+
+impl Joining {
+    /// Its bytes, for a node that can follow this level. At the first level, the node may not know
+    /// levels yet, so none is sent.
+    pub fn encode(&self, level: Level) -> Vec<u8> {
+        let mut out = Vec::new();
+        match self {
+            Joining::Formed { formation, nodes } => {
+                out.push(0);
+                formation.encode(&mut out);
+                put_addresses(nodes, &mut out);
+                if level > Level::FIRST {
+                    out.extend(formation.level.0.to_le_bytes());
+                }
+            }
+            Joining::NotYet(why) => {
+                out.push(1);
+                put_text(why, &mut out);
+            }
+        }
+        out
+    }
+
+    /// Reads the answer to a node that wants to join.
+    ///
+    /// # Errors
+    /// If it is invalid.
+    pub fn decode(bytes: &[u8]) -> Result<Joining, NotUnderstood> {
+        match bytes.split_first().ok_or(NotUnderstood)? {
+            (0, rest) => {
+                let mut reader = PeerFields::new(rest);
+                let mut formation = Formation::decode(&mut reader)?;
+                let nodes = addresses(&mut reader)?;
+                if !reader.rest.is_empty() {
+                    formation.level = Level(reader.u16()?);
+                }
+                reader.end()?;
+                Ok(Joining::Formed { formation, nodes })
+            }
+            (1, rest) => Ok(Joining::NotYet(PeerFields::new(rest).text()?)),
+            _ => Err(NotUnderstood),
+        }
+    }
+}
+
+impl EndsPart {
+    /// Its bytes. The partitions' log starts aren't sent.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = self.next.unwrap_or(u32::MAX).to_le_bytes().to_vec();
+        for (key, ends) in &self.ends {
+            out.extend(key.0.to_le_bytes());
+            out.extend(ends.high_watermark.to_le_bytes());
+        }
+        out
+    }
+
+    /// Reads the ends of partitions. Their log starts are 0.
+    ///
+    /// # Errors
+    /// If the bytes are invalid.
+    pub fn decode(bytes: &[u8]) -> Result<EndsPart, NotUnderstood> {
+        let mut reader = PeerFields::new(bytes);
+        let next = Some(reader.u32()?).filter(|next| *next != u32::MAX);
+        let mut ends = Vec::new();
+        while !reader.rest.is_empty() {
+            let key = PartitionKey(reader.u32()?);
+            ends.push((key, PartitionEnds { log_start: 0, high_watermark: reader.i64()? }));
+        }
+        Ok(EndsPart { ends, next })
+    }
+}
+
+impl Formation {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.groups.to_le_bytes());
+        out.extend(self.segment_bytes.to_le_bytes());
+        wire::put_nodes(&self.nodes, out);
+    }
+
+    fn decode(reader: &mut PeerFields<'_>) -> Result<Formation, NotUnderstood> {
+        let (groups, segment_bytes) = (reader.u32()?, reader.u64()?);
+        let nodes = wire::nodes(reader)?;
+        Ok(Formation { nodes, groups, segment_bytes, level: Level::FIRST })
+    }
+}
+
+fn put_addresses(nodes: &[NodeAddress], out: &mut Vec<u8>) {
+    out.extend((nodes.len() as u16).to_le_bytes());
+    for address in nodes {
+        out.extend(address.node.0.to_le_bytes());
+        put_text(&address.host, out);
+        out.extend(address.port.to_le_bytes());
+        out.extend(address.directory.to_le_bytes());
+    }
+}
+
+fn addresses(reader: &mut PeerFields<'_>) -> Result<Vec<NodeAddress>, NotUnderstood> {
+    let count = usize::from(reader.u16()?);
+    if count > NODES_MAX {
+        return Err(NotUnderstood);
+    }
+    let mut nodes = Vec::new();
+    for _ in 0..count {
+        nodes.push(NodeAddress {
+            node: NodeId(reader.u32()?),
+            host: reader.text()?,
+            port: reader.u16()?,
+            directory: u128::from_le_bytes(reader.array()?),
+        });
+    }
+    Ok(nodes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn visits_come_back_as_they_were_and_cuts_are_errors() {
+        let node = NodeId(4);
+        for visit in [
+            Visit::Join { cluster_id: "c".into(), node, level: Level(1) },
+            Visit::Join { cluster_id: "c".into(), node, level: Level(2) },
+            Visit::Raise { to: Level(2) },
+            Visit::Change(Change::Add { node, host: "h".into(), port: 9 }),
+            Visit::Change(Change::Remove { node }),
+            Visit::Change(Change::Forget { node }),
+            Visit::Change(Change::Drain { node, drains: true }),
+            Visit::Change(Change::AddGroups { count: 3, copies: 0 }),
+            Visit::Change(Change::Transfer { group: GroupId(3), to: node }),
+            Visit::Change(Change::Balance { epoch: 7 << 40 }),
+            Visit::Ends { group: GroupId(3), from: 4096 },
+            Visit::Pulse,
+        ] {
+            let bytes = visit.encode();
+            assert_eq!(Visit::decode(&bytes), Ok(visit));
+            for len in 0..bytes.len() {
+                assert_eq!(Visit::decode(&bytes[..len]), Err(NotUnderstood), "{len}");
+            }
+        }
+    }
+
+    /// Nodes that only speak version 7 understand all requests that this version has.
+    #[test]
+    fn what_earlier_releases_know_is_asked_in_their_words() {
+        let remove = Visit::Change(Change::Remove { node: NodeId(4) }).encode();
+        assert_eq!(remove, b"HUTONG\x7f\xfe\x07\0\x03\x04\0\0\0");
+        let (cluster_id, node, level) = ("c".into(), NodeId(4), Level::FIRST);
+        let join = Visit::Join { cluster_id, node, level }.encode();
+        assert_eq!(join, b"HUTONG\x7f\xfe\x07\0\x01\x04\0\0\0\x01\0c");
+    }
+
+    #[test]
+    fn what_another_version_asks_is_known_for_that() {
+        let version = PROTOCOL_VERSION + 1;
+        let mut bytes = Visit::Foreign { version }.encode();
+        bytes.extend([200; 9]);
+        assert_eq!(Visit::decode(&bytes), Ok(Visit::Foreign { version }));
+    }
+
+    #[test]
+    fn answers_come_back_as_they_were() {
+        let nodes = vec![NodeId(1), NodeId(2)];
+        let (groups, segment_bytes, level) = (6, 1 << 27, Level(2));
+        let formation = Formation { nodes, groups, segment_bytes, level };
+        let address =
+            NodeAddress { node: NodeId(7), host: "h".into(), port: 9092, directory: 5 << 90 };
+        let formed = Joining::Formed { formation, nodes: vec![address] };
+        for given in [Ok(formed.encode(Level(2))), Err("no".to_string())] {
+            let mut bytes = Vec::new();
+            put_answer(&given, &mut bytes);
+            assert_eq!(answer(&bytes), Ok(given.as_deref().map_err(String::clone)));
+        }
+        let untold = Joining::decode(&formed.encode(Level::FIRST));
+        let Ok(Joining::Formed { formation, .. }) = untold else { panic!("{untold:?}") };
+        assert_eq!(formation.level, Level::FIRST);
+        for joining in [formed, Joining::NotYet("later".into())] {
+            assert_eq!(Joining::decode(&joining.encode(Level(2))), Ok(joining));
+        }
+        assert_eq!(Joining::decode(&[]), Err(NotUnderstood));
+        for next in [None, Some(4096)] {
+            let ends = |high_watermark| PartitionEnds { log_start: 0, high_watermark };
+            let ends = vec![(PartitionKey(3), ends(17)), (PartitionKey(5), ends(0))];
+            let part = EndsPart { ends, next };
+            assert_eq!(EndsPart::decode(&part.encode()), Ok(part));
+        }
+        assert_eq!(EndsPart::decode(&[0; 5]), Err(NotUnderstood));
+    }
+}

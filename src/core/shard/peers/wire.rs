@@ -1,0 +1,517 @@
+//! The messages between nodes, which are the payloads of duplex frames. `docs/dev/peer-protocol.md`
+//! shows their bytes.
+//!
+//! A request begins with a byte for its kind, and `kinds` lists them all. The format of an answer
+//! depends on the request. Numbers are little-endian.
+
+use bytes::Bytes;
+
+use crate::metadata::Layout;
+use crate::replica::Members;
+use crate::shard::peers::hello::Hello;
+use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::refusal::Refusal;
+use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion, last_place};
+use crate::shard::peers::settled_wire::SettledQuestion;
+use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
+use crate::shard::peers::visit::{self, Visit};
+use hutong_protocol::limits::NODES_MAX;
+use hutong_protocol::model::fields::{BadEnd, Fields};
+use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::position::{Chain, LogIndex, Term};
+use hutong_protocol::model::release::{Level, PEER_PROTOCOL};
+
+/// The newest version of the messages here and in `replica/wire`. Two nodes use the newest version
+/// that both know.
+pub const PROTOCOL_VERSION: u16 = PEER_PROTOCOL;
+
+/// The start of the first request on a connection. Read as a Kafka request, it would be Produce
+/// version 0, which is refused, with a client id that is longer than any hello.
+const MAGIC: &[u8; 8] = b"HUTONG\x7f\xff";
+
+/// The maximum length of a text, such as a host, a cluster id or a reason.
+const TEXT_BYTES_MAX: usize = 1024;
+
+/// Bytes that aren't a valid message. The other side runs other code, so the connection must be
+/// closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("bytes that are no message of the peer protocol, up to version {PROTOCOL_VERSION}")]
+pub struct NotUnderstood;
+
+/// A request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request<'a> {
+    Hello(Hello),
+    /// From a visitor, which isn't a node of the cluster.
+    Visit(Visit),
+    /// A Raft message for a group, in the format of `replica/wire`, followed by its entries.
+    Raft {
+        group: GroupId,
+        /// The sender needs the answer immediately.
+        at_once: bool,
+        message: &'a [u8],
+    },
+    /// The sender leads a group and is ready to serve its clients.
+    Leads {
+        group: GroupId,
+        term: Term,
+    },
+    /// A command for the catalog. It is sent to the leader of group 0.
+    Propose {
+        command: &'a [u8],
+    },
+    /// Asks how far the receiver's journal of a group reaches.
+    Where {
+        group: GroupId,
+    },
+    /// Asks for the members of a group that the receiver leads.
+    Members {
+        group: GroupId,
+    },
+    /// Tells the epoch of the layout that the sender follows.
+    Epoch {
+        epoch: u64,
+    },
+    /// Asks for the layout that the receiver follows.
+    Layout,
+    /// The sender has dialed the receiver, but refuses to talk to it. It closes the connection.
+    Refuse(Refusal),
+    /// The leader of a group offers the receiver a snapshot.
+    Offer {
+        group: GroupId,
+        offer: Offer,
+    },
+    /// A part of a snapshot. `bytes` may be empty here and be sent as a page behind the request.
+    Part {
+        group: GroupId,
+        head: PartHead,
+        bytes: &'a [u8],
+    },
+    /// The state of the sender's replica, for a leader that hasn't asked for a long time.
+    Standing {
+        group: GroupId,
+        standing: Standing,
+    },
+    /// The sender can't write to its disk for a group, so it must not become the leader.
+    Unfit {
+        group: GroupId,
+        /// Whether the disk is full, or will be soon. Otherwise it hangs or is too slow.
+        is_full: bool,
+    },
+    /// The sender stops in order, and clients needn't be told of it once it is gone.
+    Leaves,
+    /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for
+    /// it.
+    Mark {
+        level: Level,
+    },
+    /// Asks what the receiver's journal of a group holds at some place.
+    Journal(JournalQuestion),
+    /// Asks about the settled records of a group.
+    Settled {
+        group: GroupId,
+        question: SettledQuestion,
+    },
+    /// Messages for the leader of a group, in the format of `transactions/message`.
+    Transact {
+        group: GroupId,
+        messages: &'a [u8],
+    },
+    /// Asks which entries of a group are damaged at the receiver, and couldn't be repaired from any
+    /// running node.
+    Damaged {
+        group: GroupId,
+    },
+    /// The entry that a node holds after one of those places, committed or not.
+    Give {
+        node: NodeId,
+        place: JournalPlace,
+        entry: &'a [u8],
+    },
+}
+
+/// How far a journal reaches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reach {
+    /// The last entry in the journal.
+    pub last: Chain,
+    /// The last applied entry. No leader can ever replace it.
+    pub applied: Chain,
+}
+
+/// Whether a frame looks like the first one of a node or a visitor.
+pub fn is_hello(frame: &[u8]) -> bool {
+    // The magic bytes follow the serial of the first request, which is 0.
+    frame.starts_with(&[0; 4])
+        && (frame[4..].starts_with(MAGIC) || frame[4..].starts_with(visit::MAGIC))
+}
+
+impl Request<'_> {
+    /// Its kind. `None` for a hello or a visit.
+    pub fn kind(&self) -> Option<RequestKind> {
+        Some(match self {
+            Request::Hello(_) | Request::Visit(_) => return None,
+            Request::Raft { .. } => RequestKind::Raft,
+            Request::Leads { .. } => RequestKind::Leads,
+            Request::Propose { .. } => RequestKind::Propose,
+            Request::Where { .. } => RequestKind::Where,
+            Request::Members { .. } => RequestKind::Members,
+            Request::Epoch { .. } => RequestKind::Epoch,
+            Request::Layout => RequestKind::Layout,
+            Request::Refuse(_) => RequestKind::Refuse,
+            Request::Offer { .. } => RequestKind::Offer,
+            Request::Part { .. } => RequestKind::Part,
+            Request::Standing { .. } => RequestKind::Standing,
+            Request::Unfit { .. } => RequestKind::Unfit,
+            Request::Leaves => RequestKind::Leaves,
+            Request::Mark { .. } => RequestKind::Mark,
+            Request::Journal(question) => question.kind(),
+            Request::Settled { question, .. } => question.kind(),
+            Request::Transact { .. } => RequestKind::Transact,
+            Request::Damaged { .. } => RequestKind::Damaged,
+            Request::Give { .. } => RequestKind::Give,
+        })
+    }
+
+    /// Whether a node that speaks this version of the protocol knows the request.
+    pub fn is_known_in(&self, version: u16) -> bool {
+        self.kind().is_none_or(|kind| kind.since() <= version)
+    }
+
+    /// Appends the request's payload.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.kind().map(|kind| kind as u8));
+        match self {
+            Request::Hello(hello) => {
+                out.extend(MAGIC);
+                hello.encode(out);
+            }
+            Request::Visit(visit) => out.extend(visit.encode()),
+            Request::Raft { group, at_once, message } => {
+                out.extend(group.0.to_le_bytes());
+                out.push((*at_once).into());
+                out.extend(*message);
+            }
+            Request::Leads { group, term } => {
+                out.extend(group.0.to_le_bytes());
+                out.extend(term.0.to_le_bytes());
+            }
+            Request::Propose { command } => out.extend(*command),
+            Request::Where { group } | Request::Members { group } | Request::Damaged { group } => {
+                out.extend(group.0.to_le_bytes())
+            }
+            Request::Unfit { group, is_full } => {
+                out.extend(group.0.to_le_bytes());
+                out.push((*is_full).into());
+            }
+            Request::Transact { group, messages } => {
+                out.extend(group.0.to_le_bytes());
+                out.extend(*messages);
+            }
+            Request::Epoch { epoch } => out.extend(epoch.to_le_bytes()),
+            Request::Layout | Request::Leaves => {}
+            Request::Refuse(refusal) => refusal.encode(out),
+            Request::Offer { group, offer } => {
+                out.extend(group.0.to_le_bytes());
+                offer.encode(out);
+            }
+            Request::Part { group, head, bytes } => {
+                out.extend(group.0.to_le_bytes());
+                head.encode(out);
+                out.extend(*bytes);
+            }
+            Request::Standing { group, standing } => {
+                out.extend(group.0.to_le_bytes());
+                standing.encode(out);
+            }
+            Request::Mark { level } => out.extend(level.0.to_le_bytes()),
+            Request::Journal(question) => question.encode(out),
+            Request::Settled { group, question } => {
+                out.extend(group.0.to_le_bytes());
+                question.encode(out);
+            }
+            Request::Give { node, place, entry } => {
+                out.extend(node.0.to_le_bytes());
+                place.encode(out);
+                out.extend(*entry);
+            }
+        }
+    }
+
+    /// The request in a payload.
+    ///
+    /// # Errors
+    /// If it is no valid request.
+    pub fn decode(payload: &[u8]) -> Result<Request<'_>, NotUnderstood> {
+        if let Some(hello) = payload.strip_prefix(MAGIC) {
+            return Ok(Request::Hello(Hello::decode(hello)?));
+        }
+        if payload.starts_with(visit::MAGIC) {
+            return Ok(Request::Visit(Visit::decode(payload)?));
+        }
+        let (number, rest) = payload.split_first().ok_or(NotUnderstood)?;
+        let kind = RequestKind::from_number(*number).ok_or(NotUnderstood)?;
+        let mut reader = PeerFields::new(rest);
+        Ok(match kind {
+            RequestKind::Raft => {
+                let (group, at_once) = (reader.group()?, reader.u8()? != 0);
+                Request::Raft { group, at_once, message: reader.rest }
+            }
+            RequestKind::Leads => Request::Leads { group: reader.group()?, term: reader.term()? },
+            RequestKind::Propose => Request::Propose { command: rest },
+            RequestKind::Where => Request::Where { group: reader.group()? },
+            RequestKind::Members => Request::Members { group: reader.group()? },
+            RequestKind::Epoch => Request::Epoch { epoch: reader.u64()? },
+            RequestKind::Layout => Request::Layout,
+            RequestKind::Refuse => Request::Refuse(Refusal::decode(&mut reader)?),
+            RequestKind::Offer => {
+                Request::Offer { group: reader.group()?, offer: Offer::decode(&mut reader)? }
+            }
+            RequestKind::Part => {
+                let (group, head) = (reader.group()?, PartHead::decode(&mut reader)?);
+                Request::Part { group, head, bytes: reader.rest }
+            }
+            RequestKind::Standing => {
+                let group = reader.group()?;
+                Request::Standing { group, standing: Standing::decode(reader.rest)? }
+            }
+            RequestKind::Unfit => {
+                let group = reader.group()?;
+                // Release 0.1.0 ends here, and ignores the byte that others send.
+                Request::Unfit { group, is_full: !matches!(reader.u8(), Ok(0)) }
+            }
+            RequestKind::Leaves => Request::Leaves,
+            RequestKind::Mark => Request::Mark { level: Level(reader.u16()?) },
+            RequestKind::Entry => {
+                Request::Journal(JournalQuestion::Entry(last_place(&mut reader)?))
+            }
+            RequestKind::Held => Request::Journal(JournalQuestion::Held(last_place(&mut reader)?)),
+            RequestKind::Sums => Request::Journal(JournalQuestion::Sums(last_place(&mut reader)?)),
+            RequestKind::Led => Request::Journal(JournalQuestion::decode_led(reader)?),
+            RequestKind::Damaged => {
+                let group = reader.group()?;
+                reader.end()?;
+                Request::Damaged { group }
+            }
+            RequestKind::Records | RequestKind::Cleaned => {
+                let group = reader.group()?;
+                Request::Settled { group, question: SettledQuestion::decode(kind, reader)? }
+            }
+            RequestKind::Transact => {
+                Request::Transact { group: reader.group()?, messages: reader.rest }
+            }
+            RequestKind::Give => {
+                let node = NodeId(reader.u32()?);
+                let place = JournalPlace::decode(&mut reader)?;
+                Request::Give { node, place, entry: reader.rest }
+            }
+        })
+    }
+}
+
+/// Appends the answer to a Raft message: the last entry that the receiver has in memory.
+pub fn put_received(term: Term, index: LogIndex, out: &mut Vec<u8>) {
+    out.extend(term.0.to_le_bytes());
+    out.extend(index.0.to_le_bytes());
+}
+
+/// Reads the answer to a Raft message.
+pub fn received(payload: &[u8]) -> Result<(Term, LogIndex), NotUnderstood> {
+    let mut reader = PeerFields::new(payload);
+    Ok((reader.term()?, LogIndex(reader.u64()?)))
+}
+
+/// Appends the answer to a proposal: the catalog's version after the command. `None` if this node
+/// isn't the leader.
+pub fn put_proposed(version: Option<u64>, out: &mut Vec<u8>) {
+    if let Some(version) = version {
+        out.extend(version.to_le_bytes());
+    }
+}
+
+/// Reads the answer to a proposal.
+pub fn proposed(payload: &[u8]) -> Result<Option<u64>, NotUnderstood> {
+    match payload {
+        [] => Ok(None),
+        bytes => Ok(Some(PeerFields::new(bytes).u64()?)),
+    }
+}
+
+/// Appends the answer to `Mark`: the level that the data directory is marked for, or why it can't
+/// be marked.
+pub fn put_marked(marked: &Result<Level, String>, out: &mut Vec<u8>) {
+    match marked {
+        Ok(level) => out.extend(level.0.to_le_bytes()),
+        Err(why) => {
+            out.extend(0_u16.to_le_bytes());
+            put_text(why, out);
+        }
+    }
+}
+
+/// Reads the answer to `Mark`.
+pub fn marked(payload: &[u8]) -> Result<Result<Level, String>, NotUnderstood> {
+    let mut reader = PeerFields::new(payload);
+    match reader.u16()? {
+        0 => Ok(Err(reader.text()?)),
+        level => Ok(Ok(Level(level))),
+    }
+}
+
+/// The members of a group, as its leader reports them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MembersTold {
+    /// The epoch of the layout that the leader follows.
+    pub epoch: u64,
+    /// The term in which it leads.
+    pub term: Term,
+    pub members: Members,
+}
+
+/// Appends the answer to `Members`. It is empty if this node doesn't lead the group.
+pub fn put_members(told: Option<&MembersTold>, out: &mut Vec<u8>) {
+    if let Some(told) = told {
+        out.extend(told.epoch.to_le_bytes());
+        out.extend(told.term.0.to_le_bytes());
+        told.members.encode(out);
+    }
+}
+
+/// Reads the answer to `Members`.
+pub fn members(payload: &[u8]) -> Result<Option<MembersTold>, NotUnderstood> {
+    if payload.is_empty() {
+        return Ok(None);
+    }
+    let mut reader = PeerFields::new(payload);
+    let (epoch, term) = (reader.u64()?, reader.term()?);
+    let members = Members::decode(&mut reader.rest).map_err(|_| NotUnderstood)?;
+    Ok(Some(MembersTold { epoch, term, members }))
+}
+
+/// Appends the answer to `Layout`. It is empty if this node has no layout.
+pub fn put_layout(layout: Option<&Layout>, out: &mut Vec<u8>) {
+    if let Some(layout) = layout {
+        layout.encode(out);
+    }
+}
+
+/// Reads the answer to `Layout`.
+pub fn layout(payload: &[u8]) -> Result<Option<Layout>, NotUnderstood> {
+    if payload.is_empty() {
+        return Ok(None);
+    }
+    Layout::from_bytes(payload).map(Some).map_err(|_| NotUnderstood)
+}
+
+/// Returns `payload`, which is a slice of `frames`, without copying it.
+pub fn share(frames: &Bytes, payload: &[u8]) -> Bytes {
+    frames.slice_ref(payload)
+}
+
+pub(super) fn put_nodes(nodes: &[NodeId], out: &mut Vec<u8>) {
+    out.extend((nodes.len() as u16).to_le_bytes());
+    nodes.iter().for_each(|node| out.extend(node.0.to_le_bytes()));
+}
+
+pub(super) fn nodes(reader: &mut PeerFields<'_>) -> Result<Vec<NodeId>, NotUnderstood> {
+    let count = usize::from(reader.u16()?);
+    if count > NODES_MAX {
+        return Err(NotUnderstood);
+    }
+    (0..count).map(|_| Ok(NodeId(reader.u32()?))).collect()
+}
+
+pub(super) fn put_text(text: &str, out: &mut Vec<u8>) {
+    let mut end = text.len().min(TEXT_BYTES_MAX);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    out.extend((end as u16).to_le_bytes());
+    out.extend(&text.as_bytes()[..end]);
+}
+
+pub(super) type PeerFields<'a> = Fields<'a, NotUnderstood>;
+
+impl From<BadEnd> for NotUnderstood {
+    fn from(_: BadEnd) -> NotUnderstood {
+        NotUnderstood
+    }
+}
+
+/// Reads the fields that many messages between nodes have.
+pub(super) trait PeerReads {
+    fn group(&mut self) -> Result<GroupId, NotUnderstood>;
+    fn term(&mut self) -> Result<Term, NotUnderstood>;
+    fn text(&mut self) -> Result<String, NotUnderstood>;
+}
+
+impl PeerReads for PeerFields<'_> {
+    fn group(&mut self) -> Result<GroupId, NotUnderstood> {
+        self.u32().map(GroupId)
+    }
+
+    fn term(&mut self) -> Result<Term, NotUnderstood> {
+        self.u64().map(Term)
+    }
+
+    fn text(&mut self) -> Result<String, NotUnderstood> {
+        let length = usize::from(self.u16()?);
+        if length > TEXT_BYTES_MAX {
+            return Err(NotUnderstood);
+        }
+        std::str::from_utf8(self.take(length)?).map(str::to_owned).map_err(|_| NotUnderstood)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::peers::hello::tests::hello;
+    use hutong_protocol::kafka::header::RequestHeader;
+
+    #[test]
+    fn a_hello_comes_back_as_it_was_and_unknown_requests_are_errors() {
+        let request = Request::Hello(hello());
+        let mut bytes = Vec::new();
+        request.encode(&mut bytes);
+        assert_eq!(Request::decode(&bytes), Ok(request));
+        assert_eq!(Request::decode(&[]), Err(NotUnderstood));
+        assert_eq!(Request::decode(&[99]), Err(NotUnderstood));
+    }
+
+    #[test]
+    fn answers_come_back_as_they_were() {
+        let members = Members::formed(vec![NodeId(1), NodeId(2)]);
+        for told in [None, Some(MembersTold { epoch: 7, term: Term(9), members })] {
+            let mut bytes = Vec::new();
+            put_members(told.as_ref(), &mut bytes);
+            assert_eq!(super::members(&bytes), Ok(told));
+        }
+        for told in [None, Some(Layout::formed(3, &[NodeId(1), NodeId(2)]))] {
+            let mut bytes = Vec::new();
+            put_layout(told.as_ref(), &mut bytes);
+            assert_eq!(layout(&bytes), Ok(told));
+            bytes.push(1);
+            assert_eq!(layout(&bytes), Err(NotUnderstood));
+        }
+        for version in [None, Some(7)] {
+            let mut bytes = Vec::new();
+            put_proposed(version, &mut bytes);
+            assert_eq!(proposed(&bytes), Ok(version));
+        }
+        for told in [Err("no space".to_owned()), Ok(Level(7))] {
+            let mut bytes = Vec::new();
+            put_marked(&told, &mut bytes);
+            assert_eq!(marked(&bytes), Ok(told));
+        }
+    }
+
+    #[test]
+    fn a_hello_is_no_kafka_request() {
+        let mut frame = vec![0; 4];
+        Request::Hello(hello()).encode(&mut frame);
+        assert!(is_hello(&frame));
+        assert!(RequestHeader::decode(&frame).is_err());
+        assert!(!is_hello(b"\0\0\0"));
+    }
+}

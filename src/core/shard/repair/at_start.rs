@@ -1,0 +1,369 @@
+//! Repairs damage that a node finds when it starts, behind its last checkpoint. It needs every
+//! entry from there on.
+//!
+//! A node must not take part in a group without entries that it once had on disk. It has
+//! acknowledged them, and others may have counted that towards a majority. So the damaged entry is
+//! replaced before the group is opened. Other nodes are asked for it by the entry that comes before
+//! it.
+//!
+//! What lay here can be recognized by the entries behind the damage. The first intact one names the
+//! checksum of the entry before it, and so on back to the damage. So entries from another node that
+//! lead up to it are what lay here, byte for byte, committed or not. Any node that has them may
+//! give them, even one that waits for a repair itself (`held`).
+//!
+//! The entries around the damage may never have been committed: this node led once, and no other
+//! node had them. Then the others have different entries from some point on, behind the last one
+//! that both journals share. Such an entry is taken if it is known to be committed. It is also
+//! taken from a leader whose term isn't older than the last term this node knows, since a running
+//! follower would give up its own entries for that leader as well. So the leader needs no majority
+//! for the entry, which it may not have until this node is open. The new entries overwrite the old
+//! ones. Recovery discards the rest, which is of an earlier term.
+//!
+//! The other nodes may also have trimmed the entry. Then the group is opened without its journal
+//! and waits for a snapshot (`snapshot_transfer`). But this happens only once one of the others
+//! leads the group, which shows that they can do without this node and without the entries it could
+//! still give them.
+//!
+//! While a node waits, it answers others that ask for entries (`held`). Running nodes can't ask it,
+//! so it asks them what they lack and gives them that (`give_held`).
+
+use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES};
+use crate::journal::reader::{Behind, scan};
+use crate::journal::recovery::Truncation;
+use crate::journal::segments::Segments;
+use crate::journal::source::SegmentSource;
+use crate::shard::peers::repair_wire::{JournalPlace, NotHeld};
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
+use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::position::{Position, Term};
+
+/// The parts of an intact entry that are needed to check the one behind it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Believed {
+    /// The first position after it.
+    pub end: Position,
+    pub term: Term,
+    pub crc: u32,
+}
+
+/// A group that can't be opened because of damage.
+#[derive(Debug)]
+pub struct DamageAtStart {
+    pub group: GroupId,
+    /// The segments that exist.
+    pub segments: Vec<SegmentId>,
+    pub segment_bytes: u64,
+    /// The intact entries before the damage. The first is the last one that the checkpoint covers.
+    pub believed: Vec<Believed>,
+    /// The position of an intact entry behind the damage. It proves that an entry was lost.
+    pub proof: Position,
+    /// The term in this node's vote file, the newest that it knows. It has acknowledged nothing of
+    /// a later one.
+    pub term: Term,
+    /// The last time that a leader had entries cut off here, if ever.
+    pub truncation: Option<Truncation>,
+}
+
+/// Another node that is asked for what is damaged here.
+pub trait OtherNode {
+    /// Returns the entry that follows a place if it is known to be committed there. A node that
+    /// leads the group in this term or a later one returns any entry that follows.
+    ///
+    /// # Errors
+    /// A sentence, if the node can't be asked.
+    fn led(&mut self, place: JournalPlace, term: Term) -> Result<Option<Vec<u8>>, String>;
+
+    /// Returns the entry that follows a place there, committed or not.
+    ///
+    /// # Errors
+    /// A sentence, if the node can't be asked.
+    fn held(&mut self, place: JournalPlace) -> Result<Result<Vec<u8>, NotHeld>, String>;
+}
+
+/// Another node, which may be running, that is given what is damaged there.
+pub trait RunningNode {
+    /// The places of a group that are damaged there and that no running node can repair.
+    ///
+    /// # Errors
+    /// A sentence, if the node can't be asked.
+    fn damaged(&mut self, group: GroupId) -> Result<Vec<JournalPlace>, String>;
+
+    /// Gives the node the entry that follows such a place here, committed or not.
+    ///
+    /// # Errors
+    /// A sentence, if it can't be given.
+    fn give(&mut self, place: JournalPlace, entry: &[u8]) -> Result<(), String>;
+}
+
+/// The result of asking one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mended {
+    /// This many entries were written. The group must be examined again.
+    Entries(u64),
+    /// The node doesn't have what is damaged.
+    Nothing,
+    /// The node has trimmed the entry and leads the group, so it can give a snapshot.
+    Trimmed,
+}
+
+/// Writes to a segment's file, and returns once the bytes are on disk.
+pub type Write<'a> = dyn FnMut(SegmentId, u64, &[u8]) -> Result<(), String> + 'a;
+
+/// Consecutive entries with their positions.
+type Run = Vec<(Position, Vec<u8>)>;
+
+impl DamageAtStart {
+    /// The position of the damaged entry.
+    pub fn position(&self) -> Position {
+        layout(self.segment_bytes).entry_start(self.last().end)
+    }
+
+    /// Asks a node for what is damaged, and writes what it gives.
+    ///
+    /// # Errors
+    /// A sentence, if the node can't be asked, its journal differs, or the disk can't be written.
+    pub fn mend(
+        &mut self,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+        write: &mut Write<'_>,
+    ) -> Result<Mended, String> {
+        let run = match self.what_lay_here(source, other)? {
+            Ok(run) => run,
+            Err(NotHeld::Trimmed) => return Ok(Mended::Trimmed),
+            Err(NotHeld::Nothing) => return self.take_led(source, other, write),
+        };
+        let mut before = self.last().end;
+        for (position, bytes) in &run {
+            self.put(before, *position, bytes, write)?;
+            before = Position(position.0 + bytes.len() as u64);
+        }
+        Ok(Mended::Entries(run.len() as u64))
+    }
+
+    /// Writes an entry behind one that ends at `before`. If it lies in the next segment, the unused
+    /// rest of this segment is made to begin with zeros, as a journal does it. Otherwise recovery
+    /// would find an entry there that was never committed, and believe it.
+    fn put(
+        &self,
+        before: Position,
+        position: Position,
+        bytes: &[u8],
+        write: &mut Write<'_>,
+    ) -> Result<(), String> {
+        let layout = layout(self.segment_bytes);
+        let (segment, byte) = layout.locate(position);
+        write(segment, byte, bytes)?;
+        if let Some(unused) = layout.unused_before(before, position) {
+            let (segment, byte) = layout.locate(unused);
+            write(segment, byte, &[0; ENTRY_ALIGN_BYTES])?;
+        }
+        Ok(())
+    }
+
+    /// Fetches entries from the damage on, up to one that an intact entry here follows.
+    fn what_lay_here(
+        &self,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+    ) -> Result<Result<Run, NotHeld>, String> {
+        let mut run = Run::new();
+        let mut last = *self.last();
+        loop {
+            let bytes = match other.held(self.place_behind(&last))? {
+                Ok(bytes) => bytes,
+                Err(why) if run.is_empty() => return Ok(Err(why)),
+                Err(_) => return Ok(Err(NotHeld::Nothing)),
+            };
+            let position = self.position_of(&last, &bytes)?;
+            last = believed(&Entry::of_page(&bytes, position));
+            if last.end > self.proof || !self.has_segment(position) {
+                // The other journal goes past the intact entry here without leading to it.
+                return Ok(Err(NotHeld::Nothing));
+            }
+            run.push((position, bytes));
+            if self.goes_on(&last, source) {
+                return Ok(Ok(run));
+            }
+        }
+    }
+
+    /// Writes entries that are committed elsewhere, or that a leader has. They replace entries that
+    /// were never committed here, or damage in several places.
+    fn take_led(
+        &mut self,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+        write: &mut Write<'_>,
+    ) -> Result<Mended, String> {
+        let Some((position, mut bytes)) = self.find(other)? else { return Ok(Mended::Nothing) };
+        let mut at = position;
+        let mut written = 0;
+        while self.has_segment(at) {
+            self.put(self.last().end, at, &bytes, write)?;
+            written += 1;
+            let last = believed(&Entry::of_page(&bytes, at));
+            self.believed.push(last);
+            if self.goes_on(&last, source) {
+                break;
+            }
+            match self.ask_behind(self.believed.len() - 1, other)? {
+                Some(next) => (at, bytes) = next,
+                None => break,
+            }
+        }
+        Ok(if written > 0 { Mended::Entries(written) } else { Mended::Nothing })
+    }
+
+    /// Finds the entry that belongs where the damage is. Otherwise finds the first entry that
+    /// differs, behind the last one that both nodes have, and forgets the entries here from there
+    /// on.
+    fn find(&mut self, other: &mut dyn OtherNode) -> Result<Option<(Position, Vec<u8>)>, String> {
+        let last = self.believed.len() - 1;
+        if let Some(found) = self.ask_behind(last, other)? {
+            return Ok(Some(found));
+        }
+        // If the node has any entry that follows one of these, it has the one behind the first. It
+        // lacks the one behind the last. So the search goes backwards from the last, in steps that
+        // double, until the node has an entry. From there it goes back one by one.
+        let mut step = 1;
+        let mut first = last;
+        while first > 0 {
+            first = last.saturating_sub(step);
+            step *= 2;
+            if self.ask_behind(first, other)?.is_some() {
+                break;
+            }
+        }
+        for at in (first..last).rev() {
+            let Some((position, bytes)) = self.ask_behind(at, other)? else { continue };
+            let (there, here) = (Entry::of_page(&bytes, position), self.believed[at + 1]);
+            if there.crc == here.crc {
+                return Ok(None);
+            }
+            if there.header.term == here.term {
+                return Err(format!(
+                    "its journal has another entry at position {position} than lies here, and \
+                     both are of term {}: compare the nodes with 'hutong journal verify --against'",
+                    here.term
+                ));
+            }
+            self.believed.truncate(at + 1);
+            return Ok(Some((position, bytes)));
+        }
+        Ok(None)
+    }
+
+    /// The entry that a node has behind the believed one with index `at`, and its position. See
+    /// [`OtherNode::led`].
+    fn ask_behind(
+        &self,
+        at: usize,
+        other: &mut dyn OtherNode,
+    ) -> Result<Option<(Position, Vec<u8>)>, String> {
+        let last = &self.believed[at];
+        let Some(bytes) = other.led(self.place_behind(last), self.term)? else { return Ok(None) };
+        Ok(Some((self.position_of(last, &bytes)?, bytes)))
+    }
+
+    fn place_behind(&self, last: &Believed) -> JournalPlace {
+        JournalPlace { group: self.group, at: last.end, previous_crc: Some(last.crc) }
+    }
+
+    /// The position of an entry that another node has behind `last`.
+    fn position_of(&self, last: &Believed, bytes: &[u8]) -> Result<Position, String> {
+        let layout = layout(self.segment_bytes);
+        let fits = |position: &Position| {
+            let (_, byte) = layout.locate(*position);
+            byte + bytes.len() as u64 <= self.segment_bytes
+                && Entry::read(bytes, *position).is_some_and(|entry| {
+                    entry.header.previous_crc == last.crc
+                        && entry.end().0 - position.0 == bytes.len() as u64
+                })
+        };
+        let found = places_behind(&layout, last.end).into_iter().find(fits);
+        found.ok_or_else(|| format!("what it sent is no entry that follows position {}", last.end))
+    }
+
+    /// Whether the next entry on this disk continues the chain behind `last`, and isn't left over
+    /// from before entries were cut off.
+    fn goes_on(&self, last: &Believed, source: &mut dyn SegmentSource) -> bool {
+        let (at, previous_crc) = (last.end, Some(last.crc));
+        let place = JournalPlace { group: self.group, at, previous_crc };
+        let found = held(source, self.segment_bytes, place);
+        let head = found.and_then(|(position, bytes)| EntryHead::read(&bytes, position));
+        head.is_some_and(|head| !self.truncation.is_some_and(|cut| cut.may_have_cut(&head)))
+    }
+
+    fn has_segment(&self, position: Position) -> bool {
+        self.segments.contains(&layout(self.segment_bytes).locate(position).0)
+    }
+
+    fn last(&self) -> &Believed {
+        self.believed.last().expect("the checkpoint's is there")
+    }
+}
+
+/// Reads the entry behind a place from the files of a group. A node can give it to others even
+/// before the group is open. It may never have been committed.
+pub fn held(
+    source: &mut dyn SegmentSource,
+    segment_bytes: u64,
+    place: JournalPlace,
+) -> Option<(Position, Vec<u8>)> {
+    let layout = layout(segment_bytes);
+    let follows =
+        |it: &EntryHead| place.previous_crc.is_none_or(|crc| crc == it.header.previous_crc);
+    let places = places_behind(&layout, place.at);
+    let places = &places[..1 + usize::from(place.previous_crc.is_some())];
+    places.iter().find_map(|&position| {
+        let (segment, byte) = layout.locate(position);
+        let room = (segment_bytes - byte).min(ENTRY_BYTES_MAX as u64);
+        let until = Position(position.0.checked_add(room)?);
+        // A `Window` would read ahead, and fail at a bad sector behind the entry.
+        let mut bytes = Vec::new();
+        loop {
+            match scan(&bytes, position, until, follows) {
+                (end, _) if end > position => return Some((position, bytes)),
+                (_, Behind::More(needed)) if needed as u64 <= room => bytes.resize(needed, 0),
+                _ => return None,
+            }
+            source.read(place.group, segment, byte, &mut bytes).ok()?;
+        }
+    })
+}
+
+/// Gives another node the entries of a group that are damaged there, as far as these files have
+/// them.
+///
+/// # Errors
+/// A sentence, if the node can't be asked.
+pub fn give_held(
+    source: &mut dyn SegmentSource,
+    segment_bytes: u64,
+    group: GroupId,
+    other: &mut dyn RunningNode,
+) -> Result<(), String> {
+    for place in other.damaged(group)? {
+        if let Some((_, bytes)) = held(source, segment_bytes, place) {
+            other.give(place, &bytes)?;
+        }
+    }
+    Ok(())
+}
+
+fn believed(entry: &Entry<'_>) -> Believed {
+    Believed { end: entry.end(), term: entry.header.term, crc: entry.crc }
+}
+
+fn layout(segment_bytes: u64) -> Segments {
+    Segments::new(segment_bytes, SegmentId(0), SegmentId(0))
+}
+
+fn places_behind(layout: &Segments, end: Position) -> [Position; 2] {
+    let at = layout.entry_start(end);
+    match layout.locate(at).1 {
+        SEGMENT_HEADER_BYTES => [at, at],
+        _ => [at, layout.next_segment_start(at)],
+    }
+}

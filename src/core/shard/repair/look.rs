@@ -1,0 +1,129 @@
+//! Reads a journal from the disk and finds the intact entries that follow a given place.
+//!
+//! The next entry lies right behind the one before it or, if it didn't fit there, at the start of
+//! the next segment. Only entries that are committed and on this disk are read, since nothing but a
+//! repair changes those.
+
+use crate::journal::Journal;
+use crate::journal::format::EntryHead;
+use crate::journal::page::Page;
+use crate::journal::reader::{Behind, scan};
+use crate::shard::peers::repair_wire::JournalPlace;
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::position::Position;
+
+/// One search, which may take several reads.
+#[derive(Clone, Copy, Debug)]
+pub struct Look {
+    pub place: JournalPlace,
+    /// Where the current read begins.
+    reading: Position,
+    bytes: usize,
+    /// A larger read has failed, so each entry is now read alone.
+    careful: bool,
+}
+
+/// The result of a step of a [`Look`].
+#[derive(Debug)]
+pub enum Looked<P> {
+    /// It needs this read, which lies within one segment.
+    Read { position: Position, bytes: usize },
+    /// The intact entries that follow, from the front of the page to `end`. Each continues the
+    /// chain of checksums.
+    Entries { page: P, heads: Vec<EntryHead>, end: Position },
+    /// An entry should follow, but there is no intact one.
+    Bad {
+        /// Where the damaged entry ends, according to its own header.
+        says: Option<Position>,
+    },
+    /// There is nothing more before `limit`.
+    End,
+}
+
+impl Look {
+    /// A look at what follows `place`, in reads of `bytes`.
+    pub fn new(place: JournalPlace, bytes: usize) -> Look {
+        Look { place, reading: place.at, bytes, careful: false }
+    }
+
+    /// Begins to read. `limit` is the end of what may be read.
+    pub fn begin<P: Page>(&mut self, journal: &Journal<P>, limit: Position) -> Looked<P> {
+        self.reading = journal.entry_start(self.place.at);
+        self.read(journal, limit)
+    }
+
+    fn read<P: Page>(&self, journal: &Journal<P>, limit: Position) -> Looked<P> {
+        if self.reading >= limit {
+            return Looked::End;
+        }
+        let left = self.until(journal, limit).0 - self.reading.0;
+        let bytes = (self.bytes as u64).min(left) as usize;
+        Looked::Read { position: self.reading, bytes }
+    }
+
+    /// The end of what may be read in the segment of the current read.
+    fn until<P: Page>(&self, journal: &Journal<P>, limit: Position) -> Position {
+        journal.readable_until(self.reading).min(limit)
+    }
+
+    /// Continues with the page that was read, or with `None` if the disk failed to read it.
+    pub fn on_read<P: Page>(
+        &mut self,
+        journal: &Journal<P>,
+        limit: Position,
+        page: Option<P>,
+    ) -> Looked<P> {
+        let Some(page) = page else {
+            if self.careful {
+                return self.not_here(journal, limit, None);
+            }
+            self.careful = true;
+            self.bytes = ENTRY_ALIGN_BYTES;
+            return self.read(journal, limit);
+        };
+        let (mut heads, mut previous_crc) = (Vec::new(), self.place.previous_crc);
+        let (end, behind) = scan(page.bytes(), self.reading, self.until(journal, limit), |head| {
+            let before = previous_crc.replace(head.crc);
+            let follows = before.is_none_or(|crc| crc == head.header.previous_crc);
+            heads.extend(follows.then_some(*head));
+            follows
+        });
+        match behind {
+            _ if !heads.is_empty() => Looked::Entries { page, heads, end },
+            Behind::More(bytes) if bytes > self.bytes => {
+                self.bytes = bytes;
+                self.read(journal, limit)
+            }
+            Behind::More(_) | Behind::Nothing => self.not_here(journal, limit, None),
+            Behind::Damaged(head) | Behind::Refused(head) => {
+                self.not_here(journal, limit, Some(head))
+            }
+        }
+    }
+
+    /// The entry isn't where the last read looked. It may still be at the start of the next
+    /// segment.
+    fn not_here<P: Page>(
+        &mut self,
+        journal: &Journal<P>,
+        limit: Position,
+        there: Option<EntryHead>,
+    ) -> Looked<P> {
+        let next = journal.next_segment_start(self.place.at);
+        let at = journal.entry_start(self.place.at);
+        // Without the checksum of the entry before it, an entry of the next segment can't be told
+        // from any other. The first entry of a segment never lies elsewhere.
+        let may_be_next = self.place.previous_crc.is_some() && self.reading == at && next < limit;
+        if may_be_next && !journal.is_segment_start(at) {
+            self.reading = next;
+            return self.read(journal, limit);
+        }
+        let is_ours = |head: &EntryHead| {
+            self.place.previous_crc.is_none_or(|crc| crc == head.header.previous_crc)
+        };
+        Looked::Bad { says: there.filter(is_ours).map(|head| head.end()) }
+    }
+}
+
+#[cfg(test)]
+mod tests;

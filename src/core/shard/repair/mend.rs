@@ -1,0 +1,389 @@
+//! Repairs a damaged entry, from the report to the write.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::{
+    Came, Damage, FoundBy, Outcome, PATIENCE, PAUSE_MAX, PAUSE_MIN, Reading, Repair, Repairs,
+    State, WHOLE_PAUSE, limit,
+};
+use crate::journal::format::Entry;
+use crate::journal::page::Page;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::replication::Group;
+use hutong_protocol::limits::{DAMAGED_PLACES_MAX, REPAIRS_IN_FLIGHT_MAX};
+use hutong_protocol::model::ids::{GroupId, NodeId, ReadId, WriteId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::{Now, Time};
+
+impl Repairs {
+    /// Reports that no intact entry follows the one that ends at `at`. Returns whether a repair may
+    /// succeed. Then readers should wait, and are told how it ends.
+    pub fn damaged<P: Page>(
+        &mut self,
+        group: &Group<P>,
+        at: Position,
+        previous_crc: Option<u32>,
+        found_by: FoundBy,
+        outputs: &mut VecDeque<Output<P>>,
+    ) -> bool {
+        let at = group.journal.entry_start(at);
+        if let Some(damage) = self.places.get_mut(&(group.id, at)) {
+            if let State::Whole { node, until } = damage.state {
+                // This place was compared a moment ago and is intact, so waiting would never end.
+                damage.state = State::Hopeless { until };
+                self.metrics.damaged += 1;
+                let line = format!(
+                    "group {}: the entry at position {at} is as node {node} has it, so it isn't \
+                     damage of the disk that keeps readers from what they want; compare the nodes \
+                     with 'hutong journal verify --against'",
+                    group.id
+                );
+                outputs.push_back(Output::Log { level: LogLevel::Error, line });
+                return false;
+            }
+            if damage.previous_crc.is_none() && previous_crc.is_some() {
+                // Now that the checksum before it is known, the entry may be found.
+                damage.previous_crc = previous_crc;
+                if matches!(damage.state, State::Hopeless { until } if until < Time::NEVER) {
+                    *damage = Damage::new(previous_crc, State::New);
+                    self.due = Some(Time(0));
+                }
+            }
+            return !matches!(damage.state, State::Hopeless { .. });
+        }
+        if self.places.len() >= DAMAGED_PLACES_MAX {
+            return false;
+        }
+        self.metrics.damaged += 1;
+        let is_mendable = self.has_others && at < limit(group);
+        outputs.push_back(Output::Log {
+            level: LogLevel::Error,
+            line: told(group, at, found_by, is_mendable),
+        });
+        let state = match is_mendable {
+            true => State::New,
+            false => State::Hopeless { until: Time::NEVER },
+        };
+        self.places.insert((group.id, at), Damage::new(previous_crc, state));
+        if is_mendable {
+            self.due = Some(Time(0));
+        }
+        is_mendable
+    }
+
+    /// The group's journal was given up, and its damage with it.
+    pub fn forget(&mut self, group: GroupId) {
+        let gone: Vec<_> = self.places.keys().copied().filter(|(of, _)| *of == group).collect();
+        self.unreadable.retain(|(of, _), _| *of != group);
+        for (group, at) in gone {
+            self.places.remove(&(group, at));
+            self.end(group, at, true);
+        }
+    }
+
+    pub(super) fn end(&mut self, group: GroupId, at: Position, mended: bool) {
+        self.outcomes.push(Outcome { group, at, mended });
+        self.due = Some(Time(0));
+    }
+
+    /// No node has the entry now.
+    fn give_up(&mut self, group: GroupId, at: Position, now: Time) {
+        let Some(damage) = self.places.get_mut(&(group, at)) else { return };
+        let pause = PAUSE_MIN.saturating_mul(1 << damage.rounds.min(10)).min(PAUSE_MAX);
+        damage.rounds += 1;
+        damage.asked.clear();
+        damage.state = State::Hopeless { until: now + pause };
+        self.end(group, at, false);
+    }
+
+    /// How many repairs are under way in each group.
+    pub(super) fn under_way(&self) -> BTreeMap<GroupId, usize> {
+        let mut counts = BTreeMap::new();
+        for ((group, _), damage) in &self.places {
+            if !matches!(damage.state, State::New | State::Whole { .. } | State::Hopeless { .. }) {
+                *counts.entry(*group).or_default() += 1;
+            }
+        }
+        counts
+    }
+
+    /// Takes the repairs that ended since the last call.
+    pub fn take_outcomes(&mut self) -> Vec<Outcome> {
+        std::mem::take(&mut self.outcomes)
+    }
+
+    /// Computes when there is something to do next.
+    pub fn plan(&mut self) {
+        self.due = self.next_due();
+    }
+
+    fn next_due(&self) -> Option<Time> {
+        if !self.outcomes.is_empty() {
+            return Some(Time(0));
+        }
+        let under_way = self.under_way();
+        let has_room = |group| under_way.get(group).is_none_or(|out| *out < REPAIRS_IN_FLIGHT_MAX);
+        let times = self.places.iter().filter_map(|((group, _), damage)| match damage.state {
+            State::New => has_room(group).then_some(Time(0)),
+            State::Asked { until, .. } | State::Whole { until, .. } | State::Hopeless { until } => {
+                Some(until)
+            }
+            State::Comparing { .. } | State::Proving { .. } | State::Writing { .. } => None,
+        });
+        times.min()
+    }
+}
+
+impl Damage {
+    fn new(previous_crc: Option<u32>, state: State) -> Damage {
+        Damage { previous_crc, state, asked: Vec::new(), rounds: 0 }
+    }
+}
+
+/// The log line that reports new damage.
+fn told<P: Page>(group: &Group<P>, at: Position, found_by: FoundBy, is_mendable: bool) -> String {
+    let (id, segment) = (group.id, group.journal.locate(at).0);
+    let by = match found_by {
+        FoundBy::Consumer { offset, key } => {
+            format!("the first is at offset {offset} of partition key {key}")
+        }
+        FoundBy::CatchUp => "a member that is behind needs it".to_string(),
+        FoundBy::Scrub => "the scrub has found it".to_string(),
+        FoundBy::Settling => "the journal is not settled beyond it".to_string(),
+        FoundBy::Comparison => "a comparison with another node has found it".to_string(),
+        FoundBy::Disk => "the disk can't read it".to_string(),
+    };
+    let place = format!("group {id}: damaged entry in segment {segment} at position {at}");
+    match is_mendable {
+        true => format!("{place}: consumers wait while other nodes are asked for it; {by}"),
+        false => format!(
+            "{place}: consumers that want what is in it, or can't be led around it, get \
+             KAFKA_STORAGE_ERROR; {by}. `hutong journal verify` on the stopped node tells what \
+             else is damaged"
+        ),
+    }
+}
+
+/// Checks an entry that another node sent, and returns its position if it belongs behind `at`.
+pub(super) fn check<P: Page>(
+    group: &Group<P>,
+    at: Position,
+    previous_crc: Option<u32>,
+    bytes: &[u8],
+) -> Result<Position, String> {
+    let journal = &group.journal;
+    let places = [at, journal.next_segment_start(at)];
+    let places = &places[..1 + usize::from(previous_crc.is_some())];
+    let entry = places.iter().find_map(|position| Entry::read(bytes, *position));
+    let entry = entry.ok_or("what it sent is no whole entry of that place")?;
+    let (position, end) = (entry.header.position, entry.end());
+    let leaves_segment = journal.locate(position).1 + bytes.len() as u64 > journal.segment_bytes();
+    if end.0 - position.0 != bytes.len() as u64 || end > limit(group) || leaves_segment {
+        return Err("what it sent doesn't fit there".to_string());
+    }
+    match previous_crc.filter(|crc| *crc != entry.header.previous_crc) {
+        None => Ok(position),
+        Some(crc) => Err(format!(
+            "its entry there follows one with checksum {:08x}, and here that has {crc:08x}: the \
+             journals differ before that position; compare them with 'hutong journal verify \
+             --against'",
+            entry.header.previous_crc
+        )),
+    }
+}
+
+impl<P: Page> Repair<'_, P> {
+    /// Continues the repairs.
+    pub fn go_on(&mut self, now: Time) {
+        self.look_into_unreadable();
+        let keys: Vec<_> = self.repairs.places.keys().copied().collect();
+        let mut under_way = self.repairs.under_way();
+        for (group, at) in keys {
+            let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { continue };
+            match damage.state {
+                State::Whole { until, .. } if until <= now => {
+                    self.repairs.places.remove(&(group, at));
+                    continue;
+                }
+                State::Asked { until, .. } | State::Hopeless { until } if until <= now => {
+                    damage.state = State::New;
+                }
+                _ => {}
+            }
+            let out = under_way.entry(group).or_default();
+            if matches!(damage.state, State::New) && *out < REPAIRS_IN_FLIGHT_MAX {
+                *out += usize::from(self.ask_next(group, at, now));
+            }
+        }
+    }
+
+    /// A repair has ended. The scrub and followers that waited for it go on.
+    pub fn on_outcome(&mut self, outcome: &Outcome) {
+        let Outcome { group, at, mended } = *outcome;
+        self.repairs.scrub.on_outcome(group, at, mended);
+        if let Some(own) = self.groups.get_mut(group).filter(|_| mended) {
+            own.catch_ups_mended();
+        }
+    }
+
+    /// Asks the next node for an entry. Returns whether there was a node left to ask.
+    fn ask_next(&mut self, group: GroupId, at: Position, now: Time) -> bool {
+        let Some(own) = self.groups.get(group) else { return false };
+        if at < own.journal.start() {
+            // It was trimmed, so nobody needs it.
+            self.repairs.places.remove(&(group, at));
+            self.repairs.end(group, at, true);
+            return false;
+        }
+        let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return false };
+        let nodes: Vec<NodeId> = self.peers.nodes_up().collect();
+        for node in nodes {
+            if damage.asked.contains(&node) {
+                continue;
+            }
+            damage.asked.push(node);
+            let place = JournalPlace { group, at, previous_crc: damage.previous_crc };
+            if self.peers.ask_entry(node, place) {
+                damage.state = State::Asked { node, until: now + PATIENCE };
+                return true;
+            }
+        }
+        let is_first = damage.rounds == 0;
+        self.repairs.give_up(group, at, now);
+        if is_first {
+            self.tell_of_repair(
+                LogLevel::Error,
+                format!(
+                    "group {group}: no other node that can be reached has the damaged entry at \
+                     position {at}: consumers get KAFKA_STORAGE_ERROR, and the nodes are asked \
+                     again from time to time"
+                ),
+            );
+        }
+        false
+    }
+
+    /// Another node answered. `None` means that it doesn't have the entry.
+    pub fn on_entry(&mut self, from: NodeId, group: GroupId, at: Position, bytes: Option<Bytes>) {
+        let Some(own) = self.groups.get(group) else { return };
+        let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
+        if !matches!(damage.state, State::Asked { node, .. } if node == from) {
+            return;
+        }
+        damage.state = State::New;
+        self.repairs.due = Some(Time(0));
+        let Some(bytes) = bytes else { return };
+        match check(own, at, damage.previous_crc, &bytes) {
+            Ok(position) => {
+                let came = Came { position, bytes, node: from, unproven: None };
+                self.compare(group, at, came);
+            }
+            Err(why) => {
+                let line = format!(
+                    "group {group}: node {from} was asked for the damaged entry at position {at}: \
+                     {why}"
+                );
+                self.tell_of_repair(LogLevel::Error, line);
+            }
+        }
+    }
+
+    /// Reads what the disk has in the place of an entry that another node sent.
+    pub(super) fn compare(&mut self, group: GroupId, at: Position, came: Came) {
+        let Some(own) = self.groups.get(group) else { return };
+        let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
+        let (segment, byte) = own.journal.locate(came.position);
+        let bytes = came.bytes.len();
+        damage.state = State::Comparing { came };
+        let read = self.repairs.read_id(Reading::Compare { group, at });
+        self.outputs.push_back(Output::ReadJournal { group, read, segment, at: byte, bytes });
+    }
+
+    /// `there` is what the disk has in that place, or `None` if it can't be read.
+    pub(super) fn on_compared(&mut self, group: GroupId, at: Position, there: Option<P>, now: Now) {
+        let Some(index) = self.groups.index(group) else { return };
+        let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
+        let State::Comparing { came } = &damage.state else { return };
+        if there.as_ref().is_some_and(|page| page.bytes() == &came.bytes[..]) {
+            // Most likely it was repaired after the reader had read it. Whoever waits reads again.
+            damage.state = State::Whole { node: came.node, until: now.time + WHOLE_PAUSE };
+            self.repairs.metrics.repaired += 1;
+            return self.repairs.end(group, at, true);
+        }
+        let came = came.clone();
+        match came.is_proven_by(there.as_ref().map(Page::bytes)) {
+            true => self.put_back(index, at, came),
+            false => self.look_behind(index, at, came),
+        }
+    }
+
+    /// Writes the other node's entry over the damaged one.
+    pub(super) fn put_back(&mut self, index: usize, at: Position, came: Came) {
+        let own = self.groups.at_mut(index);
+        let Some(damage) = self.repairs.places.get_mut(&(own.id, at)) else { return };
+        if came.position < own.journal.start() {
+            damage.state = State::New;
+            self.repairs.due = Some(Time(0));
+            return;
+        }
+        let Came { position, bytes, node, .. } = came;
+        let write = own.log.journal.repair(position, page_of(position, &bytes));
+        damage.state = State::Writing { write, position, node };
+        self.groups.at_mut(index).log.give_out(self.outputs);
+    }
+
+    /// The write of a repaired entry is done.
+    pub fn on_repaired(&mut self, group: GroupId, write: WriteId) {
+        let Some(own) = self.groups.get_mut(group) else { return };
+        own.log.journal.on_repaired(write);
+        let found = self.repairs.places.iter().find_map(|((of, at), damage)| match damage.state {
+            State::Writing { write: out, position, node } if *of == group && out == write => {
+                Some((*at, position, node))
+            }
+            _ => None,
+        });
+        let Some((at, position, node)) = found else { return };
+        let segment = own.journal.locate(position).0;
+        self.repairs.places.remove(&(group, at));
+        self.repairs.metrics.repaired += 1;
+        self.repairs.end(group, at, true);
+        self.tell_of_repair(
+            LogLevel::Warn,
+            format!(
+                "group {group}: the damaged entry in segment {segment} at position {position} is \
+                 whole again: node {node} had it"
+            ),
+        );
+    }
+
+    /// A read that this module asked for is done.
+    pub fn on_repair_read(&mut self, read: ReadId, page: Option<P>, now: Now) {
+        match self.repairs.reads.remove(&read) {
+            Some(Reading::Compare { group, at }) => self.on_compared(group, at, page, now),
+            Some(Reading::Behind { look, at }) => self.on_behind_read(look, at, page),
+            Some(Reading::Scrub(look)) => self.on_scrub_read(look, page, now),
+            Some(Reading::Unreadable { look, from }) => self.on_unreadable_read(look, page, from),
+            Some(Reading::Question { look, reply, wanted }) => {
+                self.on_question_read(look, page, reply, wanted);
+            }
+            None => {}
+        }
+    }
+
+    fn tell_of_repair(&mut self, level: LogLevel, line: String) {
+        self.outputs.push_back(Output::Log { level, line });
+    }
+}
+
+/// The entry as a page. The bytes behind it, up to the end of its block, are set to zero, whatever
+/// the other node sent there.
+fn page_of<P: Page>(position: Position, bytes: &[u8]) -> P {
+    let used = Entry::of_page(bytes, position).used_bytes();
+    P::build(bytes.len(), |into| {
+        into[..used].copy_from_slice(&bytes[..used]);
+        into[used..].fill(0);
+    })
+}

@@ -1,0 +1,256 @@
+//! Finds journal entries whose bytes have rotted on this node's disk, and fetches them again from
+//! other nodes.
+//!
+//! The journals of a group are the same on all its nodes, byte for byte. So an entry that is
+//! damaged here lies undamaged at the same position of another node.
+//!
+//! - `scrub`: reads all journals slowly, to find damaged entries
+//! - `unreadable`: finds out which entry is lost when a read has failed
+//! - `mend`: asks other nodes for a damaged entry, and writes it again
+//! - `given`: accepts an entry from a node that is still starting
+//! - `questions`: answers questions of other nodes and tools about the journals of this shard
+//! - `look`: reads entries from disk for all of these
+//! - `at_start`: repairs the entries without which a node can't start
+//!
+//! Only entries that are committed and on this disk are repaired. Nothing else is written to their
+//! place any more, and no leader can have a different entry there. A fetched entry must name the
+//! checksum of the entry before it, so a node whose journal differs can't change this one.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::Peers;
+use crate::shard::repair::look::Look;
+use crate::shard::repair::questions::Wanted;
+use crate::shard::repair::scrub::Scrub;
+use crate::shard::replication::Group;
+use crate::shard::replication::groups::Groups;
+use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, ReadFor, ReadId, WriteId};
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::time::Time;
+
+pub mod at_start;
+mod given;
+mod look;
+mod mend;
+pub mod questions;
+pub mod scrub;
+mod unreadable;
+
+/// How long a node may take to answer before the next one is asked.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long to remember that an entry reported as damaged turned out to be intact.
+const WHOLE_PAUSE: Duration = Duration::from_secs(10);
+
+/// If no node has the entry, they are all asked again after this pause. It doubles each time.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+/// The longest such pause.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// The damage known on this shard, and the state of each repair.
+#[derive(Debug)]
+pub struct Repairs {
+    /// Whether there are other nodes, which may have what is damaged here.
+    has_others: bool,
+    /// Keyed by the end of the entry before the damaged one.
+    places: BTreeMap<(GroupId, Position), Damage>,
+    reads: BTreeMap<ReadId, Reading>,
+    next_read: u64,
+    /// Chunks of journals that the disk fails to read, and whether the search for the lost entry
+    /// has begun.
+    unreadable: BTreeMap<(GroupId, Position), bool>,
+    /// Repairs that have ended since the fetches were last told, and whether each one succeeded.
+    outcomes: Vec<Outcome>,
+    /// When the next repair needs attention.
+    due: Option<Time>,
+    pub scrub: Scrub,
+    pub metrics: RepairMetrics,
+}
+
+/// The parts of the shard that repairs change.
+pub struct Repair<'a, P> {
+    pub repairs: &'a mut Repairs,
+    pub groups: &'a mut Groups<P>,
+    pub peers: &'a mut Peers<P>,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+}
+
+/// Counts since the process began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RepairMetrics {
+    /// Entries found damaged or missing.
+    pub damaged: u64,
+    /// How many of those are whole again.
+    pub repaired: u64,
+}
+
+/// How the repair of a damaged entry ended.
+#[derive(Clone, Copy, Debug)]
+pub struct Outcome {
+    pub group: GroupId,
+    /// The end of the entry before it.
+    pub at: Position,
+    pub mended: bool,
+}
+
+/// A place where an entry should lie but doesn't.
+#[derive(Debug)]
+struct Damage {
+    /// The checksum of the entry before it, if known.
+    previous_crc: Option<u32>,
+    state: State,
+    /// Nodes already asked in this round.
+    asked: Vec<NodeId>,
+    /// How many rounds ended without an answer from any node.
+    rounds: u32,
+}
+
+#[derive(Debug)]
+enum State {
+    /// The next node is yet to be asked.
+    New,
+    Asked {
+        node: NodeId,
+        until: Time,
+    },
+    /// The entry that arrived is being compared with what lies in its place.
+    Comparing {
+        came: Came,
+    },
+    /// The place itself doesn't prove that this entry lay there. The entry behind it may, and is
+    /// being read.
+    Proving {
+        came: Came,
+    },
+    Writing {
+        write: WriteId,
+        position: Position,
+        node: NodeId,
+    },
+    /// The disk already holds the same entry as the other node. Most likely it was repaired after
+    /// the reader had read it. If a reader reports it again, something else is wrong.
+    Whole {
+        node: NodeId,
+        until: Time,
+    },
+    /// No node has it. Readers get an error until the nodes are asked again.
+    Hopeless {
+        until: Time,
+    },
+}
+
+/// An entry from another node that may be the one that is damaged here.
+#[derive(Clone, Debug)]
+struct Came {
+    position: Position,
+    bytes: Bytes,
+    node: NodeId,
+    /// Set if the sender doesn't know whether the entry is committed. Then it must first be proven
+    /// that this is the entry that lay here. If that fails, the nodes are asked again at this time.
+    unproven: Option<Time>,
+}
+
+/// The purpose of a read.
+#[derive(Debug)]
+enum Reading {
+    Question {
+        look: Look,
+        reply: ReplyTo,
+        wanted: Wanted,
+    },
+    Scrub(Look),
+    /// Looks for the lost entry in a chunk that begins at `from`.
+    Unreadable {
+        look: Look,
+        from: Position,
+    },
+    Compare {
+        group: GroupId,
+        at: Position,
+    },
+    /// Reads what follows an entry that may belong to `at`.
+    Behind {
+        look: Look,
+        at: Position,
+    },
+}
+
+/// Who reported the damage.
+#[derive(Clone, Copy, Debug)]
+pub enum FoundBy {
+    /// A consumer that reads a partition, at this offset.
+    Consumer {
+        offset: Offset,
+        key: PartitionKey,
+    },
+    /// The leader, while it read for a member that lacks entries.
+    CatchUp,
+    Scrub,
+    /// A job that moves records to a dense file.
+    Settling,
+    /// Another node or a tool that compares journals.
+    Comparison,
+    /// A consumer whose chunk the disk could not read.
+    Disk,
+}
+
+impl Repairs {
+    /// Starts without known damage. The scrub reads this many bytes of the shard's journals a
+    /// second; 0 turns it off.
+    pub fn new(scrub_bytes_per_second: u64, seed: u64, now: Time) -> Repairs {
+        Repairs {
+            has_others: false,
+            places: BTreeMap::new(),
+            reads: BTreeMap::new(),
+            next_read: 0,
+            unreadable: BTreeMap::new(),
+            outcomes: Vec::new(),
+            due: None,
+            scrub: Scrub::new(scrub_bytes_per_second, seed, now),
+            metrics: RepairMetrics::default(),
+        }
+    }
+
+    /// Sets whether there are other nodes. When the first one joins, it is asked for the entries
+    /// that were given up because there was nobody to ask.
+    pub fn has_others(&mut self, has_others: bool) {
+        if std::mem::replace(&mut self.has_others, has_others) || !has_others {
+            return;
+        }
+        for damage in self.places.values_mut() {
+            if matches!(damage.state, State::Hopeless { until: Time::NEVER }) {
+                damage.state = State::New;
+                self.due = Some(Time(0));
+            }
+        }
+    }
+
+    /// When to take a turn even if nothing happens.
+    pub fn next_deadline(&self) -> Option<Time> {
+        let scrub = self.scrub.next();
+        Some(self.due.map_or(scrub, |due| due.min(scrub))).filter(|at| *at < Time::NEVER)
+    }
+
+    /// Whether there is something to do now.
+    pub fn is_due(&self, now: Time) -> bool {
+        self.due.is_some_and(|due| due <= now)
+    }
+
+    fn read_id(&mut self, reading: Reading) -> ReadId {
+        self.next_read += 1;
+        let read = ReadId { purpose: ReadFor::Repair, number: self.next_read };
+        self.reads.insert(read, reading);
+        read
+    }
+}
+
+/// The end of what can be read and repaired: everything before it is committed and on this disk.
+fn limit<P: Page>(group: &Group<P>) -> Position {
+    group.applied().end.min(group.journal.flush_position())
+}

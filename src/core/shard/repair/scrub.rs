@@ -1,0 +1,238 @@
+//! The scrub reads all journals of a shard slowly, from their beginnings to the last entry that is
+//! committed and on disk. It finds damage before somebody needs the entry.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::look::{Look, Looked};
+use super::{FoundBy, Reading, Repair, limit};
+use crate::journal::page::Page;
+use crate::shard::boundary::output::Output;
+use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::replication::Group;
+use crate::shard::replication::groups::Groups;
+use hutong_protocol::limits::SCRUB_READ_BYTES;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::{Now, Time};
+
+/// The pause between two rounds through all journals.
+pub const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
+
+/// If a round takes longer than this, a start begins somewhere in the middle of it. Otherwise a
+/// node that is restarted regularly would never read its last journals.
+const LONG_ROUND_SECONDS: u64 = 600;
+
+/// How long to wait before looking again whether the shard serves.
+const NOT_SERVING_PAUSE: Duration = Duration::from_secs(1);
+
+/// The progress of the scrub.
+#[derive(Debug)]
+pub struct Scrub {
+    bytes_per_second: u64,
+    /// When to read on. Never, while a read or a repair is under way.
+    next: Time,
+    /// The group to read. If it has left this shard, the next one is read.
+    group: GroupId,
+    /// Where to go on in that group. `None` is its beginning.
+    place: Option<JournalPlace>,
+    /// The group's end when its turn came. A journal may grow faster than it is read.
+    until: Option<Position>,
+    /// A random number, until it has chosen where the first round begins.
+    seed: Option<u64>,
+    /// Whether this round has left out its beginning.
+    is_partial: bool,
+    /// The place whose repair it waits for, and where to go on if the repair fails.
+    waits: Option<(JournalPlace, JournalPlace)>,
+    /// The last place that was repaired. If it is damaged again, the scrub doesn't wait a second
+    /// time.
+    mended: Option<Position>,
+    /// How far each group has been read in this round or, if not yet, in the last one.
+    reached: BTreeMap<GroupId, Position>,
+    /// How many rounds through all journals are complete.
+    pub rounds: u64,
+    /// How many bytes were read.
+    pub bytes: u64,
+}
+
+impl Scrub {
+    /// Begins at once, unless the rate is 0.
+    pub fn new(bytes_per_second: u64, seed: u64, now: Time) -> Scrub {
+        Scrub {
+            bytes_per_second,
+            next: if bytes_per_second > 0 { now } else { Time::NEVER },
+            group: GroupId(0),
+            place: None,
+            until: None,
+            seed: Some(seed),
+            is_partial: false,
+            waits: None,
+            mended: None,
+            reached: BTreeMap::new(),
+            rounds: 0,
+            bytes: 0,
+        }
+    }
+
+    /// When to read on.
+    pub fn next(&self) -> Time {
+        self.next
+    }
+
+    /// How far a group was read in this round or, if not yet, in the last one. Position 0 if never.
+    pub fn reached(&self, group: GroupId) -> Position {
+        self.reached.get(&group).copied().unwrap_or_default()
+    }
+
+    /// Counts the bytes of a read, and sets the time of the next read so that the rate isn't
+    /// exceeded.
+    fn spend(&mut self, bytes: usize, now: Time) {
+        self.bytes += bytes as u64;
+        let nanos = (bytes as u64).saturating_mul(1_000_000_000) / self.bytes_per_second.max(1);
+        self.next = now + Duration::from_nanos(nanos);
+    }
+
+    fn go_on(&mut self, place: JournalPlace, now: Now) {
+        self.place = Some(place);
+        self.next = self.next.max(now.time);
+    }
+
+    fn next_group(&mut self, done: GroupId) {
+        self.group = GroupId(done.0 + 1);
+        (self.place, self.until, self.mended) = (None, None, None);
+    }
+
+    /// Lets a long round begin at a random segment.
+    fn begin_anywhere<P: Page>(&mut self, groups: &Groups<P>, seed: u64) {
+        let bytes = |group: &Group<P>| limit(group).0.saturating_sub(group.journal.start().0);
+        let all: u64 = groups.iter().map(bytes).sum();
+        if all / LONG_ROUND_SECONDS <= self.bytes_per_second {
+            return;
+        }
+        let mut skipped = seed % all;
+        for group in groups.iter() {
+            if skipped < bytes(group) {
+                let skipped = skipped - skipped % group.journal.segment_bytes();
+                let at = Position(group.journal.start().0 + skipped);
+                self.place = Some(JournalPlace { group: group.id, at, previous_crc: None });
+                (self.group, self.is_partial) = (group.id, true);
+                return;
+            }
+            skipped -= bytes(group);
+        }
+    }
+
+    /// The repair of a damaged place succeeded, or was given up for now.
+    pub(super) fn on_outcome(&mut self, group: GroupId, at: Position, mended: bool) {
+        let Some((place, otherwise)) = self.waits else { return };
+        if (place.group, place.at) != (group, at) {
+            return;
+        }
+        self.waits = None;
+        self.next = Time(0);
+        self.place = Some(if mended { place } else { otherwise });
+        self.mended = mended.then_some(at);
+    }
+}
+
+impl<P: Page> Repair<'_, P> {
+    /// Reads the next part of a journal, if it is time. A shard that doesn't serve yet must wait.
+    pub fn scrub(&mut self, serves: bool, now: Now) {
+        if self.repairs.scrub.next > now.time {
+            return;
+        }
+        if !serves {
+            self.repairs.scrub.next = now.time + NOT_SERVING_PAUSE;
+            return;
+        }
+        let scrub = &mut self.repairs.scrub;
+        if let Some(seed) = scrub.seed.take() {
+            scrub.begin_anywhere(self.groups, seed);
+        }
+        let Some(own) = self.groups.iter().find(|own| own.id >= scrub.group) else {
+            (scrub.group, scrub.place, scrub.until) = (GroupId(0), None, None);
+            if !std::mem::take(&mut scrub.is_partial) {
+                scrub.rounds += 1;
+                scrub.next = now.time + SCRUB_PAUSE;
+            }
+            return;
+        };
+        if std::mem::replace(&mut scrub.group, own.id) != own.id {
+            scrub.until = None;
+        }
+        let start = own.journal.start();
+        let begin = JournalPlace { group: own.id, at: start, previous_crc: None };
+        let is_here = |place: &JournalPlace| place.group == own.id && place.at >= start;
+        let place = scrub.place.filter(is_here).unwrap_or(begin);
+        scrub.place = Some(place);
+        scrub.reached.insert(own.id, place.at);
+        if place.at >= *scrub.until.get_or_insert(limit(own)) {
+            return scrub.next_group(own.id);
+        }
+        let mut look = Look::new(place, SCRUB_READ_BYTES);
+        let looked = look.begin(&own.journal, limit(own));
+        self.scrubbed(look, looked, now);
+    }
+
+    /// A read of the scrub is done.
+    pub(super) fn on_scrub_read(&mut self, mut look: Look, page: Option<P>, now: Now) {
+        let read = page.as_ref().map_or(0, |page| page.bytes().len());
+        self.repairs.scrub.spend(read, now.time);
+        let Some(own) = self.groups.get(look.place.group) else { return };
+        let looked = look.on_read(&own.journal, limit(own), page);
+        self.scrubbed(look, looked, now);
+    }
+
+    fn scrubbed(&mut self, look: Look, looked: Looked<P>, now: Now) {
+        let place = look.place;
+        let Some(own) = self.groups.get(place.group) else { return };
+        let journal = &own.journal;
+        match looked {
+            Looked::Read { position, bytes } => {
+                let (group, (segment, at)) = (own.id, journal.locate(position));
+                let read = self.repairs.read_id(Reading::Scrub(look));
+                self.repairs.scrub.next = Time::NEVER;
+                self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
+            }
+            Looked::Entries { heads, end, .. } => {
+                let previous_crc = heads.last().map(|head| head.crc);
+                let at = journal.entry_start(end);
+                self.repairs.scrub.reached.insert(own.id, at);
+                self.repairs.scrub.place = Some(JournalPlace { at, previous_crc, ..place });
+            }
+            Looked::End => self.repairs.scrub.next_group(place.group),
+            Looked::Bad { .. } if place.at < journal.start() => {
+                // Its segment was removed while it was being read.
+                self.repairs.scrub.place = None;
+            }
+            Looked::Bad { says } => {
+                // Behind damage there is no checksum to check the next entry by. The end that the
+                // damaged entry states may be as wrong as the rest.
+                let next = journal.next_segment_start(place.at);
+                let at = says.map_or(next, |end| journal.entry_start(end));
+                let otherwise = JournalPlace { at, previous_crc: None, ..place };
+                let is_guess = place.previous_crc.is_none() && !journal.is_segment_start(place.at);
+                match is_guess {
+                    true => self.repairs.scrub.go_on(JournalPlace { at: next, ..otherwise }, now),
+                    false => self.scrub_found(place, otherwise, now),
+                }
+            }
+        }
+    }
+
+    /// Reports damage. Waits for the repair if one is possible, and otherwise goes on behind the
+    /// damage.
+    fn scrub_found(&mut self, place: JournalPlace, otherwise: JournalPlace, now: Now) {
+        let Some(own) = self.groups.get(place.group) else { return };
+        let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
+        let mends = repairs.scrub.mended != Some(place.at)
+            && repairs.damaged(own, place.at, place.previous_crc, FoundBy::Scrub, outputs);
+        let scrub = &mut repairs.scrub;
+        if mends {
+            scrub.waits = Some((place, otherwise));
+            scrub.next = Time::NEVER;
+        } else {
+            scrub.go_on(otherwise, now);
+        }
+    }
+}

@@ -1,0 +1,456 @@
+//! Brings members up to date that lack entries which the leader's journal cache no longer holds.
+//!
+//! Raft's own messages take their entries from the cache. For older entries, the leader asks the
+//! member where its journal ends. It reads its own journal from there on, and sends the entries in
+//! messages like Raft's. Once the member reaches the beginning of the cache, Raft's own messages
+//! take over.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::journal::format::EntryHead;
+use crate::journal::page::Page;
+use crate::replica::{Descriptor, Outgoing};
+use crate::shard::boundary::output::{LogLevel, Part};
+use crate::shard::peers::snapshot_wire::{Offer, PartHead};
+use crate::shard::peers::wire::Reach;
+use crate::shard::replication::Group;
+use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
+use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId, SegmentId};
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::time::Time;
+
+/// How long a member may be silent before it is asked again.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The members that are being brought up to date.
+#[derive(Debug, Default)]
+pub struct CatchUps {
+    members: BTreeMap<NodeId, CatchUp>,
+    /// Members that were asked in this term whether they have the last entry applied here.
+    probed: BTreeSet<NodeId>,
+    next_read: u64,
+    /// Bytes sent so far.
+    pub bytes: u64,
+    /// The position of an uncommitted entry that was found damaged here in this term.
+    damaged: Option<Position>,
+}
+
+#[derive(Debug)]
+struct CatchUp {
+    state: State,
+    /// The last entry that was sent, or that the member has in common with this journal.
+    sent: Chain,
+    /// The last entry that the member has applied. Reading begins there if its last entry isn't
+    /// ours.
+    applied: Option<Chain>,
+    /// What the member answered when it was asked.
+    reach: Reach,
+    /// The last entry of each message that is on its way.
+    in_flight: VecDeque<LogIndex>,
+    heard: Time,
+}
+
+/// The state of a member that is being brought up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// It has been asked where its journal ends.
+    Asked,
+    /// It must be asked whether it has the last entry applied here.
+    Probe,
+    /// The journal is being read for it.
+    Fed(Feed),
+    /// It lacks entries that were trimmed here, so only a snapshot can help it.
+    Trimmed,
+    /// The next entry is damaged here, and is being fetched from another node.
+    Damaged,
+    /// What it needs could not be read. It is asked again after a while.
+    Resting,
+}
+
+impl CatchUp {
+    fn asked(now: Time) -> CatchUp {
+        CatchUp {
+            state: State::Asked,
+            sent: Chain::default(),
+            applied: None,
+            reach: Reach::default(),
+            in_flight: VecDeque::new(),
+            heard: now,
+        }
+    }
+}
+
+impl CatchUps {
+    /// A member can't be reached. When it returns it is asked anew.
+    pub fn forget(&mut self, member: NodeId) {
+        self.members.remove(&member);
+    }
+}
+
+/// What a group asks its shard to do for members that lag behind.
+#[derive(Debug)]
+pub enum CatchUpWork<P> {
+    Ask {
+        to: NodeId,
+    },
+    Read {
+        read: ReadId,
+        segment: SegmentId,
+        at: u64,
+        bytes: usize,
+    },
+    Send {
+        message: Box<Outgoing>,
+        entries: Option<Part<P>>,
+    },
+    Offer {
+        to: NodeId,
+        offer: Offer,
+    },
+    Part {
+        to: NodeId,
+        head: PartHead,
+        part: Part<P>,
+    },
+    /// The entry that follows the one with this checksum, which ends at `at`, is damaged. Without a
+    /// checksum, it is the entry at `at` itself.
+    Damaged {
+        at: Position,
+        previous_crc: Option<u32>,
+    },
+    Note(LogLevel, String),
+}
+
+impl<P: Page> Group<P> {
+    /// Finds members that lag behind, and continues with those that are being brought up to date.
+    pub fn catch_up(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+        let mut work = Vec::new();
+        if !self.log.replica.is_leader() {
+            self.catch_ups.members.clear();
+            self.snapshots.clear();
+            return work;
+        }
+        self.lead_in_this_term();
+        let cached_from = self.cached_from();
+        let lagging = self.log.replica.lagging(cached_from);
+        let is_patient = |up: &CatchUp| now.since(up.heard) < PATIENCE;
+        self.catch_ups.members.retain(|node, up| lagging.contains_key(node) && is_patient(up));
+        for (to, is_heard) in lagging {
+            if is_heard && let Entry::Vacant(free) = self.catch_ups.members.entry(to) {
+                free.insert(CatchUp::asked(now));
+                work.push(CatchUpWork::Ask { to });
+            }
+        }
+        work.extend(self.probe(now));
+        work.extend(self.read_on(cached_from));
+        let trimmed = |(node, up): (&NodeId, &CatchUp)| {
+            (up.state == State::Trimmed).then_some((*node, up.reach))
+        };
+        let trimmed: Vec<_> = self.catch_ups.members.iter().filter_map(trimmed).collect();
+        for (node, reach) in trimmed {
+            self.snapshots.want(node, reach, now);
+        }
+        work.extend(self.send_snapshots(now));
+        work
+    }
+
+    /// In a new term, forgets all members. What they were sent may have been cut off meanwhile.
+    fn lead_in_this_term(&mut self) {
+        if self.snapshots.lead(self.log.replica.term()) {
+            self.catch_ups.members.clear();
+            self.catch_ups.probed.clear();
+            self.catch_ups.damaged = None;
+        }
+    }
+
+    /// The index from which on all entries are in the cache.
+    fn cached_from(&self) -> LogIndex {
+        let first = self.log.journal.first_cached().map(|entry| entry.index);
+        first.unwrap_or(LogIndex(self.log.replica.last_index().0 + 1))
+    }
+
+    /// Begins the reads that may begin now.
+    fn read_on(&mut self, cached_from: LogIndex) -> Vec<CatchUpWork<P>> {
+        let mut work = Vec::new();
+        let CatchUps { members, next_read, .. } = &mut self.catch_ups;
+        for up in members.values_mut() {
+            let State::Fed(feed) = &mut up.state else { continue };
+            if feed.reading().is_some()
+                || up.in_flight.len() >= IN_FLIGHT_MAX
+                || up.sent.index.0 + 1 >= cached_from.0
+            {
+                continue;
+            }
+            *next_read += 1;
+            let read = ReadId { purpose: ReadFor::CatchUp, number: *next_read };
+            let (segment, at, bytes) = feed.read(&self.log.journal, read);
+            work.push(CatchUpWork::Read { read, segment, at, bytes });
+        }
+        work
+    }
+
+    /// Damaged entries were repaired. The members that needed them are asked anew.
+    pub fn catch_ups_mended(&mut self) {
+        self.catch_ups.members.retain(|_, up| up.state != State::Damaged);
+        self.snapshots_mended();
+    }
+
+    /// The last entry, and the last applied one, of this node's journal.
+    pub fn reach(&self) -> Reach {
+        Reach { last: self.last_entry(), applied: self.applied() }
+    }
+
+    /// A member reports again because it has received a snapshot, or refuses one.
+    pub fn ask_again(&mut self, member: NodeId) {
+        if let Some(up) = self.catch_ups.members.get_mut(&member)
+            && up.state == State::Trimmed
+        {
+            up.state = State::Asked;
+        }
+    }
+
+    /// A member reports how far its journal reaches.
+    pub fn on_reach(&mut self, from: NodeId, reach: Reach, now: Time) -> Vec<CatchUpWork<P>> {
+        self.lead_in_this_term();
+        let Some(up) = self.catch_ups.members.get_mut(&from) else { return Vec::new() };
+        if up.state != State::Asked {
+            return Vec::new();
+        }
+        up.heard = now;
+        up.applied = Some(reach.applied);
+        up.reach = reach;
+        up.sent = reach.last;
+        let Reach { last, applied } = reach;
+        // Behind an entry that isn't ours, the end of a segment here may still hold an entry of the
+        // same old leader. Journals once left such places uncleared. It would seem to follow.
+        if last == applied || self.log.replica.has_had_entry(last.index, last.term) {
+            self.begin_behind(from);
+        } else {
+            self.begin_in_common(from);
+        }
+        let Some(message) = self.hand_to_raft(from) else { return self.catch_up(now) };
+        if let Some(up) = self.catch_ups.members.get_mut(&from) {
+            up.state = State::Asked;
+        }
+        vec![message]
+    }
+
+    /// Lets Raft take over a member that has everything before the cache. Raft doesn't know that
+    /// yet, and might need entries that its log in memory no longer has. An append without entries
+    /// makes the member report what it has, and Raft continues from there.
+    fn hand_to_raft(&mut self, node: NodeId) -> Option<CatchUpWork<P>> {
+        let cached_from = self.cached_from();
+        let reaches = |sent: Chain| sent.index.0 + 1 >= cached_from.0;
+        let up = self.catch_ups.members.get(&node)?;
+        if up.state == State::Probe {
+            return None;
+        }
+        let mut sent = up.sent;
+        if reaches(sent) && !self.log.replica.has_entry(sent.index, sent.term) {
+            // The last entries of the two journals differ.
+            self.begin_in_common(node);
+            sent = self.catch_ups.members.get(&node)?.sent;
+        }
+        if !reaches(sent) || !self.log.replica.has_entry(sent.index, sent.term) {
+            return None;
+        }
+        self.append_nothing(node, sent)
+    }
+
+    /// Continues behind the last entry that a member has, if that place is still in the journal.
+    fn begin_behind(&mut self, node: NodeId) {
+        let nothing_applied = self.applied().index == LogIndex(0);
+        let Some(up) = self.catch_ups.members.get_mut(&node) else { return };
+        let end = up.sent.end;
+        if end > self.log.journal.append_position() {
+            // The member's journal is longer, so it differs, and will be cut off where it does.
+            return self.begin_in_common(node);
+        }
+        let at = self.log.journal.entry_start(end);
+        // A group's state doesn't follow from its journal alone. If the group was once left with a
+        // single member, only the checkpoint says so. So a member that has nothing yet gets a
+        // snapshot first, unless nothing is committed yet.
+        let has_some = up.reach.last.index > LogIndex(0) || nothing_applied;
+        up.state = match has_some && at >= self.log.journal.start() {
+            true => State::Fed(Feed::new(at)),
+            false => State::Trimmed,
+        };
+    }
+
+    /// The member's last entries differ. Continues behind the last entry applied here if the member
+    /// has that one, too. The member is asked for it first. Otherwise continues behind the last
+    /// entry that the member itself has applied.
+    fn begin_in_common(&mut self, node: NodeId) {
+        let own = self.applied();
+        let matched = self.log.replica.matched(node);
+        let CatchUps { members, probed, .. } = &mut self.catch_ups;
+        let Some(up) = members.get_mut(&node) else { return };
+        let Some(applied) = up.applied else { return };
+        let may_have = applied.index < own.index && own.index <= up.reach.last.index;
+        if may_have && matched < own.index && probed.insert(node) {
+            up.state = State::Probe;
+            return;
+        }
+        up.applied = None;
+        up.sent = if may_have && matched >= own.index { own } else { applied };
+        self.begin_behind(node);
+    }
+
+    /// Asks members whether they have the last entry applied here. Raft keeps their answers, and
+    /// after a while they are asked again how far they reach.
+    fn probe(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+        let mut nodes = Vec::new();
+        for (node, up) in &mut self.catch_ups.members {
+            if up.state == State::Probe {
+                (up.state, up.heard) = (State::Asked, now);
+                nodes.push(*node);
+            }
+        }
+        nodes.into_iter().filter_map(|node| self.append_nothing(node, self.applied())).collect()
+    }
+
+    /// If a member has applied an entry that isn't in this journal, one of the two journals is
+    /// older than what was committed. The member is sent an entry of this journal by which it finds
+    /// that out. It gets nothing else. Above all it gets no snapshot, as it would give up its own
+    /// journal for that.
+    pub fn contradict(&self, node: NodeId, reach: &Reach) -> Option<CatchUpWork<P>> {
+        let Chain { index, term, .. } = reach.applied;
+        let (index, term) = self.log.replica.contradiction(index, term)?;
+        self.append_nothing(node, Chain { index, term, ..Chain::default() })
+    }
+
+    /// An append without entries, which makes a member report whether it has the entry `behind`.
+    fn append_nothing(&self, node: NodeId, behind: Chain) -> Option<CatchUpWork<P>> {
+        let message = self.log.replica.append_message(node, (behind.index, behind.term), &[])?;
+        Some(CatchUpWork::Send { message: Box::new(message), entries: None })
+    }
+
+    /// No intact entry continues what was sent.
+    fn missing(
+        &mut self,
+        node: NodeId,
+        at: Position,
+        left_over: bool,
+        now: Time,
+    ) -> Option<CatchUpWork<P>> {
+        let (applied, flushed) = (self.applied().end, self.log.journal.flush_position());
+        let up = self.catch_ups.members.get_mut(&node)?;
+        if at >= applied.min(flushed) {
+            // Either the entry isn't committed and on this disk yet, or it is damaged. Begin anew.
+            let is_damaged = at < flushed && !left_over;
+            self.try_later(node, now);
+            return if is_damaged { self.give_way(at) } else { None };
+        }
+        up.state = State::Damaged;
+        Some(CatchUpWork::Damaged { at, previous_crc: Some(up.sent.crc) })
+    }
+
+    /// An entry that isn't known to be committed is damaged, and a member needs it. Other nodes
+    /// aren't asked for it, since they may have a different entry in its place. If a majority has
+    /// it, one of those can lead. If no other node has it, nobody needs it. So when the same place
+    /// is reported a second time, this node gives up its lead, provided that the others can elect a
+    /// leader without it.
+    fn give_way(&mut self, at: Position) -> Option<CatchUpWork<P>> {
+        if self.catch_ups.damaged.replace(at) != Some(at) || !self.can_elect_another() {
+            return None;
+        }
+        self.log.replica.give_way();
+        let line = format!(
+            "the entry at position {at}, which isn't known to be committed, is damaged here, and \
+             others need it: this node leads the group no more, so that another one can"
+        );
+        Some(CatchUpWork::Note(LogLevel::Error, line))
+    }
+
+    /// Whether the other members that this node hears from are a majority. A member that gets a
+    /// snapshot from here doesn't vote until it has it. This node doesn't vote for members that
+    /// lack its entries.
+    fn can_elect_another(&self) -> bool {
+        let voters = self.log.replica.voters();
+        let can_vote =
+            |node: &&NodeId| self.log.replica.hears(**node) && !self.snapshots.needs(**node);
+        voters.iter().filter(can_vote).count() > voters.len() / 2
+    }
+
+    /// A member has received a message. Returns whether the message was sent from here.
+    pub fn on_caught_up(&mut self, from: NodeId, index: LogIndex, now: Time) -> bool {
+        let Some(up) = self.catch_ups.members.get_mut(&from) else { return false };
+        if index.0 > 0 && up.in_flight.front().is_some_and(|first| *first <= index) {
+            up.heard = now;
+            self.snapshots.heard(from, now);
+            while up.in_flight.front().is_some_and(|first| *first <= index) {
+                up.in_flight.pop_front();
+            }
+            return true;
+        }
+        false
+    }
+
+    /// A read for a member is done. `page` is `None` if the disk failed.
+    pub fn on_catch_up_read(
+        &mut self,
+        read: ReadId,
+        page: Option<P>,
+        now: Time,
+    ) -> Vec<CatchUpWork<P>> {
+        self.lead_in_this_term();
+        let mut members = self.catch_ups.members.iter();
+        let found = members
+            .find(|(_, up)| matches!(up.state, State::Fed(feed) if feed.reading() == Some(read)));
+        let Some((&node, _)) = found else { return Vec::new() };
+        let Some(page) = page else {
+            self.try_later(node, now);
+            return Vec::new();
+        };
+        let mut work: Vec<_> = self.send_read(node, page, now).into_iter().collect();
+        work.extend(self.catch_up(now));
+        work
+    }
+
+    fn try_later(&mut self, node: NodeId, now: Time) {
+        if let Some(up) = self.catch_ups.members.get_mut(&node) {
+            up.state = State::Resting;
+            up.heard = now;
+        }
+    }
+
+    /// Sends the intact entries of a page, or decides what to do instead.
+    fn send_read(&mut self, node: NodeId, page: P, now: Time) -> Option<CatchUpWork<P>> {
+        let (up, journal) = (self.catch_ups.members.get_mut(&node)?, &self.log.journal);
+        let State::Fed(feed) = &mut up.state else { return None };
+        match feed.on_read(journal, &page, Some(up.sent), journal.flush_position()) {
+            Fed::Entries { heads, last, bytes } => {
+                let entries: Vec<_> = heads.iter().map(described).collect();
+                let sent = std::mem::replace(&mut up.sent, last);
+                let previous = (sent.index, sent.term);
+                let message = self.log.replica.append_message(node, previous, &entries)?;
+                up.in_flight.push_back(last.index);
+                self.catch_ups.bytes += bytes as u64;
+                let entries = Some(Part::Page { page, start: 0, end: bytes });
+                Some(CatchUpWork::Send { message: Box::new(message), entries })
+            }
+            Fed::Again => None,
+            Fed::Missing { at, left_over } => self.missing(node, at, left_over, now),
+            Fed::Differs if up.applied.is_some() => {
+                self.begin_in_common(node);
+                None
+            }
+            Fed::Differs => {
+                let at = self.catch_ups.members.remove(&node)?.sent.end;
+                let line = format!(
+                    "the journal of node {node} differs from this one before position {at}, in \
+                     what it has applied: compare them with 'hutong journal verify'"
+                );
+                Some(CatchUpWork::Note(LogLevel::Error, line))
+            }
+        }
+    }
+}
+
+/// An entry as Raft's log has it.
+fn described(head: &EntryHead) -> (Term, LogIndex, Descriptor) {
+    let (position, bytes) = (head.header.position, head.entry_bytes() as u32);
+    (head.header.term, head.header.index, Descriptor { position, bytes, crc: head.crc })
+}

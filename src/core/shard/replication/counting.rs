@@ -1,0 +1,144 @@
+//! Whether this node's replica counts for its group's majority, so that another node may stop.
+//!
+//! Raft's messages don't tell a follower how far behind it is. So the follower asks its leader
+//! where the leader's journal ends, and measures how long its own disk takes to get there.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::replication::Group;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
+use hutong_protocol::model::position::{Chain, Term};
+use hutong_protocol::model::time::Time;
+
+/// How often a follower asks its leader.
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// A follower is in sync once it lags by no more than this.
+const LAG_CLOSE: Duration = Duration::from_secs(3);
+/// A follower stays in sync until it lags by this much, as in Kafka (`replica.lag.time.max.ms`).
+/// So a burst of records doesn't take all nodes out of a load balancer.
+const LAG_MAX: Duration = Duration::from_secs(30);
+/// How long a follower waits for a leader to compare itself with. Names of restarted nodes may
+/// resolve to their old addresses for half a minute. Later, the group is taken to have no majority,
+/// which must not keep clients from the other groups.
+const LEADER_WAIT: Duration = Duration::from_secs(60);
+
+/// Why a replica doesn't count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Uncounted {
+    /// The layout gives the group to this node, which hasn't created it yet.
+    Missing,
+    Filling,
+    Withdrawn,
+    Learner,
+    Leaderless,
+    Behind,
+}
+
+impl fmt::Display for Uncounted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Uncounted::Missing => "isn't created yet",
+            Uncounted::Filling => "waits for a snapshot, or is being filled from one",
+            Uncounted::Withdrawn => "takes no part in its group; the log says why",
+            Uncounted::Learner => "has no vote yet",
+            Uncounted::Leaderless => "hears no leader",
+            Uncounted::Behind => "is catching up with its leader",
+        })
+    }
+}
+
+/// How far a follower lags behind its leader.
+#[derive(Debug, Default)]
+pub struct Lag {
+    is_in_sync: bool,
+    /// This node's disk has everything that the leader had at this time.
+    reached: Time,
+    question: Option<Question>,
+    next_question: Time,
+    leaderless_since: Option<Time>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Question {
+    term: Term,
+    /// When it was first asked.
+    at: Time,
+    /// The leader's last entry, once it has answered.
+    goal: Option<Chain>,
+}
+
+impl<P: Page> Group<P> {
+    /// Why this replica doesn't count. `None` if it does.
+    pub fn uncounted(&self) -> Option<Uncounted> {
+        if self.is_filling() {
+            Some(Uncounted::Filling)
+        } else if self.following.is_withdrawn() {
+            Some(Uncounted::Withdrawn)
+        } else if !self.replica.voters().contains(&self.replica.node()) {
+            Some(Uncounted::Learner)
+        } else if self.replica.is_leader() || self.lag.is_in_sync {
+            None
+        } else if self.hears_leader() {
+            Some(Uncounted::Behind)
+        } else {
+            Some(Uncounted::Leaderless)
+        }
+    }
+
+    /// Measures the lag, with each tick. Returns the leader if it must be asked now where its
+    /// journal ends.
+    pub fn measure_lag(&mut self, now: Time) -> Option<NodeId> {
+        if self.is_filling() {
+            self.lag = Lag::default();
+            return None;
+        }
+        if self.replica.is_leader() {
+            self.lag = Lag { is_in_sync: true, reached: now, ..Lag::default() };
+            return None;
+        }
+        let Some(leader) = self.replica.leader().filter(|_| self.hears_leader()) else {
+            let waited = now.since(*self.lag.leaderless_since.get_or_insert(now));
+            match self.id {
+                // A node that doesn't hear this leader is cut off from the cluster.
+                CATALOG_GROUP => self.lag.is_in_sync &= waited < LAG_MAX,
+                _ => self.lag.is_in_sync |= waited >= LEADER_WAIT,
+            }
+            return None;
+        };
+        let (term, last) = (self.replica.term(), self.last_entry());
+        let flushed = self.journal.flush_position();
+        // With an entry of the same term, this journal is the same as the leader's up to there.
+        let is_reached = |goal: Chain| last.term == goal.term && flushed >= goal.end;
+        let lag = &mut self.lag;
+        lag.leaderless_since = None;
+        lag.question.take_if(|question| question.term != term);
+        if let Some(question) = lag.question.take_if(|it| it.goal.is_some_and(is_reached)) {
+            lag.reached = question.at;
+            lag.is_in_sync |= now.since(question.at) <= LAG_CLOSE;
+        }
+        lag.is_in_sync &= now.since(lag.reached) < LAG_MAX;
+        if now < lag.next_question {
+            return None;
+        }
+        let question = lag.question.get_or_insert(Question { term, at: now, goal: None });
+        if question.goal.is_some() {
+            return None;
+        }
+        lag.next_question = now + ASK_INTERVAL;
+        Some(leader)
+    }
+
+    /// Another node says what it has. That may be the leader's answer.
+    pub fn on_leaders_standing(&mut self, from: NodeId, standing: Standing) {
+        if let Standing::Reaches(reach) = standing
+            && self.log.replica.leader() == Some(from)
+            && let Some(question) = &mut self.lag.question
+            && reach.last.term == question.term
+        {
+            question.goal.get_or_insert(reach.last);
+        }
+    }
+}

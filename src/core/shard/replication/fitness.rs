@@ -1,0 +1,150 @@
+//! Whether the disks of a group's members take writes. A member whose disk doesn't must not lead.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::replication::Group;
+use crate::shard::replication::slow_disk::SlowDisk;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::Time;
+
+/// How often leaders and disks are checked.
+pub const BALANCE_INTERVAL: Duration = Duration::from_secs(3);
+/// A disk counts as stuck if writes were waiting at this many checks in a row and none of them
+/// finished.
+const STUCK_LOOKS: u32 = 2;
+/// How long a node counts as unfit to lead after it has said so. It repeats that at each check.
+const UNFIT_FOR: Duration = Duration::from_secs(10);
+/// How often a node reports that its disk is full, and how long such a report counts. Nodes of some
+/// releases only report it at each check.
+const FULL_INTERVAL: Duration = Duration::from_secs(1);
+const FULL_FOR: Duration = Duration::from_secs(4);
+/// If the leader has committed nothing for this long, the disks of the majority hang, and aren't
+/// full.
+const STANDS_STILL: Duration = Duration::from_secs(3);
+
+/// What is known about the disks of the nodes that could lead a group.
+#[derive(Debug, Default)]
+pub struct Fitness {
+    /// How far this node's journal was flushed at the last check.
+    flushed: Position,
+    /// At how many checks in a row writes were waiting and none had finished.
+    stuck: u32,
+    /// The problem of this node's disk at the last check, if there was one.
+    trouble: Option<Trouble>,
+    pub pace: SlowDisk,
+    /// The other nodes that have reported a problem with their disks, and when they last did.
+    others: BTreeMap<NodeId, Time>,
+    /// Those of them whose disks are full, and when they last said so.
+    full: BTreeMap<NodeId, Time>,
+    /// When this node next reports that its disk is full.
+    next_notice: Time,
+}
+
+/// Why a disk accepts no writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trouble {
+    Full,
+    Stuck,
+}
+
+impl Fitness {
+    /// Notes that another node has reported a problem with its disk.
+    pub fn heard_of(&mut self, node: NodeId, is_full: bool, now: Time) {
+        self.others.insert(node, now);
+        if is_full {
+            self.full.insert(node, now);
+        }
+    }
+
+    /// Whether this node's disk took no writes at the last check, or too few.
+    pub fn has_trouble(&self) -> bool {
+        self.trouble.is_some() || self.pace.is_slow() || self.pace.is_recovering()
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.trouble == Some(Trouble::Stuck)
+    }
+
+    /// Whether another node's disk takes writes, as far as this node knows.
+    pub fn is_fit(&self, node: NodeId, now: Time) -> bool {
+        self.others.get(&node).is_none_or(|heard| *heard + UNFIT_FOR <= now)
+    }
+
+    pub(super) fn is_full(&self, node: NodeId, now: Time) -> bool {
+        self.full.get(&node).is_some_and(|heard| *heard + FULL_FOR > now)
+    }
+}
+
+impl<P: Page> Group<P> {
+    /// Checks whether this node's disk accepts writes. Returns a line for the log if that has
+    /// changed.
+    pub fn look_at_disk(&mut self) -> Option<(LogLevel, String)> {
+        let flushed = self.log.journal.flush_position();
+        let waits = flushed < self.log.journal.append_position() && flushed == self.fitness.flushed;
+        let fitness = &mut self.fitness;
+        fitness.stuck = if waits { fitness.stuck + 1 } else { 0 };
+        fitness.flushed = flushed;
+        let is_stuck = fitness.stuck >= STUCK_LOOKS;
+        let trouble = match self.is_disk_full() {
+            true => Some(Trouble::Full),
+            false => is_stuck.then_some(Trouble::Stuck),
+        };
+        let before = std::mem::replace(&mut self.fitness.trouble, trouble);
+        // A full disk was already logged when there was no space for a segment.
+        match (before, trouble) {
+            (Some(Trouble::Stuck), None) => {
+                Some((LogLevel::Info, format!("group {}: the disk takes writes again", self.id)))
+            }
+            (None, Some(Trouble::Stuck)) => {
+                let seconds = (STUCK_LOOKS * BALANCE_INTERVAL).as_secs();
+                let line = format!(
+                    "group {}: the disk has finished no write for {seconds} s; another node leads \
+                     the group meanwhile, if one can",
+                    self.id
+                );
+                Some((LogLevel::Error, line))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the other members must be told now that this node's disk is full.
+    pub fn must_tell_of_full_disk(&mut self, now: Time) -> bool {
+        // A report makes the leader refuse records if it has no other member, so it must be fresh.
+        let was_refused = self.space.refused.is_some_and(|at| now.since(at) < FULL_INTERVAL);
+        let is_full = match self.is_filling() {
+            true => self.snapshot_lacks_segment() || was_refused,
+            false => self.is_disk_filling_up(),
+        };
+        let is_due = is_full && self.fitness.next_notice <= now;
+        if is_due {
+            self.fitness.next_notice = now + FULL_INTERVAL;
+        }
+        is_due
+    }
+
+    /// Whether this node leads and so many disks are full that no majority has room for more
+    /// records. New records would wait here forever. Entries that free space would have to wait
+    /// behind them.
+    pub fn lacks_majority(&self, now: Time, is_up: impl Fn(NodeId) -> bool) -> bool {
+        let (own, voters) = (self.log.replica.node(), self.log.replica.voters());
+        let is_full = |node: &NodeId| match *node == own {
+            true => self.is_disk_filling_up(),
+            false => self.fitness.is_full(*node, now),
+        };
+        if !self.log.replica.is_leader()
+            || self.log.replica.is_alone()
+            || !voters.iter().any(is_full)
+        {
+            return false;
+        }
+        let has_room = |node: &&NodeId| !is_full(node) && (**node == own || is_up(**node));
+        let stands_still = self.unapplied_since().is_some_and(|it| it + STANDS_STILL <= now);
+        2 * voters.iter().filter(has_room).count() <= voters.len()
+            && (self.log.space.lacks_majority || !stands_still)
+    }
+}

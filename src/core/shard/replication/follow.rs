@@ -1,0 +1,383 @@
+//! What a group exchanges with its other members, and what this node does as a follower.
+//!
+//! A leader's message carries entries byte for byte as they lie in its journal. They are checked
+//! here, and then Raft decides about them. After that they go the same way as a leader's own
+//! entries: cache, disk, commit, apply. The message is answered (`received`) once its entries are
+//! in the cache. Raft's own answer follows once they are on disk.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::journal::format::{Entry, EntryHead};
+use crate::journal::page::Page;
+use crate::replica::{Descriptor, Incoming, Outgoing, Trouble, Work};
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::log::entry::{ControlItem, bytes_grown};
+use crate::shard::log::replay::replay;
+use crate::shard::replication::Group;
+use hutong_protocol::model::ids::{NodeId, PartitionKey};
+use hutong_protocol::model::position::{LogIndex, Position, Term};
+use hutong_protocol::model::time::Now;
+
+/// What a group asks its shard to do for its members.
+#[derive(Debug)]
+pub enum GroupWork<P> {
+    /// Write this page to the vote file, at this place.
+    WriteVote { at: u64, page: P },
+    /// A message for another member.
+    Send(Outgoing),
+    /// A member's message was processed.
+    Received(ReceivedAnswer),
+    /// An entry of this node's was cut off, and with it an item that somebody waits for.
+    Lost(ControlItem),
+    /// Entries were cut off the journal.
+    Truncated(Truncated),
+    /// The journals of two nodes differ. The text says how.
+    Differs(String),
+    /// A message has shown that this member or its leader lacks entries that it should have.
+    Trouble(Trouble),
+}
+
+/// Entries that were cut off because the leader has others in their place.
+#[derive(Clone, Copy, Debug)]
+pub struct Truncated {
+    pub at: Position,
+    pub first: LogIndex,
+    pub last: LogIndex,
+}
+
+/// The answer to a leader's message. It says what is in memory here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReceivedAnswer {
+    pub to: ReplyTo,
+    pub term: Term,
+    /// The last entry of the message, or 0 if its entries weren't accepted.
+    pub index: LogIndex,
+}
+
+impl ReceivedAnswer {
+    /// The answer that nothing was accepted, in whatever term.
+    pub fn nothing(to: ReplyTo) -> ReceivedAnswer {
+        ReceivedAnswer { to, term: Term(0), index: LogIndex(0) }
+    }
+}
+
+/// A leader's message that waits for the writer, with the bytes of its entries. A message without
+/// entries only waits for those before it, and was already answered.
+#[derive(Debug)]
+struct Waiting {
+    incoming: Incoming,
+    payload: Bytes,
+    reply: Option<ReplyTo>,
+}
+
+/// Messages and work that are under way with other members.
+#[derive(Debug, Default)]
+pub struct Following {
+    waiting: VecDeque<Waiting>,
+    waiting_bytes: usize,
+    /// The entries of the message that Raft handled last, until they are appended.
+    staged: VecDeque<Staged>,
+    /// The answer to that message. It is sent once the entries are appended.
+    reply: Option<(ReplyTo, Term, LogIndex)>,
+    /// Work for which the journal has no room.
+    blocked: Option<Work>,
+    /// Entries that were just cut off the journal.
+    cut: Option<Truncated>,
+    /// Nothing is accepted any more, because the node stops.
+    closed: bool,
+    /// What a message has revealed, until it is dealt with.
+    trouble: Option<Trouble>,
+    /// This member no longer takes part in its group, as it has entries that its leader lacks.
+    withdrawn: bool,
+    /// Messages from other nodes whose entries were damaged.
+    pub damaged_messages: u64,
+}
+
+impl Following {
+    /// Accepts nothing from now on.
+    pub fn close(&mut self) {
+        self.closed = true;
+    }
+
+    /// Drops everything that is under way. Returns the messages that still wait for an answer.
+    pub fn abandon(&mut self) -> Vec<ReplyTo> {
+        let replies = self.waiting.drain(..).filter_map(|waiting| waiting.reply);
+        let replies = replies.chain(self.reply.take().map(|(to, ..)| to)).collect();
+        self.waiting_bytes = 0;
+        self.staged.clear();
+        (self.blocked, self.cut) = (None, None);
+        replies
+    }
+
+    /// Whether a message without entries must wait for messages that arrived before it. Raft
+    /// refuses a message that names an entry it doesn't have yet. Then the leader would start again
+    /// behind what is on disk here, although all the entries have arrived.
+    fn overtakes(&self, incoming: &Incoming) -> bool {
+        !self.waiting.is_empty() && incoming.names_entry()
+    }
+
+    /// Queues a message without entries behind the last one that has some. It replaces an earlier
+    /// such message there, as it says all that the earlier one did.
+    fn wait_in_turn(&mut self, incoming: Incoming) {
+        if self.waiting.back().is_some_and(|last| !last.incoming.brings_entries()) {
+            self.waiting.pop_back();
+        }
+        self.waiting.push_back(Waiting { incoming, payload: Bytes::new(), reply: None });
+    }
+
+    /// Whether this member no longer takes part in its group.
+    pub fn is_withdrawn(&self) -> bool {
+        self.withdrawn
+    }
+
+    /// Whether nothing is accepted any more.
+    pub fn is_closed(&self) -> bool {
+        self.closed
+    }
+
+    /// Whether work of Raft's waits for room in the journal.
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.is_some()
+    }
+}
+
+#[derive(Debug)]
+struct Staged {
+    index: LogIndex,
+    term: Term,
+    bytes: Bytes,
+}
+
+impl<P: Page> Group<P> {
+    /// Handles a message of another member. If it has entries, it waits for the writer.
+    pub fn on_peer_message(
+        &mut self,
+        incoming: Incoming,
+        payload: Bytes,
+        reply: ReplyTo,
+    ) -> Option<ReceivedAnswer> {
+        let refused = ReceivedAnswer { to: reply, term: incoming.term(), index: LogIndex(0) };
+        if self.is_filling() || self.following.withdrawn || self.following.trouble.is_some() {
+            return Some(refused);
+        }
+        if !incoming.brings_entries() {
+            if self.following.overtakes(&incoming) {
+                self.following.wait_in_turn(incoming);
+            } else if !incoming.has_lead_taken() || self.may_campaign() {
+                self.step(incoming);
+            }
+            return Some(refused);
+        }
+        let following = &mut self.following;
+        // One message always fits, since an entry may be larger than the queue.
+        let is_full = following.waiting_bytes > 0
+            && following.waiting_bytes + payload.len() > self.log.memory.peer_queue;
+        if following.closed || is_full {
+            return Some(refused);
+        }
+        following.waiting_bytes += payload.len();
+        following.waiting.push_back(Waiting { incoming, payload, reply: Some(reply) });
+        None
+    }
+
+    fn step(&mut self, incoming: Incoming) {
+        self.following.trouble = self.log.replica.step(incoming).err();
+    }
+
+    /// Takes no further part in the group until the node is started again, and keeps its journal.
+    pub fn withdraw(&mut self) {
+        self.following.withdrawn = true;
+        self.log.replica.step_down(self.log.replica.term());
+    }
+
+    /// The next thing to do for Raft. Work for which the journal has no room waits, and so do the
+    /// entries of other members behind it.
+    pub fn work(
+        &mut self,
+        now: Now,
+        is_deleted: &impl Fn(PartitionKey) -> bool,
+    ) -> Option<GroupWork<P>> {
+        loop {
+            if let Some(cut) = self.following.cut.take() {
+                return Some(GroupWork::Truncated(cut));
+            }
+            if let Some(lost) = self.log.lost.pop() {
+                return Some(GroupWork::Lost(lost));
+            }
+            if let Some(trouble) = self.following.trouble.take() {
+                return Some(GroupWork::Trouble(trouble));
+            }
+            if let Some((at, page)) = self.log.poll_vote() {
+                return Some(GroupWork::WriteVote { at, page });
+            }
+            if self.is_filling() || self.following.withdrawn {
+                return None;
+            }
+            let next = self.following.blocked.take().or_else(|| self.log.replica.poll_work());
+            if let Some(work) = next {
+                match self.carry_out(work, now, is_deleted) {
+                    Ok(()) if !self.following.is_blocked() => continue,
+                    Ok(()) => {}
+                    Err(differs) => return Some(GroupWork::Differs(differs)),
+                }
+            }
+            if let Some(message) = self.log.replica.poll_message() {
+                return Some(GroupWork::Send(message));
+            }
+            if self.following.blocked.is_some() {
+                return None;
+            }
+            self.following.staged.clear();
+            if let Some((to, term, index)) = self.following.reply.take() {
+                // The message's entries are in the log now, unless Raft refused them.
+                let taken = self.log.replica.has_entry(index, term);
+                let index = if taken { index } else { LogIndex(0) };
+                return Some(GroupWork::Received(ReceivedAnswer { to, term, index }));
+            }
+            if self.following.closed || !self.take_waiting() {
+                return None;
+            }
+        }
+    }
+
+    /// Does one piece of Raft's work.
+    fn carry_out(
+        &mut self,
+        work: Work,
+        now: Now,
+        is_deleted: &impl Fn(PartitionKey) -> bool,
+    ) -> Result<(), String> {
+        match work {
+            Work::AppendEmpty { term, index } => {
+                // The last leader may have gone on in a segment for which this disk has no room.
+                self.log.journal.reopen_segment();
+                if !self.log.append_empty(term, index, now) {
+                    self.following.blocked = Some(work);
+                }
+            }
+            Work::Append { term, index, place } => {
+                self.log.journal.expect(place.position, place.bytes as usize);
+                if self.log.journal.make_room(place.bytes as usize).is_err() {
+                    self.following.blocked = Some(work);
+                } else {
+                    self.append_staged(term, index, place, now, is_deleted)?;
+                }
+            }
+            Work::Truncate { from, to } => self.truncate(from, to),
+            Work::WriteVote(vote) => self.log.wants_vote(vote),
+        }
+        Ok(())
+    }
+
+    /// Hands the next waiting message to Raft. Returns whether there was one.
+    fn take_waiting(&mut self) -> bool {
+        let Some(waiting) = self.following.waiting.pop_front() else { return false };
+        let Waiting { incoming, payload, reply } = waiting;
+        let Some(reply) = reply else {
+            self.step(incoming);
+            return true;
+        };
+        self.following.waiting_bytes -= payload.len();
+        match stage(&incoming, &payload) {
+            Some(staged) => {
+                let last = incoming.entries().last().expect("it brings entries");
+                self.following.reply = Some((reply, last.0, last.1));
+                self.following.staged = staged;
+                self.step(incoming);
+            }
+            None => {
+                self.following.damaged_messages += 1;
+                self.following.reply = Some((reply, Term(0), LogIndex(0)));
+            }
+        }
+        true
+    }
+
+    fn append_staged(
+        &mut self,
+        term: Term,
+        index: LogIndex,
+        place: Descriptor,
+        now: Now,
+        is_deleted: &impl Fn(PartitionKey) -> bool,
+    ) -> Result<(), String> {
+        let staged = loop {
+            let staged = self.following.staged.pop_front().expect("its bytes came with it");
+            if (staged.index, staged.term) == (index, term) {
+                break staged;
+            }
+        };
+        let head = EntryHead::read(&staged.bytes, place.position).expect("it was checked");
+        let appended = self.log.journal.adopt(&head, &staged.bytes)?;
+        let entry = Entry::of_page(&staged.bytes, place.position);
+        let entry = replay(&entry, &mut self.log.partitions, now.time, is_deleted);
+        self.log.metrics.entry(0, place.bytes);
+        self.log.took(entry, appended.end);
+        Ok(())
+    }
+
+    /// Cuts off all entries from `from` on. The first of them begins at `to`.
+    fn truncate(&mut self, from: LogIndex, to: Position) {
+        let last = self.last_entry().index;
+        let (cut, last_crc) = self.log.cut_entries(from);
+        for (key, bytes) in bytes_grown(&cut) {
+            let end = self.end_of_appended(key);
+            if let Some(partition) = self.log.partitions.by_key_mut(key) {
+                partition.truncate(to, end.unwrap_or(partition.high_watermark()), bytes);
+            }
+        }
+        self.log.lost.extend(cut.into_iter().flat_map(|entry| entry.control));
+        self.log.journal.truncate(to, last_crc);
+        self.following.cut = Some(Truncated { at: to, first: from, last });
+        self.log.note_truncation(to);
+        self.log.cut_progress(to);
+    }
+
+    /// Advances Raft's clock by one tick. It stands still for a follower that may not become a
+    /// candidate now, while the group is being filled, and after this member has withdrawn.
+    pub fn tick(&mut self) {
+        self.sample_pace();
+        if self.is_filling() || self.following.withdrawn {
+            return;
+        }
+        if self.log.replica.is_leader() || self.may_campaign() {
+            self.log.replica.tick();
+        }
+    }
+
+    /// Whether this member may become a candidate. It may once it has applied everything that it
+    /// knows to be committed, and with that all changes of members. With an older list of members,
+    /// what looks like a majority might not be one.
+    fn may_campaign(&self) -> bool {
+        self.applied().index >= self.log.replica.committed().0
+    }
+
+    /// Another node can't be reached.
+    pub fn unreachable(&mut self, node: NodeId) {
+        self.log.replica.unreachable(node);
+        self.catch_ups.forget(node);
+        self.snapshots.forget_wish(node);
+    }
+}
+
+/// The entries of a message with their bytes, or `None` if any of them is damaged.
+fn stage(incoming: &Incoming, payload: &Bytes) -> Option<VecDeque<Staged>> {
+    let mut staged = VecDeque::new();
+    let mut at = 0;
+    for ((term, index), place) in incoming.entries().zip(&incoming.places) {
+        let end = at + place.bytes as usize;
+        let bytes = payload.get(at..end)?;
+        let entry = Entry::read(bytes, place.position)?;
+        let header = &entry.header;
+        let fits = (header.index, header.term, entry.crc, entry.end())
+            == (index, term, place.crc, place.end());
+        if !fits {
+            return None;
+        }
+        staged.push_back(Staged { index, term, bytes: payload.slice(at..end) });
+        at = end;
+    }
+    (at == payload.len()).then_some(staged)
+}

@@ -1,0 +1,115 @@
+//! The groups of a shard. The node's groups are dealt out to its shards in turn.
+
+use crate::shard::log::request_queue::Backlog;
+use crate::shard::replication::Group;
+use hutong_protocol::model::ids::{GroupId, ShardId, shard_of_group};
+
+/// The groups that run on this shard.
+pub struct Groups<P> {
+    shard: ShardId,
+    shards: u16,
+    groups: Vec<Group<P>>,
+    /// The index of each group in `groups`. It has a place for every group that belongs to this
+    /// shard, even if this node has no replica of it.
+    places: Vec<Option<u32>>,
+}
+
+impl<P> Groups<P> {
+    /// Creates the list of a shard's groups.
+    pub fn new(shard: ShardId, shards: u16, groups: Vec<Group<P>>) -> Groups<P> {
+        let mut made = Groups { shard, shards, groups: Vec::new(), places: Vec::new() };
+        groups.into_iter().for_each(|group| made.insert(group));
+        made
+    }
+
+    /// Adds a group. Indexes from `index` are invalid afterwards.
+    pub fn insert(&mut self, group: Group<P>) {
+        assert_eq!(
+            shard_of_group(group.id, self.shards),
+            self.shard,
+            "groups go to shards in turn"
+        );
+        let at = self.groups.partition_point(|other| other.id < group.id);
+        self.groups.insert(at, group);
+        self.find_places();
+    }
+
+    /// Removes a group. Indexes from `index` are invalid afterwards.
+    pub fn remove(&mut self, group: GroupId) -> Option<Group<P>> {
+        let removed = self.groups.remove(self.index(group)?);
+        self.find_places();
+        Some(removed)
+    }
+
+    fn find_places(&mut self) {
+        self.places.clear();
+        for (at, group) in self.groups.iter().enumerate() {
+            self.places.resize((group.id.0 / u32::from(self.shards)) as usize, None);
+            self.places.push(Some(at as u32));
+        }
+    }
+
+    /// The index of a group among those of this shard. `None` if it doesn't run here.
+    #[inline]
+    pub fn index(&self, group: GroupId) -> Option<usize> {
+        let shards = u32::from(self.shards);
+        let place = *self.places.get((group.0 / shards) as usize)?;
+        place.filter(|_| group.0 % shards == u32::from(self.shard.0)).map(|at| at as usize)
+    }
+
+    /// The group at an index that `index` returned.
+    pub fn at(&self, index: usize) -> &Group<P> {
+        &self.groups[index]
+    }
+
+    /// The same as `at`, but mutable.
+    pub fn at_mut(&mut self, index: usize) -> &mut Group<P> {
+        &mut self.groups[index]
+    }
+
+    /// A group, if it runs here.
+    pub fn get(&self, group: GroupId) -> Option<&Group<P>> {
+        self.groups.get(self.index(group)?)
+    }
+
+    /// The same as `get`, but mutable.
+    pub fn get_mut(&mut self, group: GroupId) -> Option<&mut Group<P>> {
+        let index = self.index(group)?;
+        self.groups.get_mut(index)
+    }
+
+    /// How many groups there are.
+    pub fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Whether there are no groups. A node may have more shards than groups.
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// All groups, in the order of their ids.
+    pub fn iter(&self) -> impl Iterator<Item = &Group<P>> {
+        self.groups.iter()
+    }
+
+    /// The same as `iter`, but mutable.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Group<P>> {
+        self.groups.iter_mut()
+    }
+
+    /// How much waits in all groups.
+    pub fn backlog(&self) -> Backlog {
+        Backlog { bytes: self.queued_bytes(), requests: self.waiting_requests() }
+    }
+
+    /// How many bytes of requests wait to be appended.
+    pub fn queued_bytes(&self) -> usize {
+        self.groups.iter().map(|group| group.queue.bytes()).sum()
+    }
+
+    /// How many requests wait to be appended, or for a position or a deadline.
+    pub fn waiting_requests(&self) -> usize {
+        self.groups.iter().map(|group| group.queue.len() + group.pending.len()).sum()
+    }
+}

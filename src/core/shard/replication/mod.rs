@@ -1,0 +1,153 @@
+//! A Raft group as this node sees it: its log, and the work with the group's other members.
+//!
+//! One member leads, and the others follow (`follow`). The leader brings up a follower that is
+//! behind. It sends entries from its journal (`catch_up`), or a snapshot if the journal no longer
+//! has them (`snapshot_transfer`).
+//!
+//! - `groups`: the groups of a shard
+//! - `follow`: handles the leader's messages, and carries out what Raft asks for
+//! - `feed`: reads the journal for a member that is behind
+//! - `catch_up`: the leader sends entries to a follower that needs older ones than the journal
+//!   cache has
+//! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.
+//!   `send` is the leader's side and `transfers` its state, `fill` is the follower's side,
+//!   `member_reads` sets the pace of the reads, and `relief` decides when a snapshot helps a
+//!   follower with a full disk
+//! - `counting`: whether this node's replica counts for the majority, and how far it lags
+//! - `fitness`: whether the disks of the members can be written to. A member whose disk can't must
+//!   not lead
+//! - `slow_disk`: whether this node's disk is so much slower than the others that it must not lead
+
+use std::ops::Deref;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::log::{Log, LogParts, retention};
+use crate::shard::replication::catch_up::CatchUps;
+use crate::shard::replication::counting::Lag;
+use crate::shard::replication::fitness::Fitness;
+use crate::shard::replication::follow::Following;
+use crate::shard::replication::snapshot_transfer::fill::Filling;
+use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
+use hutong_protocol::model::ids::{SegmentId, WriteId};
+use hutong_protocol::model::time::Time;
+
+pub mod catch_up;
+pub mod counting;
+mod feed;
+pub mod fitness;
+pub mod follow;
+pub mod groups;
+mod slow_disk;
+pub mod snapshot_transfer;
+
+/// One group of this shard.
+///
+/// A group can be asked everything that its log can be asked. Code that changes the log names it:
+/// `group.log`.
+pub struct Group<P> {
+    pub log: Log<P>,
+    pub following: Following,
+    pub catch_ups: CatchUps,
+    pub snapshots: Snapshots,
+    /// Which nodes have disks too slow to lead this group. This node may be one of them.
+    pub fitness: Fitness,
+    lag: Lag,
+    /// Set while the group is being filled from a snapshot.
+    pub filling: Option<Box<Filling>>,
+    /// At how many checks in a row records were found to lie in segments that don't exist.
+    pub lacked_segments: u8,
+}
+
+impl<P> Deref for Group<P> {
+    type Target = Log<P>;
+
+    #[inline]
+    fn deref(&self) -> &Log<P> {
+        &self.log
+    }
+}
+
+impl<P: Page> Group<P> {
+    /// A group that continues from what is on disk.
+    pub fn new(parts: LogParts<P>) -> Group<P> {
+        Group {
+            log: Log::new(parts),
+            following: Following::default(),
+            catch_ups: CatchUps::default(),
+            snapshots: Snapshots::default(),
+            fitness: Fitness::default(),
+            lag: Lag::default(),
+            filling: None,
+            lacked_segments: 0,
+        }
+    }
+
+    /// A write of the journal is on disk.
+    pub fn on_written(&mut self, write: WriteId, now: Time) {
+        match self.is_filling() {
+            // A group that is being filled from a snapshot has no Raft.
+            true => {
+                self.log.journal.on_written(write);
+            }
+            false => self.log.on_written(write, now),
+        }
+    }
+
+    /// Notes that a segment was created, or that it couldn't be.
+    ///
+    /// # Errors
+    /// An error that has nothing to do with disk space.
+    pub fn on_segment_created(
+        &mut self,
+        segment: SegmentId,
+        result: Result<(), IoFailure>,
+        now: Time,
+    ) -> Result<(), String> {
+        let may_be_part = !self.is_filling();
+        self.log.on_segment_created(segment, result, may_be_part, now)
+    }
+
+    /// Asks again for a segment that the disk had no space for, and does what frees space.
+    pub fn retry_space(&mut self, now: Time) {
+        if self.log.retry_space(now) && !self.is_filling() {
+            self.log.hurry_checkpoint(now);
+        }
+    }
+
+    /// Whether this node may keep the group from having a leader, as its disk is full.
+    pub fn has_nothing_left(&self) -> bool {
+        !self.is_filling() && self.log.has_nothing_left()
+    }
+
+    /// Frees the segments that no partition and no other member needs. Returns how many were freed.
+    pub fn trim(&mut self) -> usize {
+        match self.is_filling() {
+            true => 0,
+            false => retention::trim(&mut self.log, self.snapshots.pin()),
+        }
+    }
+
+    /// Whether the group has other members, or keeps its journal for a snapshot.
+    pub fn minds_others(&self) -> bool {
+        let members = self.replica.group_members();
+        let mut all = members.voters.iter().chain(&members.learners);
+        all.any(|node| *node != self.replica.node()) || !self.snapshots.is_idle()
+    }
+
+    /// Whether all that was appended has been applied, and is on disk.
+    pub fn is_settled(&self) -> bool {
+        self.log.is_settled() && !self.following.is_blocked()
+    }
+
+    /// Whether this node leads, or has heard the leader lately.
+    pub fn hears_leader(&self) -> bool {
+        !self.is_filling() && self.replica.hears_leader()
+    }
+
+    /// Whether this node knows the leader and has applied an entry of the leader's term. Then it
+    /// has applied everything that was committed when the leader was elected.
+    pub fn is_current(&self) -> bool {
+        !self.is_filling() && self.log.is_current()
+    }
+}

@@ -1,0 +1,113 @@
+//! Finds out whether this node's disk is so much slower than the others that it must not lead.
+//!
+//! A leader can only run a limited way ahead of its own disk. From there on, that disk sets the
+//! group's pace. It is to blame if producers wait for it while a majority without it has written
+//! everything. Disks that are equally slow or equally busy don't get there, since the followers
+//! need as long for an entry as the leader does.
+//!
+//! A throttled disk may finish its writes in bursts, and seem to hang in between. Its node hands
+//! over before producers have waited. So a disk that stays far behind after a hang is slow, too.
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::replication::Group;
+use hutong_protocol::limits::JOURNAL_UNWRITTEN_BYTES_MAX;
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::Time;
+
+/// A disk is slow once it was to blame at this many more ticks than it wasn't. That takes 3 s at
+/// least, and followers that are more than twice as fast.
+const BLAME_SLOW: u32 = 100;
+/// A disk is also slow if it stays behind the majority at this many checks after a hang.
+const LATE_LOOKS_SLOW: u32 = 3;
+/// How long a slow disk must keep up before its node leads again. Without load any disk keeps up.
+/// So the time doubles whenever the disk turns out to be still slow.
+const PROBATION_MIN: Duration = Duration::from_secs(30);
+const PROBATION_MAX: Duration = Duration::from_secs(16 * 60);
+/// The doubling starts anew for a disk that wasn't slow for this long.
+const FORGET_AFTER: Duration = Duration::from_secs(3600);
+
+/// The pace of this node's disk.
+#[derive(Debug, Default)]
+pub struct SlowDisk {
+    blame: u32,
+    is_slow: bool,
+    /// When a slow disk last lagged.
+    lagged: Time,
+    probation: Duration,
+    /// Where the journal ended at the last check, and how far it was committed.
+    appended: Position,
+    committed: Position,
+    /// Set from a hang until the disk has caught up with the majority: at how many checks it took
+    /// writes and was behind.
+    late_looks: Option<u32>,
+}
+
+impl SlowDisk {
+    /// Whether the disk was too slow for a leader, and hasn't kept up for long enough since.
+    pub fn is_slow(&self) -> bool {
+        self.is_slow
+    }
+
+    /// Whether the disk has hung, and is still behind the majority.
+    pub(super) fn is_recovering(&self) -> bool {
+        self.late_looks.is_some()
+    }
+}
+
+impl<P: Page> Group<P> {
+    /// Notes whether the group waits for this node's disk alone. Called with each tick.
+    pub(super) fn sample_pace(&mut self) {
+        let progress = self.progress();
+        let is_to_blame = self.log.waits_for_room
+            && self.replica.is_leader()
+            && progress.commit == progress.append
+            && progress.flush < progress.commit
+            && !self.is_disk_full();
+        let blame = &mut self.fitness.pace.blame;
+        *blame =
+            if is_to_blame { (*blame + 1).min(2 * BLAME_SLOW) } else { blame.saturating_sub(1) };
+    }
+
+    /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
+    pub fn look_at_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
+        let (is_stuck, commit) = (self.fitness.is_stuck(), self.progress().commit);
+        let (id, journal, pace) = (self.log.id, &self.log.journal, &mut self.fitness.pace);
+        let (flushed, appended) = (journal.flush_position(), journal.append_position());
+        let earlier = std::mem::replace(&mut pace.appended, appended).min(appended);
+        let backlog = appended.0 - flushed.0;
+        let is_late = flushed < std::mem::replace(&mut pace.committed, commit).min(appended);
+        pace.late_looks = match is_stuck {
+            true => pace.late_looks.or(Some(0)),
+            false => pace.late_looks.filter(|_| is_late).map(|looks| looks.saturating_add(1)),
+        };
+        if !pace.is_slow {
+            if pace.blame < BLAME_SLOW && pace.late_looks < Some(LATE_LOOKS_SLOW) {
+                return None;
+            }
+            pace.probation = match now.since(pace.lagged) < FORGET_AFTER {
+                true => (2 * pace.probation).clamp(PROBATION_MIN, PROBATION_MAX),
+                false => PROBATION_MIN,
+            };
+            (pace.is_slow, pace.lagged) = (true, now);
+            let line = format!(
+                "group {id}: the disk is too slow: it lacks {} KiB that the other nodes have on \
+                 disk, and would hold up producers; another node leads the group, if one can, \
+                 until the disk has kept up for {} s",
+                commit.0.saturating_sub(flushed.0) >> 10,
+                pace.probation.as_secs()
+            );
+            return Some((LogLevel::Warn, line));
+        }
+        if flushed < earlier
+            || backlog >= JOURNAL_UNWRITTEN_BYTES_MAX / 2
+            || self.following.is_blocked()
+        {
+            pace.lagged = now;
+        }
+        pace.is_slow = now.since(pace.lagged) < pace.probation;
+        (!pace.is_slow).then(|| (LogLevel::Info, format!("group {id}: the disk keeps up again")))
+    }
+}

@@ -1,0 +1,659 @@
+//! The member's side of a snapshot transfer.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::journal::format::{EntryHead, SEGMENT_HEADER_BYTES};
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::log::checkpoint::{self, Checkpoint};
+use crate::shard::log::marker::{given_up, marker};
+use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
+use crate::shard::replication::Group;
+use crate::shard::replication::feed::following;
+use crate::shard::replication::snapshot_transfer::helps;
+use hutong_protocol::limits::{PEER_QUEUE_BYTES_MAX, SNAPSHOT_CHECKPOINT_BYTES_MAX};
+use hutong_protocol::model::ids::{NodeId, SegmentId};
+use hutong_protocol::model::position::{Chain, LogIndex, Position};
+use hutong_protocol::model::time::Time;
+
+/// A member that has heard nothing for this long, and has nothing to do, reports to its leader.
+const NUDGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long to wait before writing a checkpoint again that could not be written.
+const WRITE_RETRY: Duration = Duration::from_secs(1);
+
+/// A snapshot that has lacked disk space for this long is stuck. Files that it has made needless
+/// are gone by then.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// What a group that is being filled asks its shard to do.
+#[derive(Debug)]
+pub enum FillWork<P> {
+    Answer {
+        to: ReplyTo,
+        standing: Standing,
+    },
+    /// Refuse a Raft message.
+    Refuse {
+        to: ReplyTo,
+    },
+    WriteVote {
+        at: u64,
+        page: P,
+    },
+    WriteCheckpoint {
+        position: Position,
+        bytes: Bytes,
+    },
+    Note(LogLevel, String),
+    /// The old journal is gone.
+    Cleared,
+    /// The snapshot is stuck on a full disk. Its catalog can tell other groups what was deleted.
+    Catalog(Box<Catalog>),
+    /// Everything is on disk. The shard can open the group.
+    Filled,
+}
+
+/// The state of a group that is being filled by a snapshot.
+#[derive(Debug)]
+pub struct Filling {
+    stage: Stage,
+    /// Whether the marker is on disk.
+    marked: bool,
+    /// The last discarded entry that anyone may rely on, or `None` if it isn't known. A snapshot
+    /// that reaches it replaces all that was given up.
+    given_up: Option<LogIndex>,
+    offered: Option<Offered>,
+    checkpoint: Vec<u8>,
+    /// The checkpoint, decoded once it is complete.
+    decoded: Option<Checkpoint>,
+    /// The last entry that has arrived. Its index is 0 if there is none yet.
+    last: Chain,
+    /// Parts that have arrived but find no room in the journal yet.
+    waiting: VecDeque<Piece>,
+    waiting_bytes: usize,
+    /// Parts to answer once everything before the position is on disk.
+    unanswered: VecDeque<(Position, ReplyTo)>,
+    /// Parts that can be answered now.
+    answers: Vec<ReplyTo>,
+    /// Segments that existed when the node started.
+    leftovers: Vec<SegmentId>,
+    heard: Time,
+    began: Time,
+    /// No checkpoint is written before this time.
+    retry: Option<Time>,
+    /// Since when the snapshot has waited for disk space.
+    full_since: Option<Time>,
+    /// Whether the log says so.
+    is_told: bool,
+    /// The node uses the catalog as of this entry already, and can't go back to an older snapshot.
+    published: LogIndex,
+}
+
+/// What the member waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// An offer.
+    Waiting,
+    /// The end of all reads and writes of the old journal.
+    Resting,
+    /// The write of the marker.
+    Marking,
+    /// Parts of the snapshot.
+    Taking,
+    /// The write of the checkpoint.
+    Finishing,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Offered {
+    from: NodeId,
+    offer: Offer,
+    /// Tells the leader that it can send parts.
+    reply: Option<ReplyTo>,
+}
+
+/// Consecutive intact entries within one segment.
+#[derive(Debug)]
+struct Piece {
+    at: Position,
+    bytes: Bytes,
+    /// The last of these entries.
+    last: Chain,
+    reply: ReplyTo,
+}
+
+impl Filling {
+    fn new(stage: Stage, marked: bool, now: Time) -> Filling {
+        Filling {
+            stage,
+            marked,
+            given_up: None,
+            offered: None,
+            checkpoint: Vec::new(),
+            decoded: None,
+            last: Chain::default(),
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            unanswered: VecDeque::new(),
+            answers: Vec::new(),
+            leftovers: Vec::new(),
+            heard: now,
+            began: now,
+            retry: None,
+            full_since: None,
+            is_told: false,
+            published: LogIndex(0),
+        }
+    }
+
+    /// The state after a start that found these segments, which no longer count. With a marker on
+    /// disk they can be removed at once. Without one they stay until a snapshot is offered.
+    pub fn found(leftovers: &[SegmentId], marker: Option<&[u8]>) -> Filling {
+        let (leftovers, given_up) = (leftovers.to_vec(), marker.and_then(given_up));
+        Filling { leftovers, given_up, ..Filling::new(Stage::Waiting, marker.is_some(), Time(0)) }
+    }
+
+    /// The state of a member that has lost some of the entries it acknowledged. Its journal stays
+    /// until a snapshot is offered.
+    fn lost() -> Filling {
+        Filling::new(Stage::Waiting, false, Time(0))
+    }
+
+    /// Forgets all parts and answers them.
+    fn drop_parts(&mut self) {
+        self.checkpoint = Vec::new();
+        self.decoded = None;
+        self.last = Chain::default();
+        self.waiting_bytes = 0;
+        self.answers.extend(self.waiting.drain(..).map(|piece| piece.reply));
+        self.answers.extend(self.unanswered.drain(..).map(|(_, reply)| reply));
+        self.answers.extend(self.offered.take().and_then(|offered| offered.reply));
+    }
+
+    fn offer(&self) -> Option<Offer> {
+        self.offered.map(|offered| offered.offer)
+    }
+
+    /// Whether the whole journal has arrived.
+    fn has_journal(&self) -> bool {
+        self.offer().is_some_and(|offer| {
+            self.last == offer.until || (offer.until.end <= offer.start && self.has_checkpoint())
+        })
+    }
+
+    fn has_checkpoint(&self) -> bool {
+        self.offer().is_some_and(|offer| self.checkpoint.len() as u64 == offer.checkpoint_bytes)
+    }
+
+    fn may_write_checkpoint(&self, now: Time) -> bool {
+        self.retry.is_none_or(|retry| retry <= now)
+    }
+}
+
+impl<P: Page> Group<P> {
+    /// Whether the group is being filled. Meanwhile it has no Raft.
+    pub fn is_filling(&self) -> bool {
+        self.filling.is_some()
+    }
+
+    /// This member has lost entries that it acknowledged. So it takes no part in the group until a
+    /// snapshot has brought them back, just like a member that has lost its whole journal.
+    pub fn wants_snapshot(&mut self) {
+        self.filling = Some(Box::new(Filling::lost()));
+    }
+
+    /// The checkpoint of the snapshot that is arriving, once it is complete.
+    pub fn snapshot(&self) -> Option<&Checkpoint> {
+        self.filling.as_ref()?.decoded.as_ref()
+    }
+
+    /// The node that has offered it.
+    pub fn snapshot_sender(&self) -> Option<NodeId> {
+        Some(self.filling.as_ref()?.offered?.from)
+    }
+
+    /// What this member has, as it tells the leader.
+    pub fn standing(&self) -> Standing {
+        if self.following.is_withdrawn() {
+            return Standing::Absent;
+        }
+        let Some(filling) = &self.filling else { return Standing::Reaches(self.reach()) };
+        match (filling.stage, filling.offer()) {
+            (Stage::Taking | Stage::Finishing, Some(offer)) => Standing::Filling(Filled {
+                offer,
+                checkpoint: filling.checkpoint.len() as u64,
+                last: filling.last,
+                flushed: self.log.journal.flush_position(),
+            }),
+            _ => Standing::Empty { term: self.log.replica.term(), given_up: filling.given_up },
+        }
+    }
+
+    /// The group's leader offers a snapshot. Returns what can be answered at once.
+    pub fn on_offer(
+        &mut self,
+        from: NodeId,
+        offer: Offer,
+        reply: ReplyTo,
+        now: Time,
+    ) -> Vec<FillWork<P>> {
+        let segment_bytes = self.log.journal.segment_bytes();
+        let is_sound = offer.start.0 % segment_bytes == SEGMENT_HEADER_BYTES
+            && offer.until.end.0 + SEGMENT_HEADER_BYTES >= offer.start.0
+            && offer.checkpoint_bytes <= SNAPSHOT_CHECKPOINT_BYTES_MAX;
+        let takes_it = match &self.filling {
+            // An earlier leader may lack entries that a later one had acknowledged here.
+            Some(filling) => {
+                filling.stage != Stage::Finishing
+                    && offer.term >= self.log.replica.term()
+                    && offer.until.index >= filling.published
+            }
+            None => self.may_be_filled() && helps(&offer.until, &self.reach()),
+        };
+        let mut work = Vec::new();
+        if !is_sound || !takes_it {
+            if !is_sound {
+                let line = format!("node {from} offers a snapshot that can't be: {offer:?}");
+                work.push(FillWork::Note(LogLevel::Warn, line));
+            }
+            work.push(FillWork::Answer { to: reply, standing: self.standing() });
+            return work;
+        }
+        if self.filling.is_none() {
+            let line = format!(
+                "gives up its journal, which ends at position {}, for a snapshot of node {from}: \
+                 a checkpoint of {} bytes and the journal from position {} to {}",
+                self.log.journal.append_position(),
+                offer.checkpoint_bytes,
+                offer.start,
+                offer.until.end
+            );
+            work.push(FillWork::Note(LogLevel::Info, line));
+        }
+        let begin = || Box::new(Filling::new(Stage::Resting, false, now));
+        let filling = self.filling.get_or_insert_with(begin);
+        filling.drop_parts();
+        if filling.stage != Stage::Marking {
+            filling.stage = Stage::Resting;
+        }
+        // The leader made this offer for a member with this journal, or for one it knew nothing
+        // about.
+        filling.given_up.get_or_insert(offer.until.index);
+        filling.offered = Some(Offered { from, offer, reply: Some(reply) });
+        (filling.heard, filling.began) = (now, now);
+        // A job that keeps a segment must end first, so it is hurried.
+        self.log.settled.plan_now();
+        work.extend(self.following.abandon().into_iter().map(|to| FillWork::Refuse { to }));
+        work
+    }
+
+    fn may_be_filled(&self) -> bool {
+        let following = &self.following;
+        !self.log.replica.is_leader()
+            && !following.is_closed()
+            && !following.is_withdrawn()
+            && !self.led()
+    }
+
+    fn filling_mut(&mut self) -> &mut Filling {
+        self.filling.as_mut().expect("only asked of a group that is being filled")
+    }
+
+    /// A part has arrived. `fill` answers it.
+    pub fn on_part(
+        &mut self,
+        head: PartHead,
+        bytes: Bytes,
+        reply: ReplyTo,
+        now: Time,
+    ) -> Vec<FillWork<P>> {
+        let is_closed = self.following.is_closed();
+        let offer = self.filling.as_ref().and_then(|filling| match filling.stage {
+            Stage::Taking => filling.offer(),
+            _ => None,
+        });
+        let offer = offer.filter(|it| it.until.index == head.snapshot && !is_closed);
+        let Some(offer) = offer else {
+            return vec![FillWork::Answer { to: reply, standing: self.standing() }];
+        };
+        self.filling_mut().heard = now;
+        let count = bytes.len() as u64;
+        let taken = match head.of {
+            PartOf::Checkpoint => self.take_checkpoint_part(&offer, head.at, &bytes, reply),
+            PartOf::Journal => self.take_journal_part(&offer, Position(head.at), bytes, reply),
+        };
+        match taken {
+            Ok(true) => self.snapshots.metrics.received_bytes += count,
+            Ok(false) => self.filling_mut().answers.push(reply),
+            Err(why) => {
+                self.filling_mut().answers.push(reply);
+                return vec![self.begin_anew(&why)];
+            }
+        }
+        Vec::new()
+    }
+
+    /// Adds a part of the checkpoint, and checks the checkpoint once it is complete. Returns false
+    /// if the part wasn't the next one.
+    fn take_checkpoint_part(
+        &mut self,
+        offer: &Offer,
+        at: u64,
+        bytes: &[u8],
+        reply: ReplyTo,
+    ) -> Result<bool, String> {
+        let filling = self.filling_mut();
+        let have = filling.checkpoint.len() as u64;
+        if at != have || have + bytes.len() as u64 > offer.checkpoint_bytes {
+            return Ok(false);
+        }
+        filling.checkpoint.extend_from_slice(bytes);
+        if !filling.has_checkpoint() {
+            filling.answers.push(reply);
+            return Ok(true);
+        }
+        let decoded = checkpoint::decode(&filling.checkpoint)?;
+        if decoded.applied != offer.until {
+            return Err("it is as of another entry than was said".into());
+        }
+        self.log.settled.adopt(&decoded.partitions);
+        // The rest of the snapshot may need the space of the files that are needless now.
+        self.log.settled.plan_now();
+        let filling = self.filling_mut();
+        filling.decoded = Some(decoded);
+        match filling.has_journal() {
+            true => filling.unanswered.push_back((offer.until.end, reply)),
+            false => filling.answers.push(reply),
+        }
+        Ok(true)
+    }
+
+    /// Adds a part of the journal. Returns false if it isn't the next one, or is damaged.
+    fn take_journal_part(
+        &mut self,
+        offer: &Offer,
+        at: Position,
+        bytes: Bytes,
+        reply: ReplyTo,
+    ) -> Result<bool, String> {
+        let segment_bytes = self.log.journal.segment_bytes();
+        let filling = self.filling.as_ref().expect("it is being filled");
+        let (due, previous) = match filling.last.index {
+            LogIndex(0) => (offer.start, None),
+            _ => (self.log.journal.entry_start(filling.last.end), Some(filling.last)),
+        };
+        let has_room = filling.waiting_bytes + bytes.len() <= PEER_QUEUE_BYTES_MAX;
+        let fits = at.0 % segment_bytes + bytes.len() as u64 <= segment_bytes;
+        let is_next = at == due || (filling.last.index.0 > 0 && at > due);
+        if !filling.has_checkpoint() || filling.has_journal() || !has_room || !fits || !is_next {
+            return Ok(false);
+        }
+        let last = match following(&bytes, at, previous, offer.until.end).0.last() {
+            Some(last) if last.end().0 - at.0 == bytes.len() as u64 => last.chain(),
+            _ => {
+                self.following.damaged_messages += 1;
+                return Ok(false);
+            }
+        };
+        if last.index >= offer.until.index && last != offer.until {
+            return Err("its last entry is another than the one of its checkpoint".into());
+        }
+        let filling = self.filling_mut();
+        filling.last = last;
+        filling.waiting_bytes += bytes.len();
+        filling.waiting.push_back(Piece { at, bytes, last, reply });
+        Ok(true)
+    }
+
+    /// Drops an unusable snapshot, and waits for a new offer.
+    fn begin_anew(&mut self, why: &str) -> FillWork<P> {
+        let filling = self.filling_mut();
+        let from = filling.offered.map(|offered| offered.from);
+        filling.drop_parts();
+        filling.stage = Stage::Waiting;
+        let from = from.map_or("a node".into(), |from| format!("node {from}"));
+        let line = format!("the snapshot of {from} can't be used, and is asked for again: {why}");
+        FillWork::Note(LogLevel::Warn, line)
+    }
+
+    /// Takes a turn of a group that is being filled.
+    pub fn fill(&mut self, now: Time) -> Vec<FillWork<P>> {
+        let mut work = Vec::new();
+        match self.filling_mut().stage {
+            Stage::Waiting | Stage::Marking | Stage::Finishing => {}
+            Stage::Resting => self.rest(now, &mut work),
+            Stage::Taking => self.take(now, &mut work),
+        }
+        self.watch_room(now, &mut work);
+        let standing = self.standing();
+        let answers = std::mem::take(&mut self.filling_mut().answers);
+        work.extend(answers.into_iter().map(|to| FillWork::Answer { to, standing }));
+        work
+    }
+
+    /// Whether parts of a snapshot wait for a segment for which the disk has no space.
+    pub fn snapshot_lacks_segment(&self) -> bool {
+        let waits = self.filling.as_ref().is_some_and(|filling| !filling.waiting.is_empty());
+        waits && self.space_deadline().is_some()
+    }
+
+    /// Whether the log says that the disk has no space for the snapshot.
+    pub fn has_told_of_room(&self) -> bool {
+        self.filling.as_ref().is_some_and(|filling| filling.is_told)
+    }
+
+    /// Notices that the snapshot is stuck on a full disk.
+    fn watch_room(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+        let lacks_room = self.snapshot_lacks_segment() || self.space.refused.is_some();
+        let filling = self.filling_mut();
+        filling.full_since = lacks_room.then_some(filling.full_since.unwrap_or(now));
+        if filling.full_since.is_none_or(|since| now.since(since) < STUCK_AFTER) {
+            return;
+        }
+        if !std::mem::replace(&mut filling.is_told, true) {
+            let line = "the disk is too small for the group's records, so this node takes no part \
+                        in the group until you delete topics or records, keep less of them, or \
+                        give the disk more space";
+            work.push(FillWork::Note(LogLevel::Error, line.into()));
+        }
+        if let Some(Checkpoint { applied, catalog: Some(catalog), .. }) = &filling.decoded
+            && applied.index > filling.published
+        {
+            filling.published = applied.index;
+            filling.given_up = filling.given_up.max(Some(applied.index));
+            work.push(FillWork::Catalog(Box::new(catalog.clone())));
+        }
+    }
+
+    /// Waits until nothing is under way, then writes the marker.
+    fn rest(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+        // Raft may have asked for this write before the group gave it up.
+        if let Some((at, page)) = self.log.poll_vote() {
+            work.push(FillWork::WriteVote { at, page });
+        }
+        let is_closed = self.following.is_closed();
+        let filling = self.filling_mut();
+        let (is_marked, may_write) = (filling.marked, filling.may_write_checkpoint(now));
+        if is_closed || !self.is_quiet() || !may_write {
+            return;
+        }
+        if is_marked {
+            return self.clear(now, work);
+        }
+        let filling = self.filling_mut();
+        filling.stage = Stage::Marking;
+        let given_up = filling.given_up;
+        self.log.checkpoint.begin();
+        let bytes = marker(self.id, given_up).into();
+        work.push(FillWork::WriteCheckpoint { position: self.log.checkpoint.position, bytes });
+    }
+
+    /// Removes the old journal. The marker is on disk, and nothing is under way.
+    fn clear(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+        let segment_bytes = self.log.journal.segment_bytes();
+        let filling = self.filling_mut();
+        let Some(offered) = &mut filling.offered else {
+            filling.stage = Stage::Waiting;
+            return;
+        };
+        let Offer { start, until, .. } = offered.offer;
+        filling.answers.extend(offered.reply.take());
+        filling.stage = Stage::Taking;
+        (filling.heard, filling.last.end) = (now, start);
+        let leftovers = std::mem::take(&mut filling.leftovers);
+        let first = SegmentId(start.0 / segment_bytes);
+        self.log.journal.restart(first, until.crc, &leftovers);
+        self.log.forget_all();
+        work.push(FillWork::Cleared);
+    }
+
+    /// Writes parts to the journal, and answers those that are on disk. Once everything is there,
+    /// writes the checkpoint.
+    fn take(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
+        if let Err(why) = self.write_waiting() {
+            work.push(self.begin_anew(&why));
+            return;
+        }
+        let flushed = self.log.journal.flush_position();
+        let until = self.filling_mut().offer().map_or(Position(0), |offer| offer.until.end);
+        let lacks_settled = self.log.settled.may_lack;
+        let filling = self.filling_mut();
+        // The last part is answered once the group is open, unless that may take long.
+        while let Some((end, reply)) = filling.unanswered.front().copied()
+            && end <= flushed
+            && (end < until || lacks_settled)
+        {
+            filling.answers.push(reply);
+            filling.unanswered.pop_front();
+        }
+        let is_all = filling.decoded.is_some()
+            && !lacks_settled
+            && filling.has_journal()
+            && filling.waiting.is_empty()
+            && flushed >= until;
+        let may_finish = is_all && filling.may_write_checkpoint(now) && !self.following.is_closed();
+        // A start compares the journal with the vote file, which is still about the old journal.
+        if may_finish && self.log.note_flushed_first() {
+            let filling = self.filling_mut();
+            filling.stage = Stage::Finishing;
+            let bytes = Bytes::copy_from_slice(&filling.checkpoint);
+            self.log.checkpoint.begin();
+            work.push(FillWork::WriteCheckpoint { position: until, bytes });
+        }
+        work.extend(self.log.poll_vote().map(|(at, page)| FillWork::WriteVote { at, page }));
+    }
+
+    fn write_waiting(&mut self) -> Result<(), String> {
+        if self.following.is_closed() {
+            // The leader sends them again later.
+            return Ok(());
+        }
+        while let Some(piece) = self.filling_mut().waiting.pop_front() {
+            let first = EntryHead::read(&piece.bytes, piece.at).expect("it was checked");
+            let bytes = first.entry_bytes();
+            self.log.journal.expect(piece.at, bytes);
+            if self.log.journal.room_for_copy(piece.bytes.len()).is_err() {
+                self.filling_mut().waiting.push_front(piece);
+                return Ok(());
+            }
+            if self.log.journal.due(bytes) != Some(piece.at) {
+                self.filling_mut().answers.push(piece.reply);
+                return Err(format!("an entry lies at position {}, where none is due", piece.at));
+            }
+            let page = P::build(piece.bytes.len(), |into| into.copy_from_slice(&piece.bytes));
+            self.log.journal.copy(piece.at, page, piece.last.crc);
+            let filling = self.filling_mut();
+            filling.waiting_bytes -= piece.bytes.len();
+            filling.unanswered.push_back((piece.last.end, piece.reply));
+        }
+        Ok(())
+    }
+
+    /// The write of the marker, or of the snapshot's checkpoint, has succeeded or failed.
+    pub fn on_fill_checkpoint(
+        &mut self,
+        result: Result<(), IoFailure>,
+        now: Time,
+    ) -> Vec<FillWork<P>> {
+        let mut work = Vec::new();
+        let position = self.log.checkpoint.position;
+        self.log.checkpoint.done(position, result.is_ok());
+        if result == Err(IoFailure::NoSpace) {
+            self.log.space.refused = Some(now);
+        }
+        let filling = self.filling_mut();
+        match (filling.stage, result) {
+            (Stage::Finishing, Ok(())) => work.push(FillWork::Filled),
+            (Stage::Marking, Ok(())) => {
+                filling.marked = true;
+                filling.stage = Stage::Resting;
+            }
+            (stage @ (Stage::Marking | Stage::Finishing), Err(failure)) => {
+                filling.stage = match stage {
+                    Stage::Finishing => Stage::Taking,
+                    _ => Stage::Resting,
+                };
+                if filling.retry.is_none() {
+                    let line = format!(
+                        "the checkpoint of a snapshot could not be written: {failure:?}. This \
+                         node takes no part in the group until it can be"
+                    );
+                    work.push(FillWork::Note(LogLevel::Error, line));
+                }
+                filling.retry = Some(now + WRITE_RETRY);
+            }
+            // This write was begun before the group was filled.
+            (Stage::Waiting | Stage::Resting | Stage::Taking, _) => {}
+        }
+        work
+    }
+
+    /// Returns what to tell the leader if this member has heard nothing for a while and has nothing
+    /// to do.
+    pub fn nudge(&mut self, now: Time) -> Option<Standing> {
+        let at_rest = self.log.journal.is_at_rest();
+        let filling = self.filling.as_mut()?;
+        let lacks = !filling.has_journal() || self.log.settled.may_lack;
+        let is_idle = match filling.stage {
+            Stage::Waiting => true,
+            Stage::Taking => filling.waiting.is_empty() && lacks && at_rest,
+            Stage::Resting | Stage::Marking | Stage::Finishing => false,
+        };
+        let is_due = filling.heard == Time(0) || now.since(filling.heard) >= NUDGE_INTERVAL;
+        if !is_idle || !is_due {
+            return None;
+        }
+        filling.heard = now;
+        Some(self.standing())
+    }
+
+    /// The group leaves this node. Returns the requests that still wait for an answer.
+    pub fn give_up_filling(&mut self) -> Vec<ReplyTo> {
+        let Some(mut filling) = self.filling.take() else { return Vec::new() };
+        filling.drop_parts();
+        filling.answers
+    }
+
+    /// Takes out what the open group is made from: the checkpoint, the requests of the leader that
+    /// still wait for an answer, and a line for the log.
+    pub fn take_filled(&mut self, now: Time) -> Option<(Checkpoint, Vec<ReplyTo>, String)> {
+        let mut filling = self.filling.take()?;
+        let took = now.since(filling.began);
+        let offered = filling.offered?;
+        let decoded = filling.decoded.take()?;
+        filling.drop_parts();
+        let until = offered.offer.until;
+        let line = format!(
+            "goes on from the snapshot of node {} as of entry {}, position {}, after {took:.1?}",
+            offered.from, until.index, until.end
+        );
+        Some((decoded, filling.answers, line))
+    }
+}

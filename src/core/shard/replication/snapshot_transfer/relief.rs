@@ -1,0 +1,139 @@
+//! A leader offers a snapshot to a member whose disk is full, once the group has freed some space.
+//!
+//! Such a member can't append the entries that delete records, or is stuck in a snapshot from
+//! before them. A new checkpoint tells it which files can go. The member takes the offer by the
+//! same rules as any other.
+//!
+//! The member's disk may still be too small. So each further snapshot needs another deletion, and
+//! waits for a backoff unless the group has shrunk by half.
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::replication::Group;
+use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::snapshot_transfer::helps;
+use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::LogIndex;
+use hutong_protocol::model::time::Time;
+
+/// How long a member may try to free space by itself.
+const STANDSTILL: Duration = Duration::from_secs(4);
+/// The time between two such snapshots for one member doubles from the first value to the second.
+const BACKOFF_MIN: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+
+/// What a leader remembers of a member that has reported a full disk.
+#[derive(Debug, Default)]
+pub(super) struct FullMember {
+    /// The member's last entry, and since when it has stood there although space was freed.
+    stands: Option<(LogIndex, Time)>,
+    /// What the last snapshot that the member has taken knew of.
+    known: Freed,
+    /// The same for the snapshot that the member hasn't taken yet.
+    offered: Option<Freed>,
+    backoff: Duration,
+    not_before: Time,
+    /// The group's largest size since the last snapshot.
+    peak_bytes: u64,
+}
+
+/// How far a group has come in freeing space.
+#[derive(Clone, Copy, Debug, Default)]
+struct Freed {
+    entry: LogIndex,
+    compacted_bytes: u64,
+}
+
+impl FullMember {
+    /// Whether the member has waited long enough for a snapshot of a group with `bytes` bytes.
+    fn is_due(&mut self, last: LogIndex, bytes: u64, now: Time) -> bool {
+        self.stands.take_if(|(at, _)| *at != last);
+        let (_, since) = *self.stands.get_or_insert((last, now));
+        let has_halved = bytes < self.peak_bytes / 2;
+        if now.since(since) < STANDSTILL || (now < self.not_before && !has_halved) {
+            return false;
+        }
+        let is_afresh = has_halved || now >= self.not_before + BACKOFF_MAX;
+        let doubled = if is_afresh { Duration::ZERO } else { 2 * self.backoff };
+        self.backoff = doubled.clamp(BACKOFF_MIN, BACKOFF_MAX);
+        (self.stands, self.not_before, self.peak_bytes) = (None, now + self.backoff, bytes);
+        true
+    }
+}
+
+impl Snapshots {
+    /// Whether this member waits for a snapshot that replaces the one it is stuck in.
+    pub(super) fn relieves(&self, node: NodeId) -> bool {
+        self.is_wanted_by(node) && self.full.get(&node).is_some_and(|it| it.offered.is_some())
+    }
+
+    /// A member has taken an offer.
+    pub(super) fn on_taken(&mut self, node: NodeId) {
+        if let Some(member) = self.full.get_mut(&node) {
+            member.known = member.offered.take().unwrap_or(member.known);
+        }
+    }
+}
+
+impl<P: Page> Group<P> {
+    /// Prepares a snapshot if the member that reports this standing is stuck on a full disk, and
+    /// may get on with it. Returns a line for the log then.
+    pub(super) fn relieve(
+        &mut self,
+        node: NodeId,
+        standing: Standing,
+        now: Time,
+    ) -> Option<CatchUpWork<P>> {
+        if !self.fitness.is_full(node, now) || !self.is_serving() {
+            return None;
+        }
+        let own = self.applied();
+        let (last, knows, compaction_helps) = match standing {
+            // The member lacks a committed entry, so a majority without it has all it gives up.
+            Standing::Reaches(reach)
+                if reach.last != own
+                    && helps(&own, &reach)
+                    && !self.snapshots.needs(node)
+                    && self.contradict(node, &reach).is_none() =>
+            {
+                (reach.last.index, reach.applied.index, true)
+            }
+            // With any snapshot, the member fetches compacted records in place of its own.
+            Standing::Filling(filled) if !self.snapshots.is_wanted_by(node) => {
+                (filled.last.index, filled.offer.until.index, false)
+            }
+            _ => return None,
+        };
+        let compacted_bytes = self.settled.metrics.compacted_bytes;
+        let (freed, bytes) =
+            (Freed { entry: self.space.freed, compacted_bytes }, self.live_bytes());
+        let member = self.snapshots.full.entry(node).or_default();
+        member.peak_bytes = member.peak_bytes.max(bytes);
+        let is_news = freed.entry > knows.max(member.known.entry)
+            || (compaction_helps && compacted_bytes > member.known.compacted_bytes);
+        if !is_news {
+            member.stands = None;
+            return None;
+        }
+        if !member.is_due(last, bytes, now) {
+            return None;
+        }
+        member.offered = Some(freed);
+        self.snapshots.kept = None;
+        match standing {
+            Standing::Reaches(reach) => self.snapshots.want(node, reach, now),
+            // The member took that offer, so it has given up nothing that counts behind it.
+            _ => self.want_anew(node, Some(knows), now),
+        }
+        self.snapshots.members.get_mut(&node)?.is_told = true;
+        let line = format!(
+            "the disk of node {node} is too full for it to learn what was deleted: it is offered a \
+             snapshot, with which it can free that space"
+        );
+        Some(CatchUpWork::Note(LogLevel::Info, line))
+    }
+}

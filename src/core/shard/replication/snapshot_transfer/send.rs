@@ -1,0 +1,360 @@
+//! The leader's side of a snapshot transfer.
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::{LogLevel, Part};
+use crate::shard::log::entry::ControlItem;
+use crate::shard::peers::snapshot_wire::{Filled, PartHead, PartOf, Standing};
+use crate::shard::peers::wire::Reach;
+use crate::shard::replication::Group;
+use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
+use crate::shard::replication::snapshot_transfer::transfers::{
+    PATIENCE, Sending, Snapshots, Stage, is_all, next_place,
+};
+use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
+use hutong_protocol::limits::READ_CHUNK_BYTES;
+use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId};
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::time::Time;
+
+impl<P: Page> Group<P> {
+    /// A member has answered a message. While it is being filled it has no Raft, so Raft would take
+    /// it for dead. But it votes for no other candidate either. A leader that has a majority only
+    /// with this member must go on leading until the member has its snapshot. Otherwise there may
+    /// be no leader at all.
+    pub fn on_answer(&mut self, from: NodeId, term: Term) {
+        if self.snapshots.is_filling(from) {
+            self.log.replica.hear(from, term);
+        }
+    }
+
+    /// How far a member's snapshot is, if it needs one.
+    pub fn snapshot_progress(&self, node: NodeId) -> Option<SnapshotProgress> {
+        let sending = self.snapshots.members.get(&node)?;
+        let (start, end) = match sending.stage {
+            Stage::Done => return None,
+            Stage::Wanting(_) => (self.journal.start(), self.applied().end),
+            _ => (sending.offer.start, sending.offer.until.end),
+        };
+        let journal = end.0.saturating_sub(start.0);
+        let settled = self.settled.shelf.file_bytes().max(sending.settled_bytes);
+        let bytes = sending.has.0.saturating_sub(start.0).min(journal) + sending.settled_bytes;
+        Some(SnapshotProgress { bytes, bytes_max: journal + settled })
+    }
+
+    /// Continues all snapshot transfers.
+    pub fn send_snapshots(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+        self.snapshots.watch_disk(self.log.space_deadline().is_some(), now);
+        self.snapshots.prune(&self.log.journal, self.log.replica.group_members(), now);
+        if self.snapshots.members.is_empty() {
+            return Vec::new();
+        }
+        let mut work = self.snapshots.offer(now);
+        // This also happens before the leader serves, since it may have no majority without this
+        // member.
+        let applied = self.applied();
+        if self.snapshots.wants_checkpoint(&applied, now) {
+            self.log.checkpoint.hurry(applied.end);
+        }
+        work.extend(self.send_checkpoints());
+        work.extend(self.read_for_snapshots());
+        work
+    }
+
+    fn send_checkpoints(&mut self) -> Vec<CatchUpWork<P>> {
+        let mut work = Vec::new();
+        let Snapshots { members, metrics, .. } = &mut self.snapshots;
+        for (to, sending) in members {
+            while let Stage::Checkpoint { at } = sending.stage
+                && sending.in_flight.len() < IN_FLIGHT_MAX
+            {
+                let Some(checkpoint) = &sending.checkpoint else { break };
+                let end = checkpoint.len().min(at as usize + READ_CHUNK_BYTES);
+                let part = Part::Bytes(checkpoint.slice(at as usize..end));
+                metrics.sent_bytes += part.len() as u64;
+                sending.sent_bytes += part.len() as u64;
+                let (snapshot, of) = (sending.offer.until.index, PartOf::Checkpoint);
+                let head = PartHead { snapshot, of, at };
+                work.push(CatchUpWork::Part { to: *to, head, part });
+                sending.in_flight.push_back((of, end as u64));
+                sending.stage = match end == checkpoint.len() {
+                    false => Stage::Checkpoint { at: end as u64 },
+                    true if is_all(&sending.offer, &sending.sent) => Stage::Sent,
+                    true => Stage::Fed(Feed::new(sending.offer.start)),
+                };
+            }
+        }
+        work
+    }
+
+    fn read_for_snapshots(&mut self) -> Vec<CatchUpWork<P>> {
+        let mut work = Vec::new();
+        let Snapshots { members, next_read, .. } = &mut self.snapshots;
+        for sending in members.values_mut() {
+            let Stage::Fed(feed) = &mut sending.stage else { continue };
+            if feed.reading().is_some() || sending.in_flight.len() >= IN_FLIGHT_MAX {
+                continue;
+            }
+            *next_read += 1;
+            let read = ReadId { purpose: ReadFor::Snapshot, number: *next_read };
+            let (segment, at, bytes) = feed.read(&self.log.journal, read);
+            work.push(CatchUpWork::Read { read, segment, at, bytes });
+        }
+        work
+    }
+
+    /// A member reports what it has, in answer to an offer or a part, or `unasked`.
+    pub fn on_standing(
+        &mut self,
+        from: NodeId,
+        standing: Standing,
+        unasked: bool,
+        now: Time,
+    ) -> Vec<CatchUpWork<P>> {
+        if !self.log.replica.is_leader() {
+            return Vec::new();
+        }
+        if let Some(note) = self.relieve(from, standing, now) {
+            return [note].into_iter().chain(self.catch_up(now)).collect();
+        }
+        match standing {
+            Standing::Absent => Vec::new(),
+            Standing::Reaches(reach) => {
+                if let Some(contradicted) = self.contradict(from, &reach) {
+                    return vec![contradicted];
+                }
+                let mut work: Vec<_> =
+                    self.on_snapshot_done(from, reach, now).into_iter().collect();
+                self.ask_again(from);
+                work.extend(self.on_reach(from, reach, now));
+                work
+            }
+            Standing::Empty { term, .. } if term > self.log.replica.term() => {
+                // A later leader may have counted on entries that this member had. Raft must look
+                // into that.
+                self.log.replica.hear_of_term(from, term);
+                Vec::new()
+            }
+            Standing::Empty { term, given_up } => {
+                let offered = self.snapshots.members.get(&from).map(|sending| sending.stage);
+                match offered {
+                    // The member is still giving up its own journal.
+                    Some(Stage::Offered(since)) if now.since(since) < PATIENCE => {
+                        self.snapshots.heard(from, now);
+                    }
+                    Some(Stage::Damaged(_)) => {}
+                    _ if term == Term(0) => self.want_confirmed(from, now),
+                    _ => self.want_anew(from, given_up, now),
+                }
+                self.catch_up(now)
+            }
+            Standing::Filling(_) if self.snapshots.relieves(from) => {
+                self.snapshots.heard(from, now);
+                self.catch_up(now)
+            }
+            Standing::Filling(filled) => {
+                self.on_filled(from, &filled, unasked, now);
+                self.catch_up(now)
+            }
+        }
+    }
+
+    /// Prepares a new snapshot for a member that has nothing. It must cover every entry that the
+    /// member had acknowledged and that still counts. Those end at `given_up` or, if that isn't
+    /// known, no later than the last entry here.
+    pub(super) fn want_anew(&mut self, from: NodeId, given_up: Option<LogIndex>, now: Time) {
+        let own = self.reach().last;
+        let last = Chain { index: given_up.unwrap_or(own.index), ..own };
+        let reach = Reach { last, applied: Chain::default() };
+        let known = self.snapshots.members.get_mut(&from);
+        if let Some(wanting) = known.filter(|it| matches!(it.stage, Stage::Wanting(_))) {
+            wanting.heard = now;
+            if given_up.is_some() {
+                wanting.stage = Stage::Wanting(reach);
+            }
+            return;
+        }
+        let last = self.snapshots.members.remove(&from);
+        self.snapshots.want(from, reach, now);
+        // A member with a slow disk may get several offers before it can take one.
+        if let Some(wanting) = self.snapshots.members.get_mut(&from) {
+            wanting.is_told = last.is_some_and(|last| matches!(last.stage, Stage::Offered(_)));
+        }
+    }
+
+    /// Prepares a snapshot for a member that has lost its vote. The member may have helped to elect
+    /// a later leader, and can't tell. So the snapshot must reach to an entry that is appended from
+    /// now on. Its commit without the member proves that no later leader exists.
+    fn want_confirmed(&mut self, from: NodeId, now: Time) {
+        let last = self.reach().last.index;
+        let waits = |it: &&Sending| matches!(it.stage, Stage::Wanting(_));
+        let known = self.snapshots.members.get(&from).filter(waits).and_then(|it| it.proof);
+        let proof = known.unwrap_or(LogIndex(last.0 + 1));
+        self.want_anew(from, Some(proof), now);
+        if let Some(wanting) = self.snapshots.members.get_mut(&from) {
+            wanting.proof = Some(proof);
+        }
+        if last < proof && self.is_serving() && !self.changes_members() {
+            // The same members once more: nodes of every release apply that as no change.
+            let members = self.log.replica.group_members().clone();
+            self.log.control.push(ControlItem::Members(members));
+        }
+    }
+
+    fn on_snapshot_done(
+        &mut self,
+        from: NodeId,
+        reach: Reach,
+        now: Time,
+    ) -> Option<CatchUpWork<P>> {
+        let sending = self.snapshots.members.get_mut(&from)?;
+        sending.heard = now;
+        match sending.stage {
+            Stage::Wanting(_) | Stage::Done => return None,
+            _ if reach.applied.index < sending.offer.until.index => {
+                // The member doesn't take this snapshot. What it reports from now on counts.
+                self.snapshots.members.remove(&from);
+                return None;
+            }
+            _ => {}
+        }
+        let took = now.since(sending.began);
+        sending.stage = Stage::Done;
+        sending.has = sending.offer.until.end;
+        sending.checkpoint = None;
+        self.snapshots.metrics.sent += 1;
+        let line = format!(
+            "node {from} goes on from the snapshot as of entry {}: {} bytes in {took:.1?}",
+            sending.offer.until.index, sending.sent_bytes
+        );
+        Some(CatchUpWork::Note(LogLevel::Info, line))
+    }
+
+    fn on_filled(&mut self, from: NodeId, filled: &Filled, unasked: bool, now: Time) {
+        let at = match filled.last.index {
+            LogIndex(0) => filled.offer.start,
+            _ => self.log.journal.entry_start(filled.last.end),
+        };
+        let known = self.snapshots.members.get_mut(&from).filter(|sending| {
+            let same = sending.offer == filled.offer;
+            same && !matches!(sending.stage, Stage::Wanting(_) | Stage::Done)
+        });
+        let Some(sending) = known else {
+            return self.take_over(from, filled, at, now);
+        };
+        sending.heard = now;
+        if at > sending.has {
+            self.snapshots.stuck_since = None;
+        }
+        sending.has = at.max(filled.offer.start);
+        let taken = |(of, end): &(PartOf, u64)| match of {
+            PartOf::Checkpoint => *end <= filled.checkpoint,
+            PartOf::Journal => *end <= filled.flushed.0,
+        };
+        sending.in_flight.retain(|part| !taken(part));
+        match sending.stage {
+            Stage::Offered(_) => {
+                sending.go_on(filled, at);
+                self.snapshots.on_taken(from);
+            }
+            Stage::Fed(feed) if feed.reading().is_some() => {}
+            // The member has heard nothing for a while and has nothing to do, so the parts on their
+            // way are lost.
+            Stage::Checkpoint { .. } | Stage::Fed(_) | Stage::Sent if unasked => {
+                sending.go_on(filled, at);
+            }
+            _ => {}
+        }
+    }
+
+    /// A member is in the middle of a snapshot that this node didn't begin to send, or has
+    /// forgotten. If the member has the checkpoint, any leader can send the rest.
+    fn take_over(&mut self, from: NodeId, filled: &Filled, at: Position, now: Time) {
+        let offer = filled.offer;
+        let has_rest = self.is_serving()
+            && filled.checkpoint == offer.checkpoint_bytes
+            && at >= self.log.journal.start()
+            && offer.until.end <= self.applied().end;
+        if !has_rest {
+            // The member took the offer, so it has given up nothing that counts behind its last
+            // entry.
+            return self.want_anew(from, Some(offer.until.index), now);
+        }
+        let mut sending = Sending::new(Stage::Sent, offer, None, now);
+        sending.has = at;
+        sending.go_on(filled, at);
+        self.snapshots.members.insert(from, sending);
+    }
+
+    /// A read for a snapshot is done. `page` is `None` if the disk failed.
+    pub fn on_snapshot_read(
+        &mut self,
+        read: ReadId,
+        page: Option<P>,
+        now: Time,
+    ) -> Vec<CatchUpWork<P>> {
+        let mut members = self.snapshots.members.iter();
+        let found = members
+            .find(|(_, it)| matches!(it.stage, Stage::Fed(feed) if feed.reading() == Some(read)));
+        let Some((&node, _)) = found else { return Vec::new() };
+        let part = match page {
+            Some(page) => self.snapshot_part(node, page, now),
+            None => self.damaged(node, now),
+        };
+        let mut work: Vec<_> = part.into_iter().collect();
+        work.extend(self.send_snapshots(now));
+        work
+    }
+
+    fn snapshot_part(&mut self, node: NodeId, page: P, now: Time) -> Option<CatchUpWork<P>> {
+        let sending = self.snapshots.members.get_mut(&node)?;
+        let Stage::Fed(feed) = &mut sending.stage else { return None };
+        let (until, sent) = (sending.offer.until, Some(sending.sent).filter(|it| it.index.0 > 0));
+        match feed.on_read(&self.log.journal, &page, sent, until.end) {
+            Fed::Entries { last, bytes, .. } => {
+                sending.in_flight.push_back((PartOf::Journal, last.end.0));
+                sending.sent = last;
+                if is_all(&sending.offer, &last) {
+                    sending.stage = Stage::Sent;
+                }
+                sending.sent_bytes += bytes as u64;
+                self.snapshots.metrics.sent_bytes += bytes as u64;
+                let (snapshot, of) = (until.index, PartOf::Journal);
+                let head = PartHead { snapshot, of, at: last.end.0 - bytes as u64 };
+                let part = Part::Page { page, start: 0, end: bytes };
+                Some(CatchUpWork::Part { to: node, head, part })
+            }
+            Fed::Again => None,
+            Fed::Missing { .. } | Fed::Differs => self.damaged(node, now),
+        }
+    }
+
+    /// No intact entry continues what was sent.
+    fn damaged(&mut self, node: NodeId, now: Time) -> Option<CatchUpWork<P>> {
+        let sending = self.snapshots.members.get_mut(&node)?;
+        let at = next_place(&self.log.journal, sending);
+        if at < self.log.journal.start()
+            || sending.offer.until.end > self.log.journal.flush_position()
+        {
+            // Either it was trimmed meanwhile, or this node's own disk lags behind. Begin anew.
+            self.snapshots.members.remove(&node);
+            return None;
+        }
+        sending.stage = Stage::Damaged(now);
+        self.snapshots.kept = None;
+        let sending = self.snapshots.members.get(&node)?;
+        // The checksum before the first entry of the journal isn't known.
+        let previous_crc = (sending.sent.index.0 > 0).then_some(sending.sent.crc);
+        Some(CatchUpWork::Damaged { at, previous_crc })
+    }
+
+    /// The damage was repaired, so the transfers that met it go on.
+    pub fn snapshots_mended(&mut self) {
+        for sending in self.snapshots.members.values_mut() {
+            if matches!(sending.stage, Stage::Damaged(_)) {
+                let at = next_place(&self.log.journal, sending);
+                sending.stage = Stage::Fed(Feed::new(at));
+            }
+        }
+    }
+}

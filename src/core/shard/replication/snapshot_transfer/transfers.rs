@@ -1,0 +1,324 @@
+//! The snapshots that a leader has under way: how far each is, and what it keeps of the journal.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::journal::Journal;
+use crate::journal::page::Page;
+use crate::replica::Members;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::peers::snapshot_wire::{Filled, Offer, PartOf};
+use crate::shard::peers::wire::Reach;
+use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::feed::Feed;
+use crate::shard::replication::snapshot_transfer::helps;
+use crate::shard::replication::snapshot_transfer::relief::FullMember;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::time::Time;
+
+/// A member that is silent for this long is given up. The journal kept for it may then be trimmed.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// On a full disk, the journal is only kept this long for transfers that stand still. Their members
+/// may have full disks too, and a snapshot of a shorter journal needs less room there.
+const STANDSTILL_MAX: Duration = Duration::from_secs(10);
+
+/// How long to wait before taking a checkpoint again, or repeating an offer that got no answer.
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long to wait before reading damaged entries again, and reporting them again.
+const DAMAGE_PAUSE: Duration = Duration::from_secs(60);
+
+/// The snapshots that this leader is sending.
+#[derive(Debug, Default)]
+pub struct Snapshots {
+    pub(super) members: BTreeMap<NodeId, Sending>,
+    pub(super) full: BTreeMap<NodeId, FullMember>,
+    /// The last checkpoint that was taken for a snapshot.
+    pub(super) kept: Option<Kept>,
+    /// No other checkpoint is taken for a snapshot before this time.
+    next_checkpoint: Option<Time>,
+    /// The term in which this node leads. What members said in an earlier one no longer counts.
+    pub(super) term: Term,
+    pub(super) next_read: u64,
+    /// Since when this node's disk is full and no member has taken any entries.
+    pub(super) stuck_since: Option<Time>,
+    /// Whether that has lasted so long that the transfers keep no journal.
+    gives_way: bool,
+    pub metrics: SnapshotMetrics,
+}
+
+/// Counts of snapshots sent and received.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotMetrics {
+    /// How many members have received a whole snapshot from this node.
+    pub sent: u64,
+    pub sent_bytes: u64,
+    /// How many snapshots this node has received as a whole.
+    pub received: u64,
+    pub received_bytes: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Kept {
+    pub(super) offer: Offer,
+    pub(super) checkpoint: Bytes,
+}
+
+/// The transfer to one member.
+#[derive(Debug)]
+pub(super) struct Sending {
+    pub(super) stage: Stage,
+    pub(super) offer: Offer,
+    /// `None` if another leader has already sent all of it.
+    pub(super) checkpoint: Option<Bytes>,
+    /// The last entry that was sent. Its index is 0 if there is none yet.
+    pub(super) sent: Chain,
+    /// The end of each part that is on its way.
+    pub(super) in_flight: VecDeque<(PartOf, u64)>,
+    /// The member has everything before this position. The journal from here on must not be
+    /// trimmed.
+    pub(super) has: Position,
+    pub(super) heard: Time,
+    pub(super) began: Time,
+    pub(super) sent_bytes: u64,
+    /// The bytes of settled records that the member has fetched from here.
+    pub(super) settled_bytes: u64,
+    /// Whether the log already says that the member is offered a snapshot.
+    pub(super) is_told: bool,
+    /// The entry that must be committed first, if the member has lost its vote.
+    pub(super) proof: Option<LogIndex>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Waits for a checkpoint that helps a member with this journal.
+    Wanting(Reach),
+    /// Was offered the snapshot at this time.
+    Offered(Time),
+    /// The checkpoint is to be sent from this byte on.
+    Checkpoint { at: u64 },
+    /// The journal is being read for it.
+    Fed(Feed),
+    /// Everything was sent.
+    Sent,
+    /// The member has the snapshot, and catches up on the entries that follow.
+    Done,
+    /// The next part can't be read here.
+    Damaged(Time),
+}
+
+impl Sending {
+    pub(super) fn new(stage: Stage, offer: Offer, checkpoint: Option<Bytes>, now: Time) -> Sending {
+        Sending {
+            stage,
+            offer,
+            checkpoint,
+            sent: Chain::default(),
+            in_flight: VecDeque::new(),
+            has: offer.start,
+            heard: now,
+            began: now,
+            sent_bytes: 0,
+            settled_bytes: 0,
+            is_told: false,
+            proof: None,
+        }
+    }
+
+    /// Continues behind what the member has.
+    pub(super) fn go_on(&mut self, filled: &Filled, at: Position) {
+        self.in_flight.clear();
+        self.sent = filled.last;
+        self.stage = if filled.checkpoint < self.offer.checkpoint_bytes {
+            Stage::Checkpoint { at: filled.checkpoint }
+        } else if is_all(&self.offer, &filled.last) {
+            Stage::Sent
+        } else {
+            Stage::Fed(Feed::new(at))
+        };
+    }
+
+    fn is_over(&self, now: Time) -> bool {
+        match self.stage {
+            Stage::Damaged(since) => now.since(since) >= DAMAGE_PAUSE,
+            _ => now.since(self.heard) >= SILENCE_MAX,
+        }
+    }
+}
+
+/// Whether a member whose last entry is `last` has the whole journal of a snapshot.
+pub(super) fn is_all(offer: &Offer, last: &Chain) -> bool {
+    last.index == offer.until.index || offer.until.end <= offer.start
+}
+
+impl Snapshots {
+    /// This node no longer leads. Another leader continues the transfers.
+    pub fn clear(&mut self) {
+        self.members.clear();
+        self.full.clear();
+        self.kept = None;
+    }
+
+    /// This node leads in this term. Returns whether the term is new.
+    pub fn lead(&mut self, term: Term) -> bool {
+        let is_new = self.term != term;
+        if is_new {
+            self.clear();
+            self.term = term;
+        }
+        is_new
+    }
+
+    /// A member with this journal needs a snapshot.
+    pub fn want(&mut self, node: NodeId, reach: Reach, now: Time) {
+        let stage = Stage::Wanting(reach);
+        let known = self.members.get_mut(&node).filter(|it| it.stage != Stage::Done);
+        match known {
+            Some(Sending { stage: known @ Stage::Wanting(_), heard, .. }) => {
+                (*known, *heard) = (stage, now);
+            }
+            // The member may not have received the offer yet.
+            Some(sending) => sending.heard = now,
+            None => {
+                let (start, until, term) = (Position(0), Chain::default(), self.term);
+                let nothing = Offer { start, until, checkpoint_bytes: 0, term };
+                self.members.insert(node, Sending::new(stage, nothing, None, now));
+            }
+        }
+    }
+
+    /// A member can't be reached. It may come back with less than it has reported.
+    pub fn forget_wish(&mut self, node: NodeId) {
+        self.members.retain(|of, it| *of != node || !matches!(it.stage, Stage::Wanting(_)));
+    }
+
+    /// Whether to take a checkpoint of the applied entries now. That is so if a member waits for a
+    /// snapshot, and this one would help it.
+    pub(super) fn wants_checkpoint(&mut self, applied: &Chain, now: Time) -> bool {
+        let is_helped = |stage| matches!(stage, Stage::Wanting(reach) if helps(applied, &reach));
+        let wanting = self.members.values().any(|it| is_helped(it.stage));
+        if !wanting || self.next_checkpoint.is_some_and(|next| now < next) {
+            return false;
+        }
+        self.next_checkpoint = Some(now + PATIENCE);
+        true
+    }
+
+    /// A checkpoint was taken, which needs the journal from `start` on. It is kept if a member
+    /// waits for one.
+    pub fn keep(&mut self, start: impl FnOnce() -> Position, until: Chain, checkpoint: &Bytes) {
+        if self.members.values().any(|it| matches!(it.stage, Stage::Wanting(_))) {
+            let (start, checkpoint_bytes, term) = (start(), checkpoint.len() as u64, self.term);
+            let offer = Offer { start, until, checkpoint_bytes, term };
+            self.kept = Some(Kept { offer, checkpoint: checkpoint.clone() });
+        }
+    }
+
+    /// The journal from this position on must not be trimmed, since a transfer needs it.
+    pub fn pin(&self) -> Option<Position> {
+        let kept = self.kept.as_ref().map(|kept| kept.offer.start);
+        // If damage counted here, entries that all others may have trimmed would stay for ever.
+        let pins = |it: &&Sending| !matches!(it.stage, Stage::Wanting(_) | Stage::Damaged(_));
+        let members = self.members.values().filter(pins);
+        members.map(|it| it.has).chain(kept).min().filter(|_| !self.gives_way)
+    }
+
+    /// Whether there is no transfer, and no checkpoint is kept for one.
+    pub fn is_idle(&self) -> bool {
+        self.members.is_empty() && self.kept.is_none()
+    }
+
+    /// Ends the transfers that are over, whose next entries were trimmed, or whose node has left
+    /// the group. The members that still need a snapshot then get a new one.
+    pub(super) fn prune<P: Page>(&mut self, journal: &Journal<P>, group: &Members, now: Time) {
+        self.members.retain(|node, sending| {
+            let needed = match sending.stage {
+                Stage::Wanting(_) => journal.start(),
+                Stage::Damaged(_) => next_place(journal, sending),
+                _ => journal.entry_start(sending.has),
+            };
+            group.has(*node) && !sending.is_over(now) && needed >= journal.start()
+        });
+        self.kept.take_if(|kept| self.members.is_empty() || kept.offer.start < journal.start());
+    }
+
+    pub(super) fn watch_disk(&mut self, is_full: bool, now: Time) {
+        self.stuck_since = is_full.then_some(self.stuck_since.unwrap_or(now));
+        self.gives_way = self.stuck_since.is_some_and(|since| now.since(since) >= STANDSTILL_MAX);
+    }
+
+    /// How many members are waiting for a snapshot or receiving one.
+    pub fn count(&self) -> usize {
+        self.members.values().filter(|it| it.stage != Stage::Done).count()
+    }
+
+    /// Whether this member is waiting for a snapshot or receiving one.
+    pub fn needs(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|it| it.stage != Stage::Done)
+    }
+
+    /// A member that has its snapshot was heard while it catches up.
+    pub fn heard(&mut self, node: NodeId, now: Time) {
+        if let Some(sending) = self.members.get_mut(&node) {
+            sending.heard = now;
+            if sending.stage == Stage::Done {
+                self.stuck_since = None;
+            }
+        }
+    }
+
+    /// A member fetches settled records, which may be the rest of its snapshot.
+    pub fn gives_settled(&mut self, node: NodeId, bytes: usize) {
+        if let Some(sending) = self.members.get_mut(&node) {
+            sending.settled_bytes += bytes as u64;
+        }
+    }
+
+    /// Whether this member waits for a checkpoint.
+    pub(super) fn is_wanted_by(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|it| matches!(it.stage, Stage::Wanting(_)))
+    }
+
+    /// Whether this member is receiving a snapshot from here.
+    pub(super) fn is_filling(&self, node: NodeId) -> bool {
+        let member = self.members.get(&node);
+        member.is_some_and(|it| !matches!(it.stage, Stage::Wanting(_) | Stage::Done))
+    }
+
+    /// Offers the kept checkpoint to the members that it helps.
+    pub(super) fn offer<P>(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+        let mut work = Vec::new();
+        let Some(Kept { offer, checkpoint }) = self.kept.clone() else { return work };
+        for (node, sending) in &mut self.members {
+            let Stage::Wanting(reach) = sending.stage else { continue };
+            if !helps(&offer.until, &reach) {
+                continue;
+            }
+            let next = Sending::new(Stage::Offered(now), offer, Some(checkpoint.clone()), now);
+            let last = std::mem::replace(sending, Sending { is_told: true, ..next });
+            work.push(CatchUpWork::Offer { to: *node, offer });
+            if last.is_told {
+                continue;
+            }
+            let line = format!(
+                "node {node} lacks what was trimmed here: it is offered a snapshot as of entry {}, \
+                 a checkpoint of {} bytes and the journal from position {} to {}",
+                offer.until.index, offer.checkpoint_bytes, offer.start, offer.until.end
+            );
+            work.push(CatchUpWork::Note(LogLevel::Info, line));
+        }
+        work
+    }
+}
+
+/// Where the next entry of a snapshot should lie.
+pub(super) fn next_place<P: Page>(journal: &Journal<P>, sending: &Sending) -> Position {
+    match sending.sent.index {
+        LogIndex(0) => sending.offer.start,
+        _ => journal.entry_start(sending.sent.end),
+    }
+}

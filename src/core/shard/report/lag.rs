@@ -1,0 +1,155 @@
+//! The data from which the lag of consumer groups is computed: their committed offsets, and where
+//! partitions begin and end.
+//!
+//! Both are returned in parts, with a turn between any two. There may be millions of them, and a
+//! shard does nothing else while it collects a part.
+
+use crate::coordinator::{Coordinator, LiveGroup, StoredGroup};
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::partition::Partition;
+use crate::shard::Shard;
+use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
+use crate::shard::log::partitions::PartitionSlot;
+use hutong_protocol::limits::METRICS_PART_MAX;
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+
+/// Where a part of the committed offsets begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetsFrom {
+    home: GroupId,
+    consumer_group: String,
+    key: PartitionKey,
+}
+
+impl OffsetsFrom {
+    /// The place before all offsets.
+    pub const START: OffsetsFrom =
+        OffsetsFrom { home: GroupId(0), consumer_group: String::new(), key: PartitionKey(0) };
+}
+
+/// Some of the consumer groups that this shard coordinates, with some of their offsets.
+#[derive(Clone, Debug, Default)]
+pub struct OffsetsPart {
+    /// A consumer group with many offsets may be in several parts. Each part has some of its
+    /// offsets.
+    pub consumer_groups: Vec<ConsumerGroupOffsets>,
+    /// The names of the offsets' topics.
+    pub topics: Vec<String>,
+    /// Where the next part begins. `None` if there are no more.
+    pub next: Option<OffsetsFrom>,
+}
+
+/// A consumer group with the offsets that it has committed.
+#[derive(Clone, Debug)]
+pub struct ConsumerGroupOffsets {
+    pub id: String,
+    pub members: usize,
+    pub offsets: Vec<CommittedAt>,
+}
+
+/// An offset that a consumer group has committed for a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct CommittedAt {
+    pub key: PartitionKey,
+    /// The group whose journal has the partition.
+    pub group: GroupId,
+    /// The index of its topic in the part's `topics`.
+    pub topic: usize,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+impl<P: Page> Shard<P> {
+    /// The consumer groups that this shard coordinates, with their offsets, from a place on.
+    pub fn committed_offsets(&self, from: &OffsetsFrom) -> OffsetsPart {
+        let mut part = OffsetsPart::default();
+        let mut room = METRICS_PART_MAX;
+        for (home, coordinator) in self.consumer_groups.coordinators() {
+            let Some(group) = self.groups.get(home).filter(|_| home >= from.home) else { continue };
+            let is_first = home == from.home;
+            let first = if is_first { from.consumer_group.as_str() } else { "" };
+            for (id, stored) in group.consumer_groups.groups_from(first) {
+                let is_first = is_first && id == from.consumer_group;
+                let key = if is_first { from.key } else { PartitionKey(0) };
+                let members = members_of(coordinator, id, stored);
+                let next = part.add(&self.control.catalog, (id, members), (stored, key), &mut room);
+                if let Some(key) = next {
+                    part.next = Some(OffsetsFrom { home, consumer_group: id.to_owned(), key });
+                    return part;
+                }
+            }
+        }
+        part
+    }
+
+    /// Where the partitions of a group begin and end, from a slot on.
+    ///
+    /// # Errors
+    /// The group isn't here. The error has the address of its leader, if there is one.
+    pub fn ends(&self, group: GroupId, from: u32) -> Result<EndsPart, Option<(String, u16)>> {
+        // A group that is still being filled from a snapshot has no partitions yet.
+        let Some(group) = self.groups.get(group).filter(|group| !group.is_filling()) else {
+            let leader = self.cluster.leader(group);
+            return Err(leader.and_then(|(broker, _)| self.cluster.address_for_nodes(broker)));
+        };
+        let slots = group.partitions.slot_count() as u32;
+        let until = slots.min(from.saturating_add(METRICS_PART_MAX as u32));
+        let partitions = (from..until).filter_map(|at| group.partitions.get(PartitionSlot(at)));
+        let ends = |partition: &Partition| PartitionEnds {
+            log_start: partition.log_start().0,
+            high_watermark: partition.records_end().0,
+        };
+        Ok(EndsPart {
+            ends: partitions.map(|partition| (partition.key, ends(partition))).collect(),
+            next: (until < slots).then_some(until),
+        })
+    }
+}
+
+impl OffsetsPart {
+    /// Adds a consumer group and its offsets from a key on, as long as there is room. Returns the
+    /// first key that didn't fit.
+    fn add(
+        &mut self,
+        catalog: &Catalog,
+        (id, members): (&str, usize),
+        (stored, from): (&StoredGroup, PartitionKey),
+        room: &mut usize,
+    ) -> Option<PartitionKey> {
+        if *room == 0 {
+            return Some(from);
+        }
+        *room -= 1;
+        let mut offsets = Vec::new();
+        let mut next = None;
+        for (key, committed) in stored.offsets.range(from..) {
+            if *room == 0 {
+                next = Some(*key);
+                break;
+            }
+            *room -= 1;
+            // Offsets of deleted topics aren't removed at once.
+            let Some((topic, partition)) = catalog.partition(*key) else { continue };
+            if self.topics.last().is_none_or(|last| **last != *topic.name) {
+                self.topics.push(topic.name.to_string());
+            }
+            offsets.push(CommittedAt {
+                key: *key,
+                group: topic.partitions[partition as usize].group,
+                topic: self.topics.len() - 1,
+                partition,
+                offset: committed.offset,
+            });
+        }
+        self.consumer_groups.push(ConsumerGroupOffsets { id: id.to_owned(), members, offsets });
+        next
+    }
+}
+
+fn members_of(coordinator: &Coordinator, id: &str, stored: &StoredGroup) -> usize {
+    match coordinator.group(id) {
+        Some(LiveGroup::Classic(group)) => group.members().len(),
+        _ => stored.modern().map_or(0, |state| state.members().len()),
+    }
+}

@@ -1,0 +1,214 @@
+//! The state of a shard in numbers. They are plain values, which are copied between two turns.
+
+use hdrhistogram::Histogram;
+
+use crate::journal::page::Page;
+use crate::shard::counters::{AccessMetrics, ApiTraffic, FetchMetrics, Stages};
+use crate::shard::log::settled::SettledMetrics;
+use crate::shard::peers::PeerMetrics;
+use crate::shard::repair::RepairMetrics;
+use crate::shard::repair::scrub::Scrub;
+use crate::shard::replication::Group;
+use crate::shard::replication::snapshot_transfer::transfers::SnapshotMetrics;
+use crate::shard::{Shard, State};
+pub use crate::transactions::Numbers as TransactionNumbers;
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::position::LogIndex;
+use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::time::Wallclock;
+
+/// All numbers of a shard at one moment. Counters begin at the start of the process.
+#[derive(Clone, Debug)]
+pub struct ShardNumbers {
+    /// Whether it accepts requests from clients.
+    pub serving: bool,
+    /// How many clients are connected.
+    pub connections: usize,
+    /// How many clients aren't being read from, because the request queue is full.
+    pub held_connections: usize,
+    /// The size of the responses that clients haven't read yet.
+    pub unsent_bytes: usize,
+    /// How many Fetch and ListOffsets requests are in progress, including long polls.
+    pub reads_under_way: usize,
+    /// How many connections were closed because their clients sent something invalid.
+    pub bad_requests: u64,
+    pub access: AccessMetrics,
+    /// The requests and responses of each API, by its name.
+    pub apis: Vec<(&'static str, ApiTraffic)>,
+    /// The name of an API, the name of an error, and how often the API's responses had it.
+    pub errors: Vec<(&'static str, &'static str, u64)>,
+    pub fetch: FetchMetrics,
+    /// How many damaged entries were found, and how many of them were repaired.
+    pub repairs: RepairMetrics,
+    /// How many rounds the scrub has made through all journals. `scrub_bytes` is how much it has
+    /// read.
+    pub scrub_rounds: u64,
+    pub scrub_bytes: u64,
+    /// How many shards of other nodes this shard is connected to.
+    pub peers: usize,
+    /// How many requests to these shards are waiting for a response.
+    pub peer_requests: usize,
+    /// How many bytes these connections have sent and received.
+    pub peer_bytes: PeerMetrics,
+    /// How many nanoseconds produce batches spent in each stage, for all groups together. The key
+    /// is the stage's name.
+    pub stages: Vec<(&'static str, Histogram<u64>)>,
+    pub groups: Vec<GroupNumbers>,
+}
+
+/// The numbers of one group.
+#[derive(Clone, Debug)]
+pub struct GroupNumbers {
+    pub group: u32,
+    pub leads: bool,
+    pub term: u64,
+    /// How many elections this node has won since the process began. `lost` is how often it lost
+    /// the leadership again.
+    pub won: u64,
+    pub lost: u64,
+    /// Only for the leader: each node of the group, with the number of entries that aren't on its
+    /// disk yet.
+    pub replica_lags: Vec<(u32, u64)>,
+    /// How many bytes were read from disk and sent to members, because they lacked entries that are
+    /// no longer in the cache.
+    pub catch_up_bytes: u64,
+    /// What was sent and received of snapshots. Members need these if they lack entries that have
+    /// been deleted.
+    pub snapshots: SnapshotMetrics,
+    /// Whether this member is being filled from a snapshot.
+    pub filling: bool,
+    /// Whether records are refused because the disk is full. For a follower, whether its disk would
+    /// make the leader refuse them.
+    pub disk_full: bool,
+    /// How many invalid messages other members have sent.
+    pub damaged_messages: u64,
+    /// Where the oldest segment begins.
+    pub start: u64,
+    pub checkpoint: u64,
+    pub apply: u64,
+    pub commit: u64,
+    pub received: u64,
+    pub flush: u64,
+    pub append: u64,
+    /// Where the journal cache begins.
+    pub cache_start: u64,
+    /// How far the scrub has come in this round.
+    pub scrub: u64,
+    pub partitions: usize,
+    /// How many batches wait to be appended.
+    pub queued: usize,
+    pub queued_bytes: usize,
+    pub writes_in_flight: usize,
+    /// How many responses wait for each level, by the level's name.
+    pub pending: [(&'static str, usize); 4],
+    pub expired: u64,
+    pub entries: u64,
+    pub entry_bytes: u64,
+    pub batches: u64,
+    pub records: u64,
+    pub record_bytes: u64,
+    /// How many dense files it has. `dense_bytes` is their length together.
+    pub dense_files: usize,
+    pub dense_bytes: u64,
+    /// What the jobs on them have done.
+    pub settled: SettledMetrics,
+}
+
+impl<P: Page> Shard<P> {
+    /// Copies all numbers. That takes about as long as reading every group and copying 100 KiB.
+    pub fn numbers(&self) -> ShardNumbers {
+        let mut stages = Stages::default();
+        for group in self.groups.iter() {
+            stages.add(&group.metrics.stages);
+        }
+        let traffic = &self.connections.traffic;
+        ShardNumbers {
+            serving: self.state == State::Serving,
+            connections: self.connections.count(),
+            held_connections: self.queue_waiters.len(),
+            unsent_bytes: self.connections.unsent_bytes(),
+            reads_under_way: self.fetches.jobs(),
+            bad_requests: self.metrics.bad_requests,
+            access: AccessMetrics {
+                throttled: self.quotas.throttled,
+                authorizer: self.control.catalog.access().authorizer,
+                ..self.metrics.access
+            },
+            apis: traffic.by_api().collect(),
+            errors: traffic
+                .errors()
+                .map(|(api, error, count)| (api, error.name(), count))
+                .collect(),
+            fetch: self.fetches.metrics(),
+            repairs: self.repairs.metrics,
+            scrub_rounds: self.repairs.scrub.rounds,
+            scrub_bytes: self.repairs.scrub.bytes,
+            peers: self.peers.count_up(),
+            peer_requests: self.peers.count_unanswered(),
+            peer_bytes: self.peers.metrics,
+            stages: vec![
+                ("queue", stages.queue),
+                ("flush", stages.flush),
+                ("commit", stages.commit),
+                ("order", self.connections.order_stage().clone()),
+                ("total", stages.total),
+            ],
+            groups: self.groups.iter().map(|it| it.numbers(&self.repairs.scrub)).collect(),
+        }
+    }
+
+    /// The numbers of each group's transactions.
+    pub fn transaction_numbers(&self, now: Wallclock) -> Vec<(GroupId, TransactionNumbers)> {
+        self.groups.iter().map(|it| (it.id, it.log.transaction_numbers(now))).collect()
+    }
+}
+
+impl<P: Page> Group<P> {
+    fn numbers(&self, scrub: &Scrub) -> GroupNumbers {
+        let (progress, metrics) = (self.progress(), &self.metrics);
+        let leaderships = self.replica.leaderships();
+        GroupNumbers {
+            group: self.id.0,
+            leads: self.replica.is_leader(),
+            term: self.replica.term().0,
+            won: leaderships.won,
+            lost: leaderships.lost,
+            replica_lags: self.replica_lags(),
+            catch_up_bytes: self.catch_ups.bytes,
+            snapshots: self.snapshots.metrics,
+            filling: self.is_filling(),
+            disk_full: self.suffers_from_full_disk(),
+            damaged_messages: self.following.damaged_messages,
+            start: self.journal.start().0,
+            checkpoint: self.checkpoint.position.0,
+            apply: self.applied().end.0,
+            commit: progress.commit.0,
+            received: progress.received.0,
+            flush: progress.flush.0,
+            append: progress.append.0,
+            cache_start: self.journal.cache_start().0,
+            scrub: scrub.reached(self.id).max(self.journal.start()).0,
+            partitions: self.partitions.len(),
+            queued: self.queue.len(),
+            queued_bytes: self.queue.bytes(),
+            writes_in_flight: self.journal.writes_in_flight(),
+            pending: Qos::WITH_RESPONSE.map(|qos| (qos.name(), self.pending.waiting(qos))),
+            expired: metrics.expired,
+            entries: metrics.entries,
+            entry_bytes: metrics.entry_bytes,
+            batches: metrics.batches,
+            records: metrics.records,
+            record_bytes: metrics.record_bytes,
+            dense_files: self.log.settled.shelf.file_count(),
+            dense_bytes: self.log.settled.shelf.file_bytes(),
+            settled: self.log.settled.metrics,
+        }
+    }
+
+    fn replica_lags(&self) -> Vec<(u32, u64)> {
+        let last = self.replica.last_index().0;
+        let members = self.replica.members().into_iter();
+        let lag = |matched: Option<LogIndex>| last.saturating_sub(matched.map_or(0, |it| it.0));
+        members.map(|member| (member.node.0, lag(member.matched))).collect()
+    }
+}

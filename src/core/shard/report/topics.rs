@@ -1,0 +1,85 @@
+//! What a shard keeps of each topic. It is returned in parts, with a turn between any two, since a
+//! shard may have very many partitions.
+
+use std::collections::BTreeMap;
+
+use crate::journal::page::Page;
+use crate::shard::Shard;
+use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::settled::Waits;
+use hutong_protocol::limits::METRICS_PART_MAX;
+use hutong_protocol::model::ids::GroupId;
+
+/// The partition with which a part begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicsFrom {
+    group: GroupId,
+    slot: u32,
+}
+
+impl TopicsFrom {
+    /// The place before all partitions.
+    pub const START: TopicsFrom = TopicsFrom { group: GroupId(0), slot: 0 };
+}
+
+/// The sums of some partitions, by topic. A topic may be in several parts.
+#[derive(Clone, Debug, Default)]
+pub struct TopicsPart {
+    /// The names of the topics, with their sums.
+    pub topics: Vec<(String, TopicSize)>,
+    /// Where the next part begins. `None` if there are no more.
+    pub next: Option<TopicsFrom>,
+}
+
+/// The sum of partitions of one topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopicSize {
+    /// Their batches in journals and in dense files.
+    pub bytes: u64,
+    /// Those in dense files.
+    pub settled_bytes: u64,
+    /// The settled bytes that no compaction has reached.
+    pub dirty_bytes: u64,
+    /// How many partitions wait for each thing. It is empty unless the topic is compacted.
+    pub waiting: BTreeMap<&'static str, u64>,
+}
+
+impl TopicSize {
+    /// Adds more partitions of the topic.
+    pub fn add(&mut self, other: &TopicSize) {
+        self.bytes += other.bytes;
+        self.settled_bytes += other.settled_bytes;
+        self.dirty_bytes += other.dirty_bytes;
+        for (what, partitions) in &other.waiting {
+            *self.waiting.entry(what).or_default() += partitions;
+        }
+    }
+}
+
+impl<P: Page> Shard<P> {
+    /// The sizes of the replicas on this shard, from a partition on.
+    pub fn topic_sizes(&self, from: TopicsFrom) -> TopicsPart {
+        let mut groups: Vec<_> = self.groups.iter().filter(|it| it.id >= from.group).collect();
+        groups.sort_unstable_by_key(|group| group.id);
+        let mut places = groups.into_iter().flat_map(|group| {
+            let first = if group.id == from.group { from.slot } else { 0 };
+            (first..group.partitions.slot_count() as u32).map(move |slot| (group, slot))
+        });
+        let mut topics: BTreeMap<&str, TopicSize> = BTreeMap::new();
+        for (group, slot) in places.by_ref().take(METRICS_PART_MAX) {
+            let Some(partition) = group.partitions.get(PartitionSlot(slot)) else { continue };
+            let Some((topic, _)) = self.control.catalog.partition(partition.key) else { continue };
+            let (kept, sum) = (group.log.kept(partition), topics.entry(&topic.name).or_default());
+            sum.bytes += kept.bytes;
+            sum.settled_bytes += kept.settled_bytes;
+            sum.dirty_bytes += kept.dirty_bytes;
+            if topic.config.compaction.is_some() {
+                *sum.waiting.entry(kept.waits.map_or("nothing", Waits::name)).or_default() += 1;
+            }
+        }
+        TopicsPart {
+            topics: topics.into_iter().map(|(name, sum)| (name.to_owned(), sum)).collect(),
+            next: places.next().map(|(group, slot)| TopicsFrom { group: group.id, slot }),
+        }
+    }
+}

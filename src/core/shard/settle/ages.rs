@@ -1,0 +1,60 @@
+//! Knows when the oldest record was written that `max.compaction.lag.ms` is waiting for.
+//!
+//! A block only has the time of its newest record, and so has the index of a journal. So a record's
+//! own time is noted while the record is in the journal cache. If that is too late, as after a
+//! start, the time of the records before it counts. Compaction may then be early, but never late.
+
+use std::collections::BTreeMap;
+
+use crate::dense::Shelf;
+use crate::partition::Partition;
+use crate::partition::index::Place;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::time::Wallclock;
+
+/// One record of each partition, with its time.
+#[derive(Debug, Default)]
+pub struct Ages(BTreeMap<PartitionKey, (Offset, i64)>);
+
+impl Ages {
+    /// The age in milliseconds of the record at this offset, if there is one.
+    pub fn of(
+        &mut self,
+        (partition, offset): (&Partition, Offset),
+        shelf: &Shelf,
+        now: Wallclock,
+    ) -> Option<i64> {
+        if offset >= partition.high_watermark() {
+            return None;
+        }
+        // A timestamp in the future must not put the deadline off.
+        let first_sight = || (offset, written(partition, offset, shelf).min(now.0));
+        let known = self.0.entry(partition.key).or_insert_with(first_sight);
+        if known.0 != offset {
+            *known = first_sight();
+        }
+        Some(now.0.saturating_sub(known.1))
+    }
+
+    /// Forgets the partitions that are gone.
+    pub fn retain(&mut self, is_there: impl Fn(PartitionKey) -> bool) {
+        self.0.retain(|key, _| is_there(*key));
+    }
+}
+
+/// The time of a record, or an earlier one.
+fn written(partition: &Partition, offset: Offset, shelf: &Shelf) -> i64 {
+    if let Some(Place::Recent(at)) = partition.index.locate(offset, Position(0))
+        && let Some(run) = partition.index.recent_from(at).next()
+    {
+        return run.max_timestamp;
+    }
+    let blocks = shelf.blocks_from(partition.key, Offset(0));
+    let before = &blocks[..blocks.partition_point(|block| block.next <= offset)];
+    let Some(last) = before.iter().rfind(|block| block.bytes > 0) else { return i64::MIN };
+    // If that block has a timestamp from the future, the time of its compaction is nearer.
+    let round = shelf.cleaned(partition.key).and_then(|cleaned| cleaned.rounds.last());
+    let round = round.filter(|(until, _)| *until >= last.next);
+    round.map_or(last.max_timestamp, |(_, at)| last.max_timestamp.min(at.0))
+}

@@ -1,0 +1,335 @@
+//! Plans the jobs on a group's dense files, and takes in their results.
+//!
+//! Each node decides alone what it settles, merges and compacts. Members only ask each other for
+//! missing records (`pull`, `give`), and whether tombstones may go (`tombstones`).
+//!
+//! - `passes`: when records leave the journal
+//! - `keeping`: whether a segment is kept or copied, and which of its blocks are copied later
+//! - `merges`: which files are merged or rewritten
+//! - `compaction`, `tombstones`: which partitions are compacted, and when their tombstones go
+//! - `erasing`: takes the values that compaction has removed off the disk
+//! - `ages`: how old the records are that wait for `max.compaction.lag.ms`
+//! - `damage`: damaged blocks, and the scrub of dense files
+//! - `room`: frees space for a snapshot that doesn't fit on the disk
+//! - `pull`, `give`: fetch missing records from another member, and answer such requests
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::dense::jobs::{Done, Stop, Task};
+use crate::dense::{Class, Directory, Job, Lane, Report};
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::metadata::topic_config::TopicConfig;
+use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::log::partitions::Partitions;
+use crate::shard::peers::Peers;
+use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
+use crate::shard::repair::Repairs;
+use crate::shard::replication::Group;
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::{Now, Time};
+
+mod ages;
+mod compaction;
+mod damage;
+mod erasing;
+mod give;
+mod keeping;
+mod merges;
+mod passes;
+mod pull;
+mod room;
+mod tombstones;
+
+/// How long a lane rests after a job that has failed or achieved nothing.
+const PAUSE: Duration = Duration::from_secs(3);
+/// The longest pause between two attempts that a full disk may defeat.
+const BACKOFF_MAX: Duration = Duration::from_secs(24);
+/// The shortest time between two log lines about failed jobs.
+const COMPLAINT_PAUSE: Duration = Duration::from_secs(600);
+/// Records that are kept longer than this are lasting. It is a day more than the default.
+const PASSING_MS_MAX: i64 = 8 * 24 * 3600 * 1000;
+
+/// The work on one group's dense files. None of it has to survive a restart.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The lanes that have a job, and whether it is urgent.
+    running: BTreeMap<Lane, bool>,
+    /// The files that the running rewrite reads.
+    in_use: BTreeSet<DenseId>,
+    /// Files that are removed once no job reads them.
+    dead: Vec<DenseId>,
+    next_complaint: Time,
+    passes: passes::Passes,
+    keeping: keeping::Keeping,
+    /// The first record of each partition that no round has reached.
+    dirty: ages::Ages,
+    merges: merges::Merges,
+    erasing: Option<erasing::Erasing>,
+    scrub: damage::Scrub,
+    pull: pull::Pull,
+    refetch: room::Refetch,
+    questions: give::Questions,
+    tombstones: tombstones::Tombstones,
+}
+
+impl Plan {
+    /// Whether no job is under way.
+    pub fn is_quiet(&self) -> bool {
+        self.running.is_empty()
+    }
+}
+
+/// A pause that doubles with each attempt.
+#[derive(Clone, Copy, Debug, Default)]
+struct Backoff(Duration);
+
+impl Backoff {
+    fn lengthen(&mut self) -> Duration {
+        self.0 = (2 * self.0).clamp(PAUSE, BACKOFF_MAX);
+        self.0
+    }
+}
+
+/// What the shard allows now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Allowed {
+    /// Only what a snapshot needs. The shard doesn't serve, or the cluster's level is too low.
+    Filling,
+    Settling,
+    /// The topics' settings and the clock can be trusted, too.
+    Compaction,
+}
+
+/// One group, and the parts of the shard that the work on its files needs.
+pub struct Settle<'a, P> {
+    pub now: Now,
+    pub allowed: Allowed,
+    pub config: &'a ShardConfig,
+    /// How many groups share the shard's journal bytes and memory.
+    pub group_count: usize,
+    pub catalog: &'a Catalog,
+    pub group: &'a mut Group<P>,
+    pub plan: &'a mut Plan,
+    pub peers: &'a mut Peers<P>,
+    pub repairs: &'a mut Repairs,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+}
+
+impl<P: Page> Settle<'_, P> {
+    /// Removes what is no longer needed, and begins the jobs that are due.
+    pub fn plan(&mut self) {
+        self.group.log.settled.due = None;
+        if self.group.following.is_closed() {
+            return;
+        }
+        self.remove_dead();
+        self.pull();
+        if self.group.is_filling() {
+            self.make_room();
+            return self.hurry(Lane::Settle);
+        }
+        if self.allowed < Allowed::Settling {
+            return;
+        }
+        self.erase_journal();
+        self.settle();
+        self.ask_about_tombstones();
+        let (rounds, is_late) = self.due_rounds();
+        // A merge would hide the flaws that a pull finds in its sources.
+        if !self.is_running(Lane::Rewrite) && !self.plan.pull.is_asking() {
+            self.rewrite(rounds);
+        }
+        if is_late || self.is_disk_full() || self.is_crowded() || self.is_erasing_late() {
+            self.hurry(Lane::Rewrite);
+        }
+    }
+
+    fn remove_dead(&mut self) {
+        if self.group.is_filling() {
+            // The snapshot may be older than the deletion of a topic.
+            let start = |key| (!self.catalog.was_deleted(key)).then_some(Offset(i64::MIN));
+            self.group.log.settled.shelf.trim(start);
+        } else {
+            let log = &mut self.group.log;
+            log.settled.trim(&log.partitions);
+            log.settled.forget_aborted(&mut log.partitions);
+        }
+        self.plan.dead.extend(self.group.log.settled.shelf.take_dead());
+        if !self.plan.dead.is_empty() {
+            self.on_room();
+        }
+        let (group, Plan { dead, in_use, .. }) = (self.group.id, &mut *self.plan);
+        let unused = dead.extract_if(.., |file| !in_use.contains(file));
+        self.outputs.extend(unused.map(|file| Output::RemoveDense { group, file }));
+    }
+
+    /// A job is over, or a piece of it.
+    pub fn on_report(&mut self, report: Report) {
+        if report.is_last() {
+            self.plan.running.remove(&report.lane);
+        }
+        let Report { lane, files, outcome, .. } = report;
+        let written: u64 = files.iter().map(|file| file.file_bytes).sum();
+        let is_kept = files.iter().any(|file| file.class.is_kept());
+        files.into_iter().for_each(|file| self.shelve(file));
+        let settled = &mut self.group.log.settled;
+        match lane {
+            Lane::Settle => (settled.reading, settled.is_keeping) = (None, false),
+            Lane::Rewrite => self.plan.in_use.clear(),
+            Lane::Answer => {}
+        }
+        if lane != Lane::Answer {
+            settled.plan_now();
+        }
+        match outcome {
+            Ok(Done::Settled(pass)) => {
+                settled.metrics.settled_bytes += written;
+                settled.metrics.kept_bytes += if is_kept { written } else { 0 };
+                self.on_pass(&pass);
+            }
+            Ok(Done::Unkept(failure)) => self.on_unkept(self.plan.passes.until(), failure),
+            Ok(Done::Merged) => settled.metrics.merged_bytes += written,
+            Ok(Done::Compacted { read_bytes, still_reads }) => {
+                settled.metrics.compacted_bytes += read_bytes;
+                self.plan.in_use = still_reads;
+            }
+            Ok(Done::Stored) => {
+                settled.metrics.pulled_bytes += written;
+                self.on_stored(None);
+            }
+            Ok(Done::Checked(checked)) => self.on_checked(&checked),
+            Ok(Done::Given(given)) => self.on_given(given),
+            Err(Stop::Rotten(key, block)) => self.on_rotten(key, &block),
+            Err(Stop::Io(failure)) => self.on_failure(lane, &failure),
+        }
+    }
+
+    fn shelve(&mut self, file: Directory) {
+        let keys = file.blocks.chunk_by(|a, b| a.0 == b.0).map(|blocks| blocks[0].0);
+        let forgotten: Vec<_> = keys.map(|key| (key, self.forgotten(key))).collect();
+        let settled = &mut self.group.log.settled;
+        settled.shelf.add(file);
+        // The job may have begun before a snapshot arrived.
+        forgotten.into_iter().for_each(|(key, offsets)| settled.distrust(key, offsets));
+    }
+
+    /// The partitions of the snapshot that is arriving, or else the group's own.
+    fn partitions(&self) -> &Partitions {
+        self.group.snapshot().map_or(&self.group.partitions, |it| &it.partitions)
+    }
+
+    /// The offsets of a partition in which aborted records would pass for committed ones.
+    fn forgotten(&self, key: PartitionKey) -> Range<Offset> {
+        self.partitions().by_key(key).map(|it| it.log_start()..it.forgotten()).unwrap_or_default()
+    }
+
+    fn on_failure(&mut self, lane: Lane, failure: &IoFailure) {
+        let now = self.now.time;
+        if lane == Lane::Settle {
+            self.plan.passes.not_before = now + PAUSE;
+        } else if lane == Lane::Rewrite && self.plan.pull.is_storing() {
+            self.on_stored(Some(failure));
+        } else {
+            self.plan.merges.failed(failure, now);
+            self.plan.pull.not_before = self.plan.pull.not_before.max(now + PAUSE);
+        }
+        if now >= self.plan.next_complaint {
+            self.plan.next_complaint = now + COMPLAINT_PAUSE;
+            let line = format!(
+                "a dense file can't be made: {failure}. The records stay where they are, and it is \
+                 tried again"
+            );
+            self.log(LogLevel::Warn, &line);
+        }
+    }
+
+    /// Another member asks something.
+    pub fn on_question(&mut self, from: NodeId, question: SettledQuestion, reply: ReplyTo) {
+        match question {
+            SettledQuestion::Records(wanted) => self.on_records_wanted(from, wanted, reply),
+            SettledQuestion::Cleaned(asked) => self.tell_cleaned(&asked, reply),
+        }
+    }
+
+    /// Another member has answered the question with this number.
+    pub fn on_answer(&mut self, from: NodeId, number: u64, answer: SettledAnswer) {
+        match answer {
+            SettledAnswer::Cleaned(told) => self.on_cleaned(from, told),
+            answer => self.on_records(from, number, answer),
+        }
+    }
+
+    fn run(&mut self, task: Task, is_urgent: bool) {
+        let memory_bytes = self.config.memory.settle / 4;
+        let job = Box::new(Job::new(self.group.id, task, is_urgent, memory_bytes));
+        let other = self.plan.running.insert(job.lane(), is_urgent);
+        assert!(other.is_none(), "a group has one job of each lane");
+        self.outputs.push_back(Output::RunJob(job));
+    }
+
+    /// Makes the job of a lane urgent, if there is one.
+    fn hurry(&mut self, lane: Lane) {
+        if let Some(is_urgent @ false) = self.plan.running.get_mut(&lane) {
+            *is_urgent = true;
+            self.outputs.push_back(Output::HurryJob { group: self.group.id, lane });
+        }
+    }
+
+    fn is_running(&self, lane: Lane) -> bool {
+        self.plan.running.contains_key(&lane)
+    }
+
+    /// Whether this time has come. If not, the work is planned again then.
+    fn has_come(&mut self, time: Time) -> bool {
+        if time > self.now.time {
+            self.group.log.settled.plan_by(time);
+        }
+        time <= self.now.time
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.group.space_deadline().is_some() || self.group.space.refused.is_some()
+    }
+
+    fn other_members(&self) -> Vec<NodeId> {
+        let members = match self.group.snapshot() {
+            Some(checkpoint) => &checkpoint.members,
+            None => self.group.replica.group_members(),
+        };
+        let all = members.voters.iter().chain(&members.learners).copied();
+        all.filter(|node| *node != self.config.node).collect()
+    }
+
+    fn log(&mut self, level: LogLevel, line: &str) {
+        let line = format!("group {}: {line}", self.group.id);
+        self.outputs.push_back(Output::Log { level, line });
+    }
+}
+
+/// The settings of a partition's topic, if the catalog knows it.
+fn settings(catalog: &Catalog, key: PartitionKey) -> Option<&TopicConfig> {
+    catalog.partition(key).map(|(topic, _)| &topic.config)
+}
+
+fn class_of(catalog: &Catalog, key: PartitionKey) -> Class {
+    match settings(catalog, key) {
+        Some(it) if it.compaction.is_some() => Class::Compacted,
+        Some(it) if it.retention_ms.is_some_and(|ms| ms <= PASSING_MS_MAX) => Class::Passing,
+        _ => Class::Lasting,
+    }
+}
+
+/// A partition in words, for the log.
+fn named(catalog: &Catalog, key: PartitionKey) -> String {
+    match catalog.partition(key) {
+        Some((topic, number)) => format!("partition {number} of topic {}", topic.name),
+        None => format!("partition key {key}"),
+    }
+}

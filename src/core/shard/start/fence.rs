@@ -1,0 +1,52 @@
+//! Keeps the past of a backup or of a last node from being taken for its future.
+//!
+//! The journals end at different moments. So the catalog may not know of producer ids and partition
+//! keys that other groups have, and a home may not know of epochs that its participants have seen.
+
+use std::collections::BTreeMap;
+
+use crate::metadata::command::PRODUCER_IDS_PER_BLOCK_MAX;
+use crate::metadata::{Applied, Catalog, Command};
+use crate::shard::log::checkpoint::Checkpoint;
+use crate::transactions::{KnownEnds, fence_all};
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+
+/// A batch may name any producer id. The catalog has given out none from here on, and passing one
+/// of them could use up all ids.
+const MADE_UP_FROM: i64 = 1 << 62;
+
+/// Moves the catalog past all that the groups have, and fences all transactional producers.
+///
+/// # Errors
+/// A sentence, if there are no more producer ids.
+pub(super) fn fence(
+    groups: &mut BTreeMap<GroupId, Checkpoint>,
+    catalog: &mut Catalog,
+    ends: &KnownEnds,
+) -> Result<(), String> {
+    let producer_id = groups.values().flat_map(producer_ids).filter(|id| *id < MADE_UP_FROM).max();
+    catalog.pass(producer_id, groups.values().flat_map(partition_keys).max());
+    let mut allocate = |count| match catalog.apply(&Command::AllocateProducerIds { count }) {
+        Ok(Applied::ProducerIds { first, .. }) => Ok(first),
+        Ok(other) => unreachable!("a block of producer ids is {other:?}"),
+        Err(error) => Err(error.to_string()),
+    };
+    // Producers that still run may have ids that no journal here has.
+    allocate(PRODUCER_IDS_PER_BLOCK_MAX)?;
+    let stores = groups.iter_mut().map(|(group, it)| (*group, &mut it.transactions));
+    fence_all(&mut stores.collect(), ends, || allocate(1))
+}
+
+fn producer_ids(group: &Checkpoint) -> impl Iterator<Item = i64> {
+    let of_ids = group.transactions.ids().map(|(_, stored)| stored.state.producer.id);
+    let of_open = group.transactions.all_opened().map(|opened| opened.producer.id);
+    let of_batches = group.partitions.iter().flat_map(|partition| partition.producers.sorted());
+    of_ids.chain(of_open).chain(of_batches.map(|(id, _)| id))
+}
+
+/// A new topic would inherit the offsets that consumer groups have for one of these.
+fn partition_keys(group: &Checkpoint) -> impl Iterator<Item = PartitionKey> {
+    let consumers = group.consumer_groups.groups();
+    let of_offsets = consumers.flat_map(|(_, it)| it.offsets.keys().chain(it.staged.keys()));
+    group.partitions.iter().map(|partition| partition.key).chain(of_offsets.copied())
+}

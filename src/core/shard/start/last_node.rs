@@ -1,0 +1,460 @@
+//! Turns the last node of a cluster into a cluster of its own, after all others are gone for good.
+//!
+//! Nobody else can say which entries were committed, so all entries in the node's journals count.
+//! Each group gets a checkpoint after its last entry, with this node as its only member. The
+//! checkpoint of group 0 also has a layout without the other nodes, and `fence` shuts out all
+//! earlier producers. The journals don't change, and the next start is like any other.
+//!
+//! A copy of a node's data directory starts in the same way: it knows nothing of what other nodes
+//! did after it was made. So does a node without others that has lost files.
+
+use std::collections::BTreeMap;
+
+use crate::coordinator::{CommittedOffset, Record, Store};
+use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::metadata::placement::home_of_consumer_group;
+use crate::metadata::{Catalog, Command, Layout};
+use crate::replica::vote::VOTE_FILE_BYTES;
+use crate::replica::{Members, Vote};
+use crate::shard::log::checkpoint::Checkpoint;
+use crate::shard::log::entry::{ControlItem, Undecodable};
+use crate::shard::log::marker::is_marker;
+use crate::shard::log::transactions::{apply_edges, apply_group_records, apply_records};
+use crate::shard::start::fence::fence;
+use crate::shard::start::loss::{Loss, loss_of, vote_of};
+use crate::shard::start::open::{Replayed, replay_group};
+use crate::shard::start::unmarked::Unmarked;
+use crate::transactions::{self, KnownEnds};
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::position::{Chain, Offset, Position, Term};
+use hutong_protocol::model::release::Level;
+
+/// How many terms are skipped. The other nodes may have led in later terms than this node knows.
+/// Clients that have seen those terms ignore a leader with an earlier one.
+pub(super) const TERMS_LEFT_OUT: u64 = 1000;
+
+/// The settings that were fixed when the data directory was created.
+#[derive(Clone, Copy, Debug)]
+pub struct LastNode<'a> {
+    pub node: NodeId,
+    /// The nodes that formed the cluster, its number of groups then, and the level it began at.
+    pub formed: &'a [NodeId],
+    pub groups: u32,
+    pub formed_level: Level,
+    pub segment_bytes: u64,
+}
+
+/// The new state of the node as a cluster of its own.
+#[derive(Debug)]
+pub struct Alone {
+    /// The new files of each group. As long as those of the last one are the old ones, the whole
+    /// operation can be repeated. That is group 0, or one with a loss if the node had no others.
+    pub groups: Vec<GroupAlone>,
+    /// The other nodes. Their ids are never used again.
+    pub gone: Vec<NodeId>,
+    /// The groups whose files have less than they once had.
+    pub losses: BTreeMap<GroupId, Loss>,
+    pub topics: usize,
+    /// Topics with partitions that this node had no copy of. These partitions are empty now.
+    pub emptied: Vec<String>,
+    /// The numbers of these partitions, for each topic that has others too.
+    pub emptied_in_part: BTreeMap<String, Vec<i32>>,
+    /// How many groups are the homes of consumer groups and transactional ids, and those of them
+    /// that this node had no copy of.
+    pub homes: u32,
+    pub emptied_homes: Vec<GroupId>,
+    /// Whether any partition has a record.
+    pub has_records: bool,
+}
+
+/// The state with which a group begins.
+#[derive(Debug)]
+pub struct GroupAlone {
+    pub group: GroupId,
+    pub vote: Vec<u8>,
+    pub checkpoint: Vec<u8>,
+    /// This node had no replica of the group. If there are remains of a journal, they are deleted.
+    pub is_new: bool,
+}
+
+impl LastNode<'_> {
+    /// Reads all groups on the node's disk, and returns the state with which they begin. It doesn't
+    /// change any file.
+    ///
+    /// # Errors
+    /// A message, if the node has neither others nor lost files, or if a file can't be trusted.
+    pub fn alone(
+        &self,
+        files: &[GroupFiles],
+        source: &mut dyn SegmentSource,
+    ) -> Result<Alone, String> {
+        self.begin_anew(files, source, |layout, has_losses| match layout.nodes.len() {
+            1 if has_losses => Ok(Layout { epoch: layout.epoch + 1, ..layout.clone() }),
+            _ => layout.with_only(self.node),
+        })
+    }
+
+    /// Does the same for a copy of a node's data directory, also if that node had no others.
+    /// `directory` is the copy's own random number, by which other nodes tell it from the original.
+    ///
+    /// # Errors
+    /// A sentence: the files can't be trusted.
+    pub fn copied(
+        &self,
+        files: &[GroupFiles],
+        source: &mut dyn SegmentSource,
+        directory: u128,
+    ) -> Result<Alone, String> {
+        self.begin_anew(files, source, |layout, _| {
+            let mut next = match layout.nodes.len() {
+                1 => Layout { epoch: layout.epoch + 1, ..layout.clone() },
+                _ => layout.with_only(self.node)?,
+            };
+            let node = next.nodes.get_mut(&self.node);
+            let node = node.ok_or_else(|| format!("node {} isn't of its cluster", self.node))?;
+            // The copy may run anywhere. Its command line says where.
+            (node.directory, node.address) = (directory, None);
+            Ok(next)
+        })
+    }
+
+    fn begin_anew(
+        &self,
+        files: &[GroupFiles],
+        source: &mut dyn SegmentSource,
+        next_layout: impl FnOnce(&Layout, bool) -> Result<Layout, String>,
+    ) -> Result<Alone, String> {
+        let (mut settled, mut commands, mut ends) = (BTreeMap::new(), vec![], KnownEnds::default());
+        // A group that was still being filled from a snapshot has no usable data.
+        let is_here = |files: &&GroupFiles| {
+            files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
+        };
+        let mut losses = BTreeMap::new();
+        for files in files.iter().filter(is_here) {
+            let Some(replayed) = self.what_is_left(files, source, &mut losses)? else { continue };
+            let applied = settle(self.node, replayed, &mut commands, &mut ends).map_err(|entry| {
+                format!("group {}: {entry}. Use the release that has written it", files.group)
+            });
+            settled.insert(files.group, applied?);
+        }
+        let catalog_group = settled.get_mut(&CATALOG_GROUP);
+        let catalog_group = catalog_group.ok_or("group 0, which has the catalog, isn't here")?;
+        let found = catalog_group.catalog.take();
+        let mut catalog =
+            found.unwrap_or_else(|| Catalog::new(self.groups, self.formed, self.formed_level));
+        let next_layout = |layout: &Layout| next_layout(layout, !losses.is_empty());
+        let gone = leave_alone(&mut catalog, commands, self.node, next_layout)?;
+        let term = last_term(files, &settled);
+        let all = (0..catalog.groups()).map(GroupId);
+        let all: Vec<GroupId> = all.filter(|it| !catalog.layout().is_given_up(*it)).collect();
+        let new: Vec<GroupId> =
+            all.iter().copied().filter(|it| !settled.contains_key(it)).collect();
+        for group in &new {
+            settled.insert(*group, Checkpoint::before_all(Members::formed(vec![self.node])));
+        }
+        hold_offsets(&mut settled, &catalog);
+        fence(&mut settled, &mut catalog, &ends)?;
+        let mut alone = Alone::without(&new, gone, &catalog);
+        for (group, mut checkpoint) in settled.into_iter().filter(|(it, _)| all.contains(it)) {
+            forget_unknown(&mut checkpoint, &catalog);
+            alone.has_records |=
+                checkpoint.partitions.iter().any(|it| it.log_start() < it.log_end());
+            if group == CATALOG_GROUP {
+                checkpoint.catalog = Some(catalog.clone());
+            }
+            let vote = vote_file(files.iter().find(|files| files.group == group), term);
+            let (checkpoint, is_new) = (checkpoint.encode(), new.contains(&group));
+            alone.groups.push(GroupAlone { group, vote, checkpoint, is_new });
+        }
+        alone.groups.rotate_left(1);
+        if alone.gone.is_empty() {
+            alone.groups.sort_by_key(|group| losses.contains_key(&group.group));
+        }
+        Ok(Alone { losses, ..alone })
+    }
+
+    /// Reads a group, and notes what it has lost. `None` if that is everything.
+    fn what_is_left(
+        &self,
+        files: &GroupFiles,
+        source: &mut dyn SegmentSource,
+        losses: &mut BTreeMap<GroupId, Loss>,
+    ) -> Result<Option<Replayed>, String> {
+        let group = files.group;
+        let refusal = |why| match group {
+            CATALOG_GROUP => why,
+            _ => format!("{why}. To give the group up, move the folder group-{group} away"),
+        };
+        let found = replay_group(self.node, self.segment_bytes, files, source).map_err(refusal)?;
+        // Each change of members is soon followed by a checkpoint.
+        let mut items = found.entries.iter().flat_map(|entry| &entry.control);
+        let had_one =
+            !found.has_checkpoint() && items.any(|it| matches!(it, ControlItem::Members(_)));
+        let Some(loss) = loss_of(files, &found).or(had_one.then_some(Loss::Checkpoint)) else {
+            return Ok(Some(found));
+        };
+        if loss == Loss::Journal {
+            return Err(refusal(format!("group {group}: {loss}")));
+        }
+        losses.insert(group, loss);
+        Ok(Some(found).filter(|found| found.recovered.last.index.0 > 0))
+    }
+}
+
+impl Alone {
+    /// Says what is missing if the groups `new` begin empty. The groups are still to be added.
+    fn without(new: &[GroupId], gone: Vec<NodeId>, catalog: &Catalog) -> Alone {
+        let (mut emptied, mut emptied_in_part) = (Vec::new(), BTreeMap::new());
+        for topic in catalog.topics() {
+            let lost = (0..).zip(&topic.partitions).filter(|(_, it)| new.contains(&it.group));
+            let lost: Vec<i32> = lost.map(|(number, _)| number).collect();
+            emptied.extend((!lost.is_empty()).then(|| topic.name.to_string()));
+            if (1..topic.partitions.len()).contains(&lost.len()) {
+                emptied_in_part.insert(topic.name.to_string(), lost);
+            }
+        }
+        let (topics, homes) = (catalog.topic_count(), catalog.layout().formed_groups);
+        let emptied_homes = new.iter().copied().filter(|group| group.0 < homes).collect();
+        let (groups, losses, has_records) = (Vec::new(), BTreeMap::new(), false);
+        Alone {
+            groups,
+            gone,
+            losses,
+            topics,
+            emptied,
+            emptied_in_part,
+            homes,
+            emptied_homes,
+            has_records,
+        }
+    }
+
+    /// The topics in `emptied`, as a list for people.
+    pub fn emptied_in_words(&self) -> String {
+        let topics = self.emptied.iter().map(|topic| match self.emptied_in_part.get(topic) {
+            None => topic.clone(),
+            Some(numbers) => {
+                let plural = if numbers.len() == 1 { "" } else { "s" };
+                let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
+                format!("{topic} (partition{plural} {})", numbers.join(", "))
+            }
+        });
+        topics.collect::<Vec<_>>().join(", ")
+    }
+
+    /// Whether only other nodes had the consumer group or the transactional id with this name.
+    pub fn lacks_home_of(&self, id: &str) -> bool {
+        self.emptied_homes.contains(&home_of_consumer_group(id, self.homes))
+    }
+}
+
+/// Applies all entries of a journal, and makes `node` the group's only member. `commands` gets
+/// those that the catalog doesn't include yet.
+fn settle(
+    node: NodeId,
+    replayed: Replayed,
+    commands: &mut Vec<Command>,
+    ends: &mut KnownEnds,
+) -> Result<Checkpoint, Undecodable> {
+    let Replayed { applied, catalog, partitions, consumer_groups, transactions, .. } = replayed;
+    let members = replayed.members;
+    let mut checkpoint =
+        Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog };
+    ends.note_store(&checkpoint.transactions);
+    let mut unmarked = Unmarked::after(&checkpoint);
+    for entry in replayed.entries {
+        let Checkpoint { applied, partitions, consumer_groups, transactions, members, .. } =
+            &mut checkpoint;
+        let undecodable = |why| Undecodable { index: entry.index, why };
+        if let Some(why) = entry.undecodable {
+            return Err(undecodable(why));
+        }
+        apply_edges(&entry.edges, partitions);
+        for grown in &entry.grown {
+            if let Some(partition) = partitions.get_live(grown.partition, grown.key) {
+                partition.commit(grown.end);
+            }
+        }
+        let mut ended = Vec::new();
+        for item in entry.control {
+            match item {
+                ControlItem::Command { command, .. } => commands.push(command),
+                ControlItem::LogStart { partition, offset, .. } => {
+                    if let Some(partition) = partitions.by_key_mut(partition) {
+                        partition.trim(offset);
+                    }
+                }
+                ControlItem::Coordinator { data, .. } => {
+                    apply_group_records(&data, transactions, consumer_groups)
+                        .map_err(undecodable)?;
+                }
+                ControlItem::Transactions(batch) => {
+                    for record in transactions::Record::decode_all(&batch.records).flatten() {
+                        ends.note_record(&record, transactions);
+                        if let transactions::Record::Ended { producer_id, .. } = record {
+                            ended.push(producer_id);
+                        }
+                    }
+                    apply_records(&batch.records, transactions, consumer_groups)
+                        .map_err(undecodable)?;
+                }
+                ControlItem::Members(next) if next.version > members.version => *members = next,
+                ControlItem::Members(_) => {}
+            }
+        }
+        unmarked.note_entry(&entry.edges, &ended);
+        *applied = Chain { index: entry.index, term: entry.term, crc: entry.crc, end: entry.end };
+    }
+    unmarked.deleted.into_iter().for_each(|key| checkpoint.partitions.remove(key));
+    let version = checkpoint.members.version + 1;
+    checkpoint.members = Members { version, ..Members::formed(vec![node]) };
+    Ok(checkpoint)
+}
+
+/// Applies the remaining commands to the catalog, and removes all other nodes. Returns these nodes.
+fn leave_alone(
+    catalog: &mut Catalog,
+    commands: Vec<Command>,
+    node: NodeId,
+    next_layout: impl FnOnce(&Layout) -> Result<Layout, String>,
+) -> Result<Vec<NodeId>, String> {
+    for command in commands {
+        // A command that is refused here was also refused when it was first applied.
+        let _ = catalog.apply(&command);
+    }
+    let nodes = catalog.layout().nodes.keys();
+    let gone: Vec<NodeId> = nodes.copied().filter(|other| *other != node).collect();
+    let layout = Box::new(next_layout(catalog.layout())?);
+    catalog.apply(&Command::SetLayout { layout }).map_err(|error| error.to_string())?;
+    Ok(gone)
+}
+
+/// Moves committed offsets back that lie past the ends of their partitions. The journals of two
+/// groups can end at different moments, so one may have the offset of a record that the other one
+/// lacks. The consumer has read all records there are, and continues with the next new one.
+fn hold_offsets(settled: &mut BTreeMap<GroupId, Checkpoint>, catalog: &Catalog) {
+    let partitions = settled.values().flat_map(|group| group.partitions.iter());
+    let ends: BTreeMap<PartitionKey, Offset> =
+        partitions.map(|partition| (partition.key, partition.log_end())).collect();
+    let end_of = |key: PartitionKey| {
+        // Offsets of deleted topics are removed elsewhere.
+        catalog.partition(key).map(|_| ends.get(&key).copied().unwrap_or(Offset(0)))
+    };
+    for group in settled.values_mut() {
+        let store = &mut group.consumer_groups;
+        // A commit drops the offsets that were staged before it, so all are staged again.
+        let records = [offsets_past(store, end_of), staged_within(store, end_of)];
+        records.into_iter().flatten().for_each(|record| store.apply(record));
+    }
+}
+
+/// The records that change each offset past the end of its partition to that end.
+fn offsets_past(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>) -> Vec<Record> {
+    let past = store.groups().map(|(id, group)| {
+        let offsets = group.offsets.iter().filter_map(|(key, committed)| {
+            let end = end_of(*key).filter(|end| committed.offset > end.0)?;
+            let held = CommittedOffset { offset: end.0, leader_epoch: -1, ..committed.clone() };
+            Some((*key, held))
+        });
+        Record::OffsetsCommitted { group: id.to_string(), offsets: offsets.collect() }
+    });
+    let is_needed = |record: &Record| match record {
+        Record::OffsetsCommitted { offsets, .. } => !offsets.is_empty(),
+        _ => false,
+    };
+    past.filter(is_needed).collect()
+}
+
+/// The records that stage the offsets of open transactions, none past the end of its partition.
+fn staged_within(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>) -> Vec<Record> {
+    let mut records = Vec::new();
+    for (id, group) in store.groups() {
+        for (key, staged) in &group.staged {
+            records.extend(staged.iter().cloned().map(|(producer_id, mut offset)| {
+                if let Some(end) = end_of(*key).filter(|end| offset.offset > end.0) {
+                    (offset.offset, offset.leader_epoch) = (end.0, -1);
+                }
+                let offsets = vec![(*key, offset)];
+                Record::OffsetsStaged { group: id.to_owned(), producer_id, number: 0, offsets }
+            }));
+        }
+    }
+    records
+}
+
+/// Removes partitions that aren't in the catalog. Their topics were deleted, or only the other
+/// nodes knew them.
+fn forget_unknown(checkpoint: &mut Checkpoint, catalog: &Catalog) {
+    let keys = checkpoint.partitions.iter().map(|partition| partition.key);
+    let unknown: Vec<PartitionKey> = keys.filter(|key| catalog.partition(*key).is_none()).collect();
+    unknown.into_iter().for_each(|key| checkpoint.partitions.remove(key));
+}
+
+/// The latest term in any group that this node knows of.
+fn last_term(files: &[GroupFiles], settled: &BTreeMap<GroupId, Checkpoint>) -> Term {
+    let votes = files.iter().map(|files| vote_of(files).unwrap_or_else(|known| known));
+    let entries = settled.values().map(|settled| settled.applied.term);
+    votes.map(|file| file.vote.term).chain(entries).max().unwrap_or_default()
+}
+
+/// A group's vote file with a later term, in which the node hasn't voted yet. Its earlier votes
+/// don't matter any more, even if they can't be read.
+fn vote_file(files: Option<&GroupFiles>, last: Term) -> Vec<u8> {
+    let mut file = files.map_or_else(Vec::new, |files| files.vote.clone());
+    file.resize(VOTE_FILE_BYTES, 0);
+    let mut state = files.map(|it| vote_of(it).unwrap_or_else(|known| known)).unwrap_or_default();
+    state.flushed = Position(0);
+    let vote = Vote { term: Term(last.0 + TERMS_LEFT_OUT), voted_for: None };
+    let (at, slot) = state.next(vote);
+    file[at as usize..at as usize + slot.len()].copy_from_slice(&slot);
+    file
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_behind_the_ends_of_partitions_are_brought_back_to_them() {
+        let committed = |offset| CommittedOffset {
+            offset,
+            leader_epoch: 3,
+            metadata: "kept".into(),
+            committed_at: 9,
+            expires_at: None,
+        };
+        let mut store = Store::default();
+        let offsets = (0..4).map(|key| (PartitionKey(key), committed(10))).collect();
+        store.apply(Record::OffsetsCommitted { group: "ahead".into(), offsets });
+        let offsets = vec![(PartitionKey(1), committed(4))];
+        store.apply(Record::OffsetsCommitted { group: "behind".into(), offsets });
+        let end_of =
+            |key: PartitionKey| [Some(Offset(10)), Some(Offset(7)), None][key.0 as usize % 3];
+        let past = offsets_past(&store, end_of);
+        assert_eq!(past.len(), 1, "who is not ahead stays");
+        past.into_iter().for_each(|record| store.apply(record));
+        let read = |group: &str| -> Vec<i64> {
+            store.group(group).unwrap().offsets.values().map(|it| it.offset).collect()
+        };
+        assert_eq!((read("ahead"), read("behind")), (vec![10, 7, 10, 10], vec![4]));
+        let held = &store.group("ahead").unwrap().offsets[&PartitionKey(1)];
+        assert_eq!((held.metadata.as_str(), held.leader_epoch), ("kept", -1));
+    }
+
+    #[test]
+    fn a_staged_offset_past_the_end_commits_as_the_end() {
+        let (key, mut store) = (PartitionKey(1), Store::default());
+        let offset = CommittedOffset {
+            offset: 9,
+            leader_epoch: 2,
+            metadata: String::new(),
+            committed_at: 0,
+            expires_at: None,
+        };
+        let (group, offsets) = ("g".to_owned(), vec![(key, offset)]);
+        store.apply(Record::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
+        staged_within(&store, |_| Some(Offset(4))).into_iter().for_each(|it| store.apply(it));
+        store.end_transaction(7, true);
+        assert_eq!(store.group("g").map(|group| group.offsets[&key].offset), Some(4));
+    }
+}

@@ -1,0 +1,91 @@
+//! Finds out whether the files of a group have less than they once had: a folder or a file is
+//! missing, empty, or from an older copy than the rest.
+//!
+//! Two witnesses tell. The vote file says how much of the journal was on disk. A copy of the vote,
+//! which lies outside the group's folder, says how far the vote file had come. A witness may lag
+//! behind, but is never ahead. So a crash doesn't look like a loss.
+
+use std::fmt;
+
+use crate::journal::source::GroupFiles;
+use crate::replica::vote::VoteFile;
+use crate::shard::start::last_node::TERMS_LEFT_OUT;
+use crate::shard::start::open::Replayed;
+use hutong_protocol::model::position::{Position, Term};
+
+/// The cure for a node without others.
+pub const CURE_ALONE: &str = "Put the group's folder back as it was, or restore the whole data \
+                              directory from a backup. To go on with what is left, run 'hutong \
+                              cluster recover' on the data directory";
+
+/// The part of a group's files that is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The vote and the journal.
+    Folder,
+    /// Only the vote, as far as the witnesses tell.
+    Vote,
+    /// The last entries.
+    Tail { end: Position, flushed: Position },
+    /// All segments.
+    Journal,
+    /// A checkpoint with a state that doesn't follow from the journal.
+    Checkpoint,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Loss::Folder => f.write_str("its files are missing, or older than the rest"),
+            Loss::Vote => f.write_str("its vote file is missing, damaged, or older than the rest"),
+            Loss::Tail { end, flushed } => write!(
+                f,
+                "its journal ends at position {end}, and was on disk up to {flushed}: the last \
+                 segment is missing, damaged, or older than the rest"
+            ),
+            Loss::Journal => f.write_str("all of its segments are missing"),
+            Loss::Checkpoint => f.write_str(
+                "its checkpoint is missing or damaged, and the journal alone doesn't tell its \
+                 state",
+            ),
+        }
+    }
+}
+
+/// The vote of a group, if its file is whole and as new as the copy.
+///
+/// # Errors
+/// The last vote that is known. The node may have given later ones.
+pub fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
+    let copy = VoteFile::of_copy(&files.vote_copy);
+    match VoteFile::decode(&files.vote) {
+        Ok(own) if copy.is_none_or(|copy| !own.is_older_than(&copy)) => Ok(own),
+        _ => Err(copy.unwrap_or_else(VoteFile::first)),
+    }
+}
+
+/// Compares the journal that was found with the witnesses.
+pub fn loss_of(files: &GroupFiles, found: &Replayed) -> Option<Loss> {
+    let (end, last_term) = (found.recovered.tail.append, found.recovered.last.term);
+    let lacks = |flushed| found.recovered.segments.entry_start(end) < flushed;
+    // The segment in which a checkpoint ends is never trimmed.
+    let ends_within = !end.0.is_multiple_of(found.recovered.segments.segment_bytes());
+    if files.segments.is_empty() && found.applied.index.0 > 0 && ends_within {
+        return Some(Loss::Journal);
+    }
+    match vote_of(files) {
+        Err(known) if lacks(known.flushed) || last_term < known.vote.term => Some(Loss::Folder),
+        Err(_) => Some(Loss::Vote),
+        Ok(VoteFile { flushed, .. }) if lacks(flushed) => Some(Loss::Tail { end, flushed }),
+        Ok(own) => (!found.has_checkpoint() && was_left_alone(found, own.vote.term))
+            .then_some(Loss::Checkpoint),
+    }
+}
+
+/// Whether a backup or `hutong cluster recover` has changed the group. Both write the change to
+/// the checkpoint only. The gap that they leave in the terms shows it.
+fn was_left_alone(found: &Replayed, term: Term) -> bool {
+    let terms = || found.entries.iter().map(|entry| entry.term.0);
+    let mut steps = [0].into_iter().chain(terms()).zip(terms().chain([term.0]));
+    steps.any(|(before, after)| after >= before + TERMS_LEFT_OUT)
+}

@@ -1,0 +1,473 @@
+//! Opens a shard: recovers its groups from their files.
+
+use std::collections::VecDeque;
+
+use crate::coordinator::Store;
+use crate::dense::Shelf;
+use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
+use crate::journal::page::Page;
+use crate::journal::recovery::{self, Cut, JournalFiles, RecoverError, Recovered};
+use crate::journal::segments::Segments;
+use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::journal::{Journal, JournalTail};
+use crate::metadata::{Catalog, placement};
+use crate::replica::vote::VoteFile;
+use crate::replica::{Descriptor, Members, Replica, ReplicaStart};
+use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::log::LogParts;
+use crate::shard::log::checkpoint::{self, Checkpoint, CheckpointState};
+use crate::shard::log::entry::{AppendedEntry, ControlItem};
+use crate::shard::log::marker::is_marker;
+use crate::shard::log::partitions::Partitions;
+use crate::shard::log::replay::replay;
+use crate::shard::log::settled::Settled;
+use crate::shard::repair::at_start::{Believed, DamageAtStart};
+use crate::shard::replication::Group;
+use crate::shard::replication::snapshot_transfer::fill::Filling;
+use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
+use crate::transactions;
+use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::position::{Chain, Position, Term};
+use hutong_protocol::model::time::Time;
+
+/// A group that was recovered.
+pub struct Opened<P> {
+    pub group: Group<P>,
+    /// For group 0, the catalog in its checkpoint.
+    pub catalog: Option<Catalog>,
+    /// Lines for the log.
+    pub notes: Vec<(LogLevel, String)>,
+}
+
+/// Recovers one group.
+///
+/// # Errors
+/// A message with the group, segment and position of what can't be trusted.
+pub fn open_group<P: Page>(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    source: &mut dyn SegmentSource,
+) -> Result<Opened<P>, String> {
+    let mut opened = open_journal(config, files, source)?;
+    let (group, mut settled) = (files.group, Settled::new(Shelf::open(files, source)));
+    for (file, why) in &settled.shelf.unreadable {
+        let line = format!("group {group}: dense file {file} can't be read: {why}");
+        opened.notes.push((LogLevel::Info, line));
+    }
+    if !opened.group.is_filling() {
+        settled.adopt(&opened.group.partitions);
+    }
+    opened.group.log.settled = settled;
+    Ok(opened)
+}
+
+fn open_journal<P: Page>(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    source: &mut dyn SegmentSource,
+) -> Result<Opened<P>, String> {
+    let group = files.group;
+    if files.checkpoint.as_deref().is_some_and(is_marker) {
+        let why = "what this node had of it was given up";
+        return Ok(open_filling(config, files, LogLevel::Info, why));
+    }
+    if files.wants_snapshot {
+        let why = "the other nodes have let go of what is damaged here";
+        return Ok(open_filling(config, files, LogLevel::Info, why));
+    }
+    let found = match replay_group(config.node, config.segment_bytes, files, source) {
+        Ok(found) => found,
+        // Without the vote file, the remains of entries that were cut off look like damage.
+        Err(_) if vote_of(files).is_err() && !config.is_alone() => {
+            return Ok(open_filling(config, files, LogLevel::Error, &Loss::Vote.to_string()));
+        }
+        Err(why) => return Err(refusal(config, group, &why)),
+    };
+    let members = members_at_start(config, group, &found);
+    let mut notes = notes(group, found.raft.len(), found.recovered.cut);
+    let lacks_members = lacks_members(config, group, &found, &members);
+    match loss_of(files, &found).or(lacks_members.then_some(Loss::Checkpoint)) {
+        None => {}
+        Some(loss) if !lacks_members && is_harmless(config, loss, &members) => {
+            notes.push((LogLevel::Error, format!("group {group}: {loss}; it goes on without")));
+        }
+        Some(loss) if config.is_alone() => {
+            return Err(refusal(config, group, &format!("group {group}: {loss}")));
+        }
+        Some(loss) => return Ok(open_filling(config, files, LogLevel::Error, &loss.to_string())),
+    }
+    let vote_file = vote_of(files).unwrap_or_else(|known| known);
+    let Replayed { applied, recovered, .. } = found;
+    let last_bytes = files.last_segment_bytes.unwrap_or(config.segment_bytes);
+    let mut journal = Journal::new(
+        group,
+        config.node,
+        recovered.segments.with_last(last_bytes, recovered.tail.append),
+        recovered.tail,
+        config.journal_cache_bytes,
+    );
+    journal.prepare_segments();
+    let mut replica = start_replica(config, group, &vote_file, members, applied, found.raft);
+    if replica.is_alone() {
+        replica.campaign();
+    }
+    let group = Group::new(LogParts {
+        memory: config.memory,
+        id: group,
+        journal,
+        replica,
+        partitions: found.partitions,
+        consumer_groups: found.consumer_groups,
+        transactions: found.transactions,
+        vote_file,
+        applied,
+        checkpoint: CheckpointState::new(applied.end).every(config.checkpoint_bytes),
+        entries: found.entries,
+    });
+    Ok(Opened { group, catalog: found.catalog, notes })
+}
+
+/// Adds the folder and the cure to the reason why a group can't be opened.
+fn refusal(config: &ShardConfig, group: GroupId, why: &str) -> String {
+    let cure = match config.is_alone() {
+        true => CURE_ALONE,
+        false => "If other nodes have the group, move the folder away, and they fill a new one",
+    };
+    format!("{why}. The folder is {}/group-{group}. {cure}", config.data_directory)
+}
+
+/// Whether a group had better go on with a loss than wait for a snapshot.
+fn is_harmless(config: &ShardConfig, loss: Loss, members: &Members) -> bool {
+    match loss {
+        // The only voter can't elect two leaders.
+        Loss::Vote => members.voters == [config.node],
+        // No leader could be elected to send a snapshot. Of two voters, the other one has all that
+        // is committed, and gives no vote to a shorter journal.
+        Loss::Tail { .. } => !config.is_alone() && members.voters.len() <= 2,
+        Loss::Folder | Loss::Journal | Loss::Checkpoint => false,
+    }
+}
+
+/// Whether only a lost checkpoint could tell the members. A group that was added has its first ones
+/// there, and a node that was left alone its last ones.
+fn lacks_members(config: &ShardConfig, group: GroupId, found: &Replayed, known: &Members) -> bool {
+    !found.has_checkpoint()
+        && match config.is_alone() {
+            true => known.voters != [config.node] && found.recovered.last.index.0 > 0,
+            false => group.0 >= config.groups,
+        }
+}
+
+fn members_at_start(config: &ShardConfig, group: GroupId, found: &Replayed) -> Members {
+    let control = found.entries.iter().flat_map(|entry| &entry.control);
+    let changes = control.filter_map(|item| match item {
+        ControlItem::Members(members) => Some(members.clone()),
+        _ => None,
+    });
+    known_members(config, group, found.members.clone()).at_start(changes.collect())
+}
+
+/// A group's members in its checkpoint. If it has none, they are the ones that it was formed with.
+fn known_members(config: &ShardConfig, group: GroupId, members: Members) -> Members {
+    match members.voters.is_empty() {
+        true => Members::formed(placement::replicas(group, &config.formed)),
+        false => members,
+    }
+}
+
+fn start_replica(
+    config: &ShardConfig,
+    group: GroupId,
+    vote_file: &VoteFile,
+    members: Members,
+    applied: Chain,
+    entries: Vec<(Term, Descriptor)>,
+) -> Replica {
+    Replica::new(ReplicaStart {
+        node: config.node,
+        members,
+        vote: vote_file.vote,
+        applied: (applied.index, applied.term, applied.end),
+        entries,
+        may_be_lost: config.knows_no_directory(),
+        seed: config.seed ^ u64::from(group.0),
+    })
+}
+
+/// Opens a group that must be filled from a snapshot. Either the node stopped while that was in
+/// progress, which a marker shows, or the group's files are damaged or lost. Only the group's vote
+/// still counts, unless that is lost, too.
+fn open_filling<P: Page>(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    level: LogLevel,
+    why: &str,
+) -> Opened<P> {
+    let marker = files.checkpoint.as_deref().filter(|file| is_marker(file));
+    let vote_file = vote_of(files).unwrap_or_else(VoteFile::forgotten);
+    let (id, cache_bytes) = (files.group, config.journal_cache_bytes);
+    let segments = Segments::new(config.segment_bytes, SegmentId(0), SegmentId(0));
+    let tail = JournalTail { append: Position(0), last_crc: 0 };
+    let nothing = Chain { end: Position(SEGMENT_HEADER_BYTES), ..Chain::default() };
+    let members = known_members(config, id, Members::default());
+    let mut group = Group::new(LogParts {
+        memory: config.memory,
+        id,
+        journal: Journal::new(id, config.node, segments, tail, cache_bytes),
+        replica: start_replica(config, id, &vote_file, members, nothing, Vec::new()),
+        partitions: Partitions::default(),
+        consumer_groups: Store::default(),
+        transactions: transactions::Store::default(),
+        vote_file,
+        applied: nothing,
+        checkpoint: CheckpointState::new(nothing.end),
+        entries: VecDeque::new(),
+    });
+    group.filling = Some(Box::new(Filling::found(&files.segments, marker)));
+    let note = format!("group {id}: {why}: it takes no part in the group until it has a snapshot");
+    Opened { group, catalog: None, notes: vec![(level, note)] }
+}
+
+/// Continues with a group that has been filled from a snapshot. It begins after the snapshot's
+/// checkpoint, where there are no entries yet. Returns the checkpoint's catalog.
+pub fn go_on_from<P: Page>(
+    config: &ShardConfig,
+    group: &mut Group<P>,
+    checkpoint: Checkpoint,
+) -> Option<Catalog> {
+    let Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog } =
+        checkpoint;
+    let members = known_members(config, group.id, members);
+    let vote_file = group.vote_file();
+    group.log.replica = start_replica(config, group.id, &vote_file, members, applied, Vec::new());
+    group.log.go_on_from(applied, partitions, consumer_groups, transactions);
+    catalog
+}
+
+/// The content of a group's checkpoint and journal.
+pub struct Replayed {
+    /// The last entry that the checkpoint covers.
+    pub applied: Chain,
+    /// For group 0, the catalog in the checkpoint.
+    pub catalog: Option<Catalog>,
+    /// The partitions with the records of all entries. Their log starts are those of the
+    /// checkpoint.
+    pub partitions: Partitions,
+    /// The consumer groups in the checkpoint.
+    pub consumer_groups: Store,
+    /// The transactions in the checkpoint.
+    pub transactions: transactions::Store,
+    /// The group's members in the checkpoint. They are empty if there is no checkpoint.
+    pub members: Members,
+    /// The entries after the checkpoint.
+    pub entries: VecDeque<AppendedEntry>,
+    raft: Vec<(Term, Descriptor)>,
+    /// Where the journal ends.
+    pub recovered: Recovered,
+}
+
+impl Replayed {
+    /// Whether a checkpoint was read. Each one has the members.
+    pub fn has_checkpoint(&self) -> bool {
+        self.applied.index.0 > 0 || !self.members.voters.is_empty()
+    }
+}
+
+/// Reads a group's checkpoint and all later entries of its journal. It doesn't change any file.
+///
+/// # Errors
+/// A message with the group, segment and position of what can't be trusted.
+pub fn replay_group(
+    node: NodeId,
+    segment_bytes: u64,
+    files: &GroupFiles,
+    source: &mut dyn SegmentSource,
+) -> Result<Replayed, String> {
+    let start = checkpoint_of(files)?;
+    let mut replay =
+        Replay { partitions: start.partitions, entries: VecDeque::new(), raft: vec![] };
+    let recovered = recover(node, segment_bytes, files, start.applied, source, |entry| {
+        replay.entry(entry);
+    })
+    .map_err(|error| error.to_string())?;
+    Ok(Replayed {
+        applied: start.applied,
+        catalog: start.catalog,
+        partitions: replay.partitions,
+        consumer_groups: start.consumer_groups,
+        transactions: start.transactions,
+        members: start.members,
+        entries: replay.entries,
+        raft: replay.raft,
+        recovered,
+    })
+}
+
+/// Passes each valid entry after a checkpoint to `visit`.
+fn recover(
+    node: NodeId,
+    segment_bytes: u64,
+    files: &GroupFiles,
+    from: Chain,
+    source: &mut dyn SegmentSource,
+    visit: impl FnMut(&Entry<'_>),
+) -> Result<Recovered, RecoverError> {
+    let vote_file = VoteFile::decode(&files.vote).unwrap_or_default();
+    let journal_files = JournalFiles {
+        group: files.group,
+        node,
+        segment_bytes,
+        segments: &files.segments,
+        truncation: vote_file.truncation,
+        flushed: vote_file.flushed,
+    };
+    let Chain { index, term, crc, end } = from;
+    let chain = recovery::Chain { index, term, crc };
+    recovery::recover(&journal_files, end, Some(chain), source, visit)
+}
+
+/// Looks for damage that keeps a group from being opened but that other nodes may be able to
+/// repair. That is damage between valid entries after the checkpoint. It doesn't change any file.
+pub fn damage_at_start(
+    config: &ShardConfig,
+    files: &GroupFiles,
+    source: &mut dyn SegmentSource,
+) -> Option<DamageAtStart> {
+    let applied = checkpoint_of(files).ok()?.applied;
+    let mut believed = vec![Believed { end: applied.end, term: applied.term, crc: applied.crc }];
+    let segment_bytes = config.segment_bytes;
+    let visit = |entry: &Entry<'_>| {
+        let (end, term, crc) = (entry.end(), entry.header.term, entry.crc);
+        believed.push(Believed { end, term, crc });
+    };
+    let recovered = recover(config.node, segment_bytes, files, applied, source, visit);
+    let Err(RecoverError::Damaged { later: proof, .. }) = recovered else { return None };
+    let (group, segments) = (files.group, files.segments.clone());
+    let VoteFile { vote, truncation, .. } = vote_of(files).ok()?;
+    let term = vote.term;
+    Some(DamageAtStart { group, segments, segment_bytes, believed, proof, term, truncation })
+}
+
+/// The state where replay begins: the checkpoint, or that of a new group.
+fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
+    let problem = match &files.checkpoint {
+        Some(bytes) if is_marker(bytes) => {
+            let why = checkpoint::decode(bytes).err().unwrap_or_default();
+            return Err(format!("group {}: {why}", files.group));
+        }
+        Some(bytes) => match checkpoint::decode(bytes) {
+            Ok(checkpoint) => return Ok(checkpoint),
+            Err(problem) => problem,
+        },
+        None => "there is none".to_string(),
+    };
+    if let Some(first) = files.segments.first().copied().filter(|first| first.0 > 0) {
+        let error = RecoverError::Checkpoint { group: files.group, first, problem };
+        return Err(error.to_string());
+    }
+    Ok(Checkpoint::before_all(Members::default()))
+}
+
+fn notes(group: GroupId, replayed: usize, cut: Option<Cut>) -> Vec<(LogLevel, String)> {
+    let mut notes = Vec::new();
+    if replayed > 0 {
+        notes.push(format!("group {group}: read {replayed} journal entries behind the checkpoint"));
+    }
+    if let Some(cut) = cut {
+        notes.push(format!(
+            "group {group}: cut a torn tail of {} entries, {} bytes, at position {}; none of them \
+             was acknowledged as flushed",
+            cut.entries, cut.bytes, cut.position
+        ));
+    }
+    notes.into_iter().map(|line| (LogLevel::Info, line)).collect()
+}
+
+/// Adds the journal's entries to the partitions they belong to.
+struct Replay {
+    partitions: Partitions,
+    entries: VecDeque<AppendedEntry>,
+    raft: Vec<(Term, Descriptor)>,
+}
+
+impl Replay {
+    fn entry(&mut self, entry: &Entry<'_>) {
+        let position = entry.header.position;
+        // Which partitions were deleted is only known once the catalog is.
+        let mut appended = replay(entry, &mut self.partitions, Time(0), |_| false);
+        appended.flushed_at = Some(Time(0));
+        for grown in &appended.grown {
+            // None of these records are in the cache.
+            if let Some(partition) = self.partitions.get_mut(grown.partition) {
+                partition.index.evict_before(entry.end());
+            }
+        }
+        let bytes = (entry.end().0 - position.0) as u32;
+        let place = Descriptor { position, bytes, crc: entry.crc };
+        self.raft.push((entry.header.term, place));
+        self.entries.push_back(appended);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::page::MemoryPage;
+    use crate::replica::Vote;
+    use crate::shard::boundary::config::tests::config;
+    use crate::shard::boundary::tickets::ReplyTo;
+    use crate::shard::log::marker::marker;
+    use crate::shard::peers::snapshot_wire::{Offer, Standing};
+    use crate::shard::replication::snapshot_transfer::fill::FillWork;
+    use hutong_protocol::duplex::Serial;
+    use hutong_protocol::model::ids::ConnectionId;
+    use hutong_protocol::model::position::LogIndex;
+
+    struct NoFiles;
+
+    impl SegmentSource for NoFiles {
+        fn read(&mut self, _: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
+            Err("there are none".into())
+        }
+    }
+
+    /// A member that has lost its journal and knows of this term.
+    fn emptied(term: Term) -> Group<MemoryPage> {
+        let formed = vec![NodeId(0), NodeId(1), NodeId(2)];
+        let config = ShardConfig { node: NodeId(1), formed, ..config() };
+        let (_, slot) = VoteFile::default().next(Vote { term, voted_for: None });
+        let mut vote = vec![0; slot.len()];
+        vote.extend(slot);
+        let (group, checkpoint) = (GroupId(0), Some(marker(GroupId(0), None)));
+        let files = GroupFiles { vote, checkpoint, ..GroupFiles::new(group) };
+        open_group(&config, &files, &mut NoFiles).expect("it opens").group
+    }
+
+    #[test]
+    fn a_member_without_a_journal_takes_no_offer_of_who_led_before() {
+        let mut group = emptied(Term(9));
+        let empty = Standing::Empty { term: Term(9), given_up: None };
+        assert_eq!(group.standing(), empty);
+        let start = Position(SEGMENT_HEADER_BYTES);
+        let until = Chain { index: LogIndex(20), term: Term(5), crc: 1, end: Position(20 << 12) };
+        let offer = |term| Offer { start, until, checkpoint_bytes: 10, term: Term(term) };
+        let (connection, serial) = (ConnectionId(1), Serial::default());
+        let reply = ReplyTo { connection, serial, at_once: true };
+        // This leader may lack entries that were acknowledged here in term 9.
+        let work = group.on_offer(NodeId(0), offer(8), reply, Time(0));
+        let refused = |work: &FillWork<_>| match work {
+            FillWork::Answer { to, standing } => *to == reply && *standing == empty,
+            _ => false,
+        };
+        assert!(matches!(&work[..], [work] if refused(work)), "{work:?}");
+        let work = group.on_offer(NodeId(2), offer(9), reply, Time(0));
+        assert!(work.is_empty(), "{work:?}");
+        let work = group.fill(Time(0));
+        let taken = |work: &FillWork<_>| match work {
+            FillWork::Answer { standing: Standing::Filling(it), .. } => it.offer == offer(9),
+            _ => false,
+        };
+        assert!(matches!(&work[..], [FillWork::Cleared, work] if taken(work)), "{work:?}");
+    }
+}

@@ -1,0 +1,48 @@
+//! Finds the partitions whose topic was deleted after the end of the catalog's journal.
+//!
+//! A deleted partition gets no marker when its transaction ends. If an older catalog brought it
+//! back with its records, that transaction would stay open for ever, or end like a later one. So it
+//! comes back empty, as it does if its group's checkpoint is from after the deletion.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::shard::log::checkpoint::Checkpoint;
+use crate::shard::log::transactions::Edge;
+use hutong_protocol::model::ids::PartitionKey;
+
+/// Follows the transactions of one journal, entry by entry.
+#[derive(Debug, Default)]
+pub(super) struct Unmarked {
+    /// The partitions that wait for a marker, by producer id.
+    waiting: BTreeMap<i64, BTreeSet<PartitionKey>>,
+    pub deleted: Vec<PartitionKey>,
+}
+
+impl Unmarked {
+    /// Begins with the state before the first entry.
+    pub fn after(checkpoint: &Checkpoint) -> Unmarked {
+        let mut unmarked = Unmarked::default();
+        for partition in checkpoint.partitions.iter() {
+            for (producer_id, _) in partition.open_transactions() {
+                if checkpoint.transactions.opened(producer_id).is_some() {
+                    unmarked.waiting.entry(producer_id).or_default().insert(partition.key);
+                } else {
+                    unmarked.deleted.push(partition.key);
+                }
+            }
+        }
+        unmarked
+    }
+
+    /// An entry has these edges, and ends the transactions of these producers. Its markers stand in
+    /// front of its batches, which may belong to the producers' next transactions.
+    pub fn note_entry(&mut self, edges: &[Edge], ended: &[i64]) {
+        for marker in edges.iter().filter(|edge| edge.end.is_some()) {
+            self.waiting.entry(marker.producer_id).or_default().remove(&marker.partition);
+        }
+        self.deleted.extend(ended.iter().filter_map(|id| self.waiting.remove(id)).flatten());
+        for batch in edges.iter().filter(|edge| edge.end.is_none()) {
+            self.waiting.entry(batch.producer_id).or_default().insert(batch.partition);
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! The part of a turn that lets clients in, and follows the changes of users, ACLs and quotas.
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::metadata::access::quota::QuotaKey;
+use crate::metadata::access::{ACCESS_LEVEL, AccessChange, UserChange};
+use crate::metadata::{Applied, CatalogError, Command};
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::Client;
+use crate::shard::clients::access::audit::BY_CERTIFICATE;
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::peers::wire;
+use crate::shard::{Shard, State};
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::PRODUCE_KEY;
+use hutong_protocol::model::ids::{CATALOG_SHARD, ConnectionId, ListenerId};
+use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::security::names::{ANONYMOUS, PeerSecurity, TlsPeer};
+
+/// How long to wait before the first user is proposed again.
+const FIRST_USER_PAUSE: Duration = Duration::from_millis(200);
+
+/// What a shard has done about the catalog's users, ACLs and quotas.
+#[derive(Debug, Default)]
+pub struct AccessUpkeep {
+    /// Their version when the sessions were last compared with them.
+    followed: Option<u64>,
+    /// The warning that was logged last.
+    warning: Option<&'static str>,
+    /// The first user isn't proposed before this time.
+    first_user_from: Time,
+    /// When there is something to do without an event.
+    pub deadline: Option<Time>,
+}
+
+impl<P: Page> Shard<P> {
+    /// Takes a new connection of a client or of another node.
+    pub(crate) fn accept(&mut self, id: ConnectionId, host: String, by: ListenerId, now: Now) {
+        self.sessions.open(id, &host, by, now.time);
+        self.connections.open(id, host, by);
+        // The limits for addresses aren't for nodes, and only its first bytes show a node.
+        if by != ListenerId(0) || !self.cluster.has_others() || !self.limits_addresses() {
+            self.is_within_limits(id, now);
+        }
+    }
+
+    /// Takes the result of a connection's TLS handshake.
+    pub(crate) fn on_secured(&mut self, connection: ConnectionId, peer: &TlsPeer, now: Now) {
+        self.sessions.secured(connection, peer, now.time);
+        if *peer != TlsPeer::Node && !self.is_within_limits(connection, now) {
+            return;
+        }
+        let client = self.sessions.client(connection).filter(|it| it.principal != ANONYMOUS);
+        if let Some(client) = client.cloned() {
+            self.login(now).audit.logged_in(&client, BY_CERTIFICATE);
+        }
+    }
+
+    /// Reports a TLS handshake that has failed for the client's certificate.
+    pub(crate) fn on_certificate_refused(&mut self, connection: ConnectionId, why: &str, now: Now) {
+        if let Some(client) = self.sessions.client(connection).cloned() {
+            self.login(now).audit.certificate_refused(&client, why);
+        }
+    }
+
+    fn limits_addresses(&self) -> bool {
+        self.config.access.connections_per_address_max.is_some()
+            || !self.control.catalog.access().quotas.is_empty()
+    }
+
+    /// Applies the limits for its address to a connection, once. Closes it if it is over one.
+    fn is_within_limits(&mut self, connection: ConnectionId, now: Now) -> bool {
+        let counted = self.sessions.count(connection).filter(|_| self.limits_addresses());
+        let Some(has_room) = counted else { return true };
+        let Some(client) = self.sessions.client(connection).cloned() else { return true };
+        let access = self.control.catalog.access();
+        let why = if !has_room {
+            "its address has as many connections as --max-connections-per-ip allows"
+        } else if let Some(wait) = self.quotas.connect(&client.host, access, now.time) {
+            if !wait.is_zero() {
+                self.connections.throttle(connection, now.time + wait);
+            }
+            return true;
+        } else {
+            "its address connects faster than its connection_creation_rate allows"
+        };
+        self.login(now).audit.turned_away(&client, why);
+        self.connections.close(connection);
+        false
+    }
+
+    /// Looks at a frame of a client that hasn't logged in, or may have a quota. Returns whether it
+    /// may be handled.
+    #[inline(never)]
+    pub(crate) fn inspect(&mut self, now: Now, ticket: Ticket, frame: &[u8]) -> bool {
+        let connection = ticket.connection;
+        let header = RequestHeader::decode(frame);
+        if header.is_err() && wire::is_hello(frame) {
+            // The peer protocol has a gate of its own.
+            return true;
+        }
+        if !self.is_within_limits(connection, now) || !self.login(now).admits(ticket, frame) {
+            return false;
+        }
+        let access = self.control.catalog.access();
+        if !access.quotas.is_empty()
+            && let (Ok(header), Some(client)) = (header, self.sessions.known_client(connection))
+        {
+            let client_id = header.client_id(frame).unwrap_or_default();
+            self.quotas.meter(connection, client, client_id, access);
+            let key = QuotaKey::ProducedBytes;
+            let is_produce = header.api_key == PRODUCE_KEY;
+            if is_produce && self.quotas.spend(connection, key, frame.len(), now.time) {
+                self.quotas.throttle(connection, key, now.time, &mut self.connections);
+            }
+        }
+        true
+    }
+
+    /// Runs `work`. The audit log names the client of `connection` for the changes that it makes.
+    pub(crate) fn on_behalf_of(
+        &mut self,
+        connection: ConnectionId,
+        now: Now,
+        work: impl FnOnce(&mut Self),
+    ) {
+        let client = self.config.access.audit.then(|| self.sessions.client(connection).cloned());
+        self.with_author(client.flatten().as_deref(), now, work);
+    }
+
+    fn with_author(&mut self, author: Option<&Client>, now: Now, work: impl FnOnce(&mut Self)) {
+        self.control.changes.author =
+            author.map(|it| self.login(now).audit.event("change", it, ""));
+        work(self);
+        self.control.changes.author = None;
+    }
+
+    /// Reports that the client of a connection lacks a right.
+    pub(crate) fn report_denial(
+        &mut self,
+        connection: ConnectionId,
+        action: &str,
+        why: &str,
+        now: Now,
+    ) {
+        if let Some(client) = self.sessions.client(connection).cloned() {
+            self.login(now).audit.denied(&client, action, why);
+        }
+    }
+
+    /// Does what is due about sessions, quotas and the audit log.
+    #[inline]
+    pub(crate) fn tend_access(&mut self, now: Now) {
+        let is_idle = self.access.followed == Some(self.control.catalog.access().version)
+            && self.config.access.first_user.is_none()
+            && !self.sessions.has_denials()
+            && !self.control.changes.has_done();
+        self.access.deadline = self.next_access_deadline();
+        let is_due = |at: Time| at <= now.time || self.state == State::Stopping;
+        if !is_idle || self.access.deadline.is_some_and(is_due) {
+            self.do_access_work(now);
+        }
+    }
+
+    #[inline]
+    fn next_access_deadline(&self) -> Option<Time> {
+        let at = |deadline: Option<Time>| deadline.unwrap_or(Time::NEVER);
+        let first = at(self.sessions.next_deadline())
+            .min(at(self.quotas.next_deadline()))
+            .min(at(self.reported.next_deadline()));
+        (first != Time::NEVER).then_some(first)
+    }
+
+    #[inline(never)]
+    fn do_access_work(&mut self, now: Now) {
+        if self.control.has_catalog() {
+            self.follow_access(now);
+            self.create_first_user(now);
+        }
+        while let Some(connection) = self.login(now).expire_next() {
+            self.peers.dismiss(connection, now.time);
+        }
+        for denial in self.sessions.take_denials() {
+            self.login(now).audit.denied(&denial.client, &denial.action, &denial.why);
+        }
+        let is_due = |at: Time| at <= now.time || self.state == State::Stopping;
+        if self.reported.next_deadline().is_some_and(is_due) {
+            self.login(now).audit.flush();
+        }
+        self.control.changes.give_out(&mut self.outputs);
+        if let Some(spent) = self.quotas.take_untold(now.time) {
+            for to in self.cluster.other_shards() {
+                let message = ShardMessage::QuotasSpent { spent: spent.clone() };
+                self.outputs.push_back(Output::SendShard { to, message });
+            }
+        }
+        self.access.deadline = self.next_access_deadline();
+    }
+
+    /// Applies changed users, ACLs and quotas to the connections that are open.
+    fn follow_access(&mut self, now: Now) {
+        let access = self.control.catalog.access();
+        if self.access.followed.replace(access.version) == Some(access.version) {
+            return;
+        }
+        for connection in self.connections.throttled() {
+            let client = self.sessions.client(connection);
+            if client.is_some_and(|client| self.quotas.has_changed(connection, client, access)) {
+                self.connections.end_throttle(connection);
+            }
+        }
+        if access.quotas.is_empty() {
+            self.quotas.clear();
+        }
+        self.login(now).end_deleted_users();
+        for connection in self.sessions.distrusted(&self.control, now.time) {
+            self.peers.dismiss(connection, now.time);
+        }
+        let warning = self.access_warning().filter(|_| self.config.shard == CATALOG_SHARD);
+        if std::mem::replace(&mut self.access.warning, warning) != warning {
+            let log = |line: &str| Output::Log { level: LogLevel::Warn, line: line.into() };
+            self.outputs.extend(warning.map(log));
+        }
+    }
+
+    /// Whether ACLs are on in a cluster of several nodes. Only the catalog's shard tells, once its
+    /// catalog is complete.
+    pub fn has_acls_and_other_nodes(&self) -> Option<bool> {
+        let catalog = &self.control.catalog;
+        (self.config.shard == CATALOG_SHARD && self.control.has_catalog())
+            .then(|| catalog.access().authorizer && catalog.layout().nodes.len() > 1)
+    }
+
+    /// What an operator should know about the way in which the catalog and the options combine.
+    fn access_warning(&self) -> Option<&'static str> {
+        let (catalog, config) = (&self.control.catalog, &self.config.access);
+        let access = catalog.access();
+        let needs_certificates = self.has_acls_and_other_nodes() == Some(true);
+        let has_users = !access.users.is_empty() || !config.super_users.is_empty();
+        if config.first_user.is_some() && catalog.level() < ACCESS_LEVEL {
+            Some(
+                "--bootstrap-user waits for cluster level 2: run 'hutong cluster upgrade' over a \
+                 listener without a login",
+            )
+        } else if needs_certificates && config.peers != PeerSecurity::Required {
+            Some(
+                "ACLs are on, so nodes without a certificate are refused: start this node with \
+                 --peer-security required",
+            )
+        } else if !access.authorizer && has_users {
+            Some("ACLs are off, so every user may do everything: 'hutong acl enable' changes that")
+        } else {
+            None
+        }
+    }
+
+    /// Whether the user of `--bootstrap-user` is about to be created.
+    pub(crate) fn lacks_first_user(&self) -> bool {
+        let catalog = &self.control.catalog;
+        self.config.access.first_user.is_some()
+            && catalog.access().users.is_empty()
+            && catalog.level() >= ACCESS_LEVEL
+    }
+
+    fn create_first_user(&mut self, now: Now) {
+        if !self.control.catalog.access().users.is_empty() {
+            // If it is deleted later, it must not come back at once.
+            self.config.access.first_user = None;
+        }
+        let is_due = self.config.shard == CATALOG_SHARD
+            && self.lacks_first_user()
+            && self.access.first_user_from <= now.time;
+        let Some(user) = self.config.access.first_user.as_ref().filter(|_| is_due) else { return };
+        let command = Command::Access(AccessChange::User(UserChange {
+            name: user.name.clone(),
+            set: user.credentials.clone(),
+            delete: Vec::new(),
+            is_first: true,
+            random: self.sessions.random(),
+        }));
+        self.access.first_user_from = Time::NEVER;
+        if let Err(error) = self.control.catalog.check(&command) {
+            let reason = format!("--bootstrap-user can't be created: {error}");
+            return self.outputs.push_back(Output::Fatal { reason });
+        }
+        let (principal, host) = ("--bootstrap-user".into(), String::new());
+        let operator = Client { principal, host, listener: ListenerId(0) };
+        self.with_author(self.config.access.audit.then_some(&operator), now, |shard| {
+            let (waiter, groups) = (CommandWaiter::FirstUser { at: now.time }, &mut shard.groups);
+            shard.control.propose(command, waiter, &shard.cluster, groups, &mut shard.outputs);
+        });
+        self.again = true;
+    }
+
+    /// The first user, proposed at this time, was created or refused.
+    pub(crate) fn on_first_user(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
+        self.access.first_user_from = at + FIRST_USER_PAUSE;
+        if result.is_ok() {
+            let line = "the user of --bootstrap-user was created, as a super user".into();
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+        }
+    }
+}

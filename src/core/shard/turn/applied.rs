@@ -1,0 +1,97 @@
+//! What applied entries change in the shard, and who is told about it.
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::Shard;
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::log::entry::LogEvent;
+use hutong_protocol::model::time::Now;
+
+impl<P: Page> Shard<P> {
+    /// Handles the events of entries that the groups have applied.
+    pub(crate) fn carry_out_events(&mut self, now: Now) {
+        let mut events = std::mem::take(&mut self.events);
+        let mut trimmable = Vec::new();
+        for (index, event) in events.drain(..) {
+            match event {
+                LogEvent::Committed { partition, bytes } => {
+                    self.fetches.on_committed(partition, bytes);
+                }
+                LogEvent::Command { command, ticket } => {
+                    self.deleted_topics.note(&command, &self.control.catalog);
+                    let (cluster, groups) = (&self.cluster, &mut self.groups);
+                    self.control.committed(command, ticket, cluster, groups, &mut self.outputs);
+                }
+                LogEvent::Coordinator { batch } => {
+                    let home = self.groups.at(index).id;
+                    self.coordination(now).applied(home, batch);
+                }
+                LogEvent::LogStart { partition, request } => {
+                    self.fetches.on_log_start(partition);
+                    let group = self.groups.at(index);
+                    let log_start = group.partitions.by_key(partition).map(|p| p.log_start().0);
+                    if trimmable.last() != Some(&index) {
+                        trimmable.push(index);
+                    }
+                    if let Some(request) = request {
+                        let (id, part) = (request.request, request.part);
+                        let connections = &mut self.connections;
+                        self.admin_requests.log_start_done(id, part, log_start, connections);
+                    }
+                }
+            }
+        }
+        self.events = events;
+        // This happens only once, however many log starts have moved, because it checks every
+        // partition.
+        for index in trimmable {
+            let settled = &mut self.groups.at_mut(index).log.settled;
+            if settled.shelf.file_count() > 0 {
+                // Not at once, because Kafka Streams moves log starts all the time.
+                settled.plan_by(now.time + Duration::from_secs(1));
+            }
+            self.groups.at_mut(index).trim();
+            self.groups.at_mut(index).log.give_out(&mut self.outputs);
+        }
+        // This must come last, because a checkpoint's catalog must include all commands up to its
+        // position.
+        for index in 0..self.groups.len() {
+            self.take_checkpoint(index);
+        }
+    }
+
+    /// Reports finished commands to whoever waits for them.
+    pub(crate) fn carry_out_done(&mut self) {
+        while let Some(done) = self.control.poll_done() {
+            match done.waiter {
+                CommandWaiter::Admin { request, part } => {
+                    let connections = &mut self.connections;
+                    self.admin_requests.command_done(request, part, &done.result, connections);
+                }
+                CommandWaiter::ProducerIds => {
+                    self.producer_ids.on_block(&done.result, &mut self.connections);
+                }
+                CommandWaiter::Visitor(reply) => self.answer_visitor(reply, &done),
+                CommandWaiter::FirstUser { at } => self.on_first_user(at, &done.result),
+                CommandWaiter::Nobody => {}
+            }
+        }
+        self.producer_ids.advance(
+            &mut self.control,
+            &self.cluster,
+            &mut self.groups,
+            &mut self.connections,
+            &mut self.outputs,
+        );
+    }
+
+    /// Continues fetches that have new records.
+    pub(crate) fn wake_fetches(&mut self, now: Now) {
+        for key in self.control.take_deleted() {
+            self.fetches.on_deleted(key);
+        }
+        let (fetches, mut parts) = self.fetch_parts();
+        fetches.advance(now.time, &mut parts);
+    }
+}

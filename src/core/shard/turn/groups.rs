@@ -1,0 +1,177 @@
+//! One group's part of a turn: its queue becomes an entry, and requests whose level is reached are
+//! answered.
+
+use crate::journal::page::Page;
+use crate::shard::Shard;
+use crate::shard::boundary::message::{Leader, ShardMessage};
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::log::append;
+use crate::shard::log::entry::{ControlItem, Undecodable};
+use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
+use hutong_protocol::model::time::{Now, Time};
+
+impl<P: Page> Shard<P> {
+    /// Takes a group's turn: Raft, the request queue, commits and responses.
+    pub(crate) fn turn_group(&mut self, index: usize, now: Now) {
+        self.groups.at_mut(index).retry_space(now.time);
+        if self.fill(index, now) {
+            return;
+        }
+        self.work(index, now);
+        self.upkeep.clocks.hear(self.groups.at(index), now);
+        self.fail_if_deposed(index);
+        self.append(index, now);
+        self.work(index, now);
+        self.fail_if_deposed(index);
+        let events = &mut self.events;
+        let group = self.groups.at_mut(index);
+        if let Err(entry) = group.log.apply(now.time, |event| events.push((index, event))) {
+            self.on_undecodable(index, &entry);
+        }
+        let group = self.groups.at_mut(index);
+        group.log.evict();
+        self.transactions.is_used |= !group.transactions.store.is_empty();
+        self.release(index, now);
+        self.follow_leader(index);
+        self.resign(index, now.time);
+        self.groups.at_mut(index).log.give_out(&mut self.outputs);
+    }
+
+    /// Takes a group out of service here. If this node skipped the entry, its replica would differ
+    /// from those that understand it.
+    fn on_undecodable(&mut self, index: usize, entry: &Undecodable) {
+        let group = self.groups.at_mut(index);
+        group.withdraw();
+        let (id, replies) = (group.id, group.following.abandon());
+        let line = format!(
+            "group {id}: {entry}. It is committed, so this node takes no part in the group any \
+             more. Start the node with the newest release that has run in this cluster"
+        );
+        self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+        self.refuse_all(replies);
+        self.fail_waiting(index);
+    }
+
+    /// If this node has stopped leading a group, fails everything that waits for it, so that
+    /// clients ask the new leader. This must happen before any response is released. The positions
+    /// that responses wait for may belong to entries of another leader by now.
+    pub(crate) fn fail_if_deposed(&mut self, index: usize) {
+        if !self.cluster.has_others() {
+            return;
+        }
+        let group = self.groups.at_mut(index);
+        if group.log.has_lost_leadership() {
+            group.log.forget_batches();
+            group.log.transactions.resign();
+        } else if group.replica.is_leader() || group.control.is_empty() {
+            return;
+        }
+        self.fail_waiting(index);
+    }
+
+    fn fail_waiting(&mut self, index: usize) {
+        let group = self.groups.at_mut(index);
+        let id = group.id;
+        // Requests that were queued after that must not wait until this node leads again.
+        let mut failed = Vec::new();
+        group.log.pending.fail_all(|response| failed.push(response.answer));
+        while let Some(batch) = group.log.queue.pop() {
+            failed.push(batch.answer);
+        }
+        let control = std::mem::take(&mut group.log.control);
+        let mut produce = self.produce();
+        for answer in failed {
+            produce.answer(answer, ProduceOutcome::Elsewhere(id));
+        }
+        for item in control {
+            self.lose(item);
+        }
+    }
+
+    /// An item that somebody waits for was cut off, or can't be appended any more.
+    pub(crate) fn lose(&mut self, item: ControlItem) {
+        match item {
+            ControlItem::Command { ticket, .. } => {
+                self.control.lost(ticket, &self.cluster, &mut self.outputs);
+            }
+            ControlItem::LogStart { request: Some(request), .. } => {
+                let connections = &mut self.connections;
+                let (id, part) = (request.request, request.part);
+                self.admin_requests.log_start_lost(id, part, connections);
+            }
+            ControlItem::LogStart { .. } => {}
+            // Whoever waits gets an answer when the coordinator is dropped in the next turn.
+            ControlItem::Coordinator { .. } | ControlItem::Transactions(_) => {}
+            // The new leader makes another change if one is still needed.
+            ControlItem::Members(_) => {}
+        }
+    }
+
+    fn append(&mut self, index: usize, now: Now) {
+        let group = self.groups.at_mut(index);
+        let mut refused = Vec::new();
+        append::append(&mut group.log, &mut self.workspace, now, |batch, outcome| {
+            refused.push((batch.answer, outcome));
+        });
+        let mut produce = self.produce();
+        for (answer, outcome) in refused {
+            produce.answer(answer, outcome);
+        }
+    }
+
+    /// Answers every request whose level has been reached.
+    fn release(&mut self, index: usize, now: Now) {
+        let mut pending = std::mem::take(&mut self.groups.at_mut(index).log.pending);
+        let progress = *self.groups.at(index).progress();
+        let mut produce = self.produce();
+        let mut alike = (0, now.time);
+        let mut released = 0;
+        pending.release(&progress, |response| {
+            if response.queued_at != alike.1 && alike.0 > 0 {
+                let took = now.time.since(alike.1);
+                produce.groups.at_mut(index).log.metrics.released(took, alike.0);
+                alike.0 = 0;
+            }
+            alike = (alike.0 + 1, response.queued_at);
+            released += 1;
+            produce.acknowledge(response.answer, response.outcome);
+        });
+        let group = self.groups.at_mut(index);
+        group.log.metrics.released(now.time.since(alike.1), alike.0);
+        group.log.pending = pending;
+        self.metrics.released += released;
+    }
+
+    /// Finds out who leads a group now, and tells the other shards and nodes.
+    pub(crate) fn follow_leader(&mut self, index: usize) {
+        let id = self.groups.at(index).id;
+        let group = self.groups.at(index);
+        let (node, term) = (self.cluster.node(), group.replica.term());
+        if group.is_serving() {
+            let leader = Leader { node, term };
+            if self.cluster.leading(id) != Some(leader) {
+                self.learn_leader(id, leader);
+                self.peers.tell_leads(id, term);
+            }
+        } else if let Some(leader) = group.replica.leader().filter(|leader| *leader != node) {
+            self.learn_leader(id, Leader { node: leader, term });
+        }
+    }
+
+    /// If this node no longer leads a group and doesn't know who does, it tells the other shards.
+    /// Without that, clients would be sent back here again and again, and would never ask another
+    /// node.
+    fn resign(&mut self, index: usize, now: Time) {
+        let group = self.groups.at(index);
+        let id = group.id;
+        if group.replica.is_leader() || !self.cluster.resign(id) {
+            return;
+        }
+        self.fetches.on_resigned(id, now + EARLY_CLIENTS_MAX);
+        for to in self.cluster.other_shards() {
+            let message = ShardMessage::Resigned { group: id };
+            self.outputs.push_back(Output::SendShard { to, message });
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The parts of the shard that each kind of work may change. A handler borrows these, and no
+//! others.
+
+use crate::journal::page::Page;
+use crate::shard::Shard;
+use crate::shard::clients::access::audit::Audit;
+use crate::shard::clients::access::login::Login;
+use crate::shard::clients::admin::Admin;
+use crate::shard::clients::consumer_groups::Coordination;
+use crate::shard::clients::fetch::{Fetches, Parts};
+use crate::shard::clients::produce::Produce;
+use crate::shard::clients::transactions::Transacting;
+use crate::shard::repair::Repair;
+use hutong_protocol::model::time::Now;
+
+impl<P: Page> Shard<P> {
+    pub(crate) fn produce(&mut self) -> Produce<'_, P> {
+        Produce {
+            catalog: &self.control.catalog,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            connections: &mut self.connections,
+            sessions: &mut self.sessions,
+            requests: &mut self.produce_requests,
+            template: &mut self.produce_template,
+            last_topic: &mut self.last_topic,
+            deleted_topics: &self.deleted_topics,
+            decompressed_bytes: &mut self.decompressed_bytes,
+            backlog: &mut self.backlog,
+            transactions: &self.transactions,
+        }
+    }
+
+    pub(crate) fn fetch_parts(&mut self) -> (&mut Fetches<P>, Parts<'_, P>) {
+        let parts = Parts {
+            memory: &self.config.memory,
+            catalog: &self.control.catalog,
+            cluster: &self.cluster,
+            groups: &self.groups,
+            connections: &mut self.connections,
+            sessions: &self.sessions,
+            quotas: &mut self.quotas,
+            repairs: &mut self.repairs,
+            outputs: &mut self.outputs,
+        };
+        (&mut self.fetches, parts)
+    }
+
+    pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_, P> {
+        Coordination {
+            now,
+            initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
+            memory: &self.config.memory,
+            catalog: &self.control.catalog,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            connections: &mut self.connections,
+            random: &mut self.random,
+            rights: self.sessions.rights(&self.control.catalog),
+            state: &mut self.consumer_groups,
+        }
+    }
+
+    pub(crate) fn transacting(&mut self, now: Now) -> Transacting<'_, P> {
+        Transacting {
+            now,
+            config: &self.config,
+            catalog: &self.control.catalog,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            connections: &mut self.connections,
+            peers: &mut self.peers,
+            producer_ids: &mut self.producer_ids,
+            rights: self.sessions.rights(&self.control.catalog),
+            state: &mut self.transactions,
+            outputs: &mut self.outputs,
+        }
+    }
+
+    pub(crate) fn admin(&mut self) -> Admin<'_, P> {
+        Admin {
+            config: &self.config,
+            control: &mut self.control,
+            cluster: &self.cluster,
+            peers: &self.peers,
+            groups: &mut self.groups,
+            connections: &mut self.connections,
+            sessions: &mut self.sessions,
+            quotas: &mut self.quotas,
+            requests: &mut self.admin_requests,
+            random: &mut self.random,
+            outputs: &mut self.outputs,
+        }
+    }
+
+    pub(crate) fn login(&mut self, now: Now) -> Login<'_, P> {
+        Login {
+            access: self.control.catalog.access(),
+            sessions: &mut self.sessions,
+            checks: &mut self.login_checks,
+            connections: &mut self.connections,
+            audit: Audit {
+                now,
+                config: &self.config,
+                reported: &mut self.reported,
+                metrics: &mut self.metrics.access,
+                outputs: &mut self.outputs,
+            },
+        }
+    }
+
+    pub(crate) fn repair(&mut self) -> Repair<'_, P> {
+        Repair {
+            repairs: &mut self.repairs,
+            groups: &mut self.groups,
+            peers: &mut self.peers,
+            outputs: &mut self.outputs,
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Events that came since the last turn from disks and other shards.
+
+use crate::journal::page::Page;
+use crate::shard::boundary::input::{Input, IoFailure};
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
+use crate::shard::replication::Group;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{GroupId, ReadFor, ShardId, WriteFor};
+use hutong_protocol::model::time::Now;
+
+impl<P: Page> Shard<P> {
+    /// Handles the events that `handle` has queued, in their order.
+    pub(crate) fn take_inputs(&mut self) {
+        while let Some((now, input)) = self.inputs.pop_front() {
+            self.take_input(now, input);
+        }
+    }
+
+    fn take_input(&mut self, now: Now, input: Input<P>) {
+        match input {
+            Input::FromShard { from, message } => self.on_message(from, message, now),
+            Input::JournalWritten { group, write, result } => match result {
+                Ok(()) => match write.purpose {
+                    WriteFor::Append => self.with(group, |group| group.on_written(write, now.time)),
+                    WriteFor::Repair => self.repair().on_repaired(group, write),
+                },
+                Err(failure) => self.fatal(group, "a journal write", failure),
+            },
+            Input::JournalRead { group, read, result } => match read.purpose {
+                ReadFor::Fetch => {
+                    let (fetches, mut parts) = self.fetch_parts();
+                    fetches.on_read(now.time, group, read, result, &mut parts);
+                }
+                ReadFor::CatchUp | ReadFor::Snapshot => {
+                    self.on_member_read(group, read, result.ok(), now);
+                }
+                ReadFor::Repair => self.repair().on_repair_read(read, result.ok(), now),
+            },
+            Input::DenseRead { read, result } => self.on_dense_read(read, result, now),
+            Input::JobDone(report) => {
+                self.settle(report.group, now, |settle| settle.on_report(*report));
+            }
+            Input::VoteWritten { group, result } => match result {
+                Ok(()) => self.with(group, |group| group.log.on_vote_written()),
+                Err(failure) => self.fatal(group, "writing the vote", failure),
+            },
+            Input::SegmentCreated { group, segment, result } => {
+                self.on_segment_created(group, segment, result, now);
+            }
+            Input::CheckpointWritten { group, position, result } => {
+                self.on_checkpoint_written(group, position, result, now);
+            }
+            Input::GroupCreated { group, result } => self.on_group_created(group, result, now.time),
+            Input::DirectoryMarked { level, result } => self.on_directory_marked(level, result),
+            Input::DiskMeasured { space } => self.admin().disk_measured(space),
+            Input::LoginChecked { connection, verdict } => {
+                self.login(now).on_checked(connection, verdict)
+            }
+            Input::Shutdown => {
+                if self.state != State::Stopped {
+                    self.state = State::Stopping;
+                }
+            }
+            // `handle` has given these to their connections.
+            Input::ConnectionOpened { .. }
+            | Input::Secured { .. }
+            | Input::CertificateRefused { .. }
+            | Input::Frames { .. }
+            | Input::Receiving { .. }
+            | Input::Sent { .. }
+            | Input::ConnectionClosed { .. }
+            | Input::DialFailed { .. } => {}
+        }
+    }
+
+    fn on_message(&mut self, from: ShardId, message: ShardMessage, now: Now) {
+        if let ShardMessage::Applied { command, .. } = &message {
+            self.deleted_topics.note(command, &self.control.catalog);
+        }
+        match message {
+            ShardMessage::Leads { group, leader } => {
+                self.cluster.learn(group, leader);
+            }
+            ShardMessage::Resigned { group } => {
+                self.cluster.resign(group);
+            }
+            ShardMessage::Node { id, node } => {
+                if !node.is_up {
+                    self.cluster.linger(id, now.time);
+                }
+                self.cluster.learn_node(id, node);
+            }
+            ShardMessage::AskQuorum { request, groups } => {
+                self.admin().tell_quorum(from, request, &groups, now);
+            }
+            ShardMessage::Quorum { request, told } => self.admin().on_quorum(request, &told),
+            ShardMessage::HasTransactions => self.cluster.has_transactions = true,
+            ShardMessage::MustLinger => self.cluster.must_linger = true,
+            ShardMessage::Leaves { id } => self.cluster.leaves(id, now.time),
+            ShardMessage::Transactions { group, messages } => {
+                self.transactions.on_shard_messages(group, messages);
+            }
+            ShardMessage::QuotasSpent { spent } => {
+                for (budget, cost) in spent {
+                    self.quotas.note_spent(budget, cost, now.time);
+                }
+            }
+            message => {
+                let (cluster, groups) = (&self.cluster, &mut self.groups);
+                self.control.on_message(from, message, cluster, groups, &mut self.outputs);
+            }
+        }
+    }
+
+    /// Does something with a group, unless it has been let go of.
+    fn with(&mut self, group: GroupId, what: impl FnOnce(&mut Group<P>)) {
+        if let Some(group) = self.groups.get_mut(group) {
+            what(group);
+        }
+    }
+
+    pub(crate) fn fatal(&mut self, group: GroupId, what: &str, failure: IoFailure) {
+        let reason = format!(
+            "group {group}: {what} failed: {failure}. What the disk holds is unknown now, so this \
+             node stops; nothing that was acknowledged depends on it"
+        );
+        self.outputs.push_back(Output::Fatal { reason });
+    }
+}

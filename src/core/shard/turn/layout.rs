@@ -1,0 +1,407 @@
+//! Makes and deletes the groups of this shard, as the cluster's layout demands.
+//!
+//! The leader of a group changes its members, one at a time, until they match the layout.
+//!
+//! A node can't tell by itself that it no longer belongs to a group. The members that removed it no
+//! longer talk to it. If it was down then, its catalog doesn't say so either. So it goes by the
+//! newest layout that any node has. It asks the leader about groups that it should not hold, or
+//! whose leader it doesn't hear. It deletes a group only after the leader has confirmed that it is
+//! no member.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::journal::page::Page;
+use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::metadata::{Command, Layout};
+use crate::replica::Members;
+use crate::replica::members::Step;
+use crate::shard::Shard;
+use crate::shard::boundary::config::NodeAddress;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::log::checkpoint::Checkpoint;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::marker::marker;
+use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::visit::BALANCE_FROM;
+use crate::shard::peers::wire::{self, MembersTold};
+use crate::shard::replication::Group;
+use crate::shard::replication::follow::ReceivedAnswer;
+use crate::shard::start::open;
+use crate::shard::turn::nodes::groups_of_shard;
+use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, GroupId, NodeId, SegmentId};
+use hutong_protocol::model::position::{Position, Term};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::time::{Now, Time};
+
+/// How often a node asks leaders about groups that it may no longer belong to, and notes what it
+/// has seen of other nodes.
+const ASK_INTERVAL: Duration = Duration::from_millis(300);
+
+/// How long to wait before making a group again that couldn't be made, perhaps for lack of space.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// How far this shard has followed the layout.
+#[derive(Debug, Default)]
+pub(crate) struct Holdings {
+    /// The epoch of the last layout that was followed, whether the catalog was known then, and its
+    /// level.
+    epoch: Option<(u64, bool, Level)>,
+    /// Groups whose directories are being made.
+    creating: BTreeSet<GroupId>,
+    /// Groups that couldn't be made. They are tried again at `retry_at`.
+    failed: BTreeSet<GroupId>,
+    retry_at: Option<Time>,
+    /// Groups that this node no longer belongs to. They are deleted once nothing is under way.
+    leaving: BTreeSet<GroupId>,
+    next_ask: Time,
+}
+
+impl Holdings {
+    /// When to take a turn even if nothing happens.
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
+        self.retry_at
+    }
+}
+
+impl<P: Page> Shard<P> {
+    /// Makes the groups that a new layout gives to this shard, and connects to its nodes.
+    pub(crate) fn follow_layout(&mut self, now: Now) {
+        let Some(layout) = self.control.layout() else { return };
+        let level = self.control.catalog.level();
+        let followed = Some((layout.epoch, self.control.has_catalog(), level));
+        if self.holdings.epoch == followed {
+            return self.try_again(now.time);
+        }
+        let is_news = layout.epoch > 0;
+        self.holdings.epoch = followed;
+        let layout = layout.clone();
+        self.follow_level(level);
+        self.cluster.follow(&layout);
+        self.look_for_leavers();
+        let shard = self.cluster.shard();
+        let own = groups_of_shard(&layout, shard, self.config.shards);
+        self.peers.follow(&layout, self.cluster.addresses(), own.clone(), now.time);
+        for group in own {
+            self.create_if_missing(&layout, group);
+        }
+        self.leadership.look_now();
+        if shard == CATALOG_SHARD && is_news {
+            self.remember_layout();
+        }
+    }
+
+    /// Tries again to make groups that couldn't be made, if it is time.
+    fn try_again(&mut self, now: Time) {
+        if self.holdings.retry_at.is_some_and(|at| at <= now) {
+            self.holdings.retry_at = None;
+            let Some(layout) = self.control.layout().cloned() else { return };
+            for group in self.holdings.failed.clone() {
+                self.create_if_missing(&layout, group);
+            }
+        }
+    }
+
+    fn create_if_missing(&mut self, layout: &Layout, group: GroupId) {
+        // Only the catalog knows what is in a new group.
+        let is_wanted =
+            self.control.has_catalog() && layout.holders(group).contains(&self.config.node);
+        if is_wanted && self.groups.get(group).is_none() && self.holdings.creating.insert(group) {
+            let born = layout.groups[group.0 as usize].born.clone();
+            let checkpoint = Checkpoint::before_all(Members::formed(born)).encode();
+            let checkpoint = Bytes::from(checkpoint);
+            self.outputs.push_back(Output::CreateGroup { group, checkpoint });
+        }
+    }
+
+    /// Saves the layout. At its next start, the node must know whom to connect to, and whom not to
+    /// trust, before it has a catalog.
+    fn remember_layout(&mut self) {
+        let nodes: Vec<NodeAddress> = self.cluster.addresses().to_vec();
+        self.outputs.push_back(Output::RememberNodes { nodes });
+        if let Some(group) = self.groups.get_mut(CATALOG_GROUP) {
+            group.log.checkpoint.hurry(group.applied().end);
+        }
+    }
+
+    /// A group's directory was made, or couldn't be.
+    pub(crate) fn on_group_created(
+        &mut self,
+        group: GroupId,
+        result: Result<GroupFiles, IoFailure>,
+        now: Time,
+    ) {
+        self.holdings.creating.remove(&group);
+        let opened = result.and_then(|files| {
+            let opened = open::open_group(&self.config, &files, &mut NothingWritten);
+            opened.map_err(IoFailure::Failed)
+        });
+        match opened {
+            Ok(mut opened) => {
+                self.holdings.failed.remove(&group);
+                // The catalog gave this node the group, so it already knows the node's data
+                // directory.
+                opened.group.log.replica.has_heard_all();
+                for (level, line) in opened.notes {
+                    self.outputs.push_back(Output::Log { level, line });
+                }
+                self.groups.insert(opened.group);
+                self.control.fill_group(group, &mut self.groups);
+                // Another turn follows at once, in which the new group begins its work.
+                self.again = true;
+            }
+            Err(failure) => {
+                self.holdings.retry_at = Some(now + RETRY_AFTER);
+                if !self.holdings.failed.insert(group) {
+                    return;
+                }
+                let line = format!(
+                    "group {group} was given to this node, and its directory can't be made: \
+                     {failure}. It is tried again every {RETRY_AFTER:?}"
+                );
+                self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+            }
+        }
+    }
+
+    /// Makes the members of the groups led here match the layout, and asks about groups that this
+    /// node may no longer belong to. Called with every tick of Raft's clock.
+    pub(crate) fn tend_members(&mut self, now: Time) {
+        self.change_members();
+        self.look_for_leavers();
+        if self.holdings.next_ask <= now {
+            self.holdings.next_ask = now + ASK_INTERVAL;
+            self.note_nodes();
+            self.peers.compare_layouts(now);
+            self.leave_given_up();
+            self.ask_for_members();
+        }
+    }
+
+    /// Raft's clock stands still on a node that is alone. So the last node goes on as one of a
+    /// cluster until its groups have removed the other members, and keep nothing for them.
+    fn look_for_leavers(&mut self) {
+        let is_last = self.cluster.others().next().is_none();
+        self.cluster.has_leavers = is_last && self.groups.iter().any(Group::minds_others);
+    }
+
+    fn change_members(&mut self) {
+        let node = self.config.node;
+        let Some(layout) = self.control.layout() else { return };
+        let peers = &self.peers;
+        for group in self.groups.iter_mut().filter(|group| group.is_serving()) {
+            let wanted = layout.holders(group.id);
+            let members = group.replica.group_members();
+            if wanted.is_empty() || group.changes_members() {
+                continue;
+            }
+            let has_all = |node| peers.is_up(node) && group.replica.has_all(node);
+            if let Some(step) = members.step_towards(wanted, node, has_all) {
+                // Without the voter that goes, the rest might have no majority to fill the other.
+                let is_empty =
+                    |it: &NodeId| step != Step::Remove(*it) && group.snapshots.needs(*it);
+                let goes = |it: &NodeId| step == Step::Remove(*it);
+                if members.voters.iter().any(goes) && members.voters.iter().any(is_empty) {
+                    continue;
+                }
+                let next = members.after(step);
+                group.log.control.push(ControlItem::Members(next));
+                self.again = true;
+            } else if !wanted.contains(&node) {
+                // Only this node is left to be removed, so it hands over its lead first.
+                self.leadership.look_now();
+            }
+        }
+    }
+
+    fn ask_for_members(&mut self) {
+        let node = self.config.node;
+        let layout = self.control.layout();
+        for index in 0..self.groups.len() {
+            let held = self.groups.at(index);
+            let group = held.id;
+            let shall_hold = layout.is_some_and(|layout| layout.holders(group).contains(&node));
+            if (!shall_hold || !held.hears_leader())
+                && !self.holdings.leaving.contains(&group)
+                && let Some(leader) = self.cluster.leading(group)
+                && leader.node != node
+            {
+                self.peers.ask_members(leader.node, group);
+            }
+        }
+    }
+
+    /// Leaves the groups that were given up. Such a group has no leader that could say that this
+    /// node is no member. It holds nothing, and nobody will ever ask for it.
+    fn leave_given_up(&mut self) {
+        let Some(layout) = self.control.layout() else { return };
+        for group in self.groups.iter_mut().filter(|group| layout.is_given_up(group.id)) {
+            // A leader first answers the requests it has accepted, unless it no longer leads.
+            let is_quiet = group.is_settled() && group.pending.is_empty() && group.queue.is_empty();
+            let may_go = is_quiet || !group.replica.is_leader();
+            if may_go && self.holdings.leaving.insert(group.id) {
+                group.following.close();
+            }
+        }
+    }
+
+    /// Another node has an older layout than this one, and asks for it.
+    pub(crate) fn tell_layout(&mut self, reply: ReplyTo) {
+        let layout = self.control.layout();
+        let is_older_tool = self.peers.is_visitor_before(reply.connection, BALANCE_FROM);
+        let plain = layout.filter(|_| is_older_tool).map(Layout::without_shards);
+        self.peers.answer(reply, |out| wire::put_layout(plain.as_ref().or(layout), out));
+    }
+
+    /// Another node has sent a newer layout.
+    pub(crate) fn on_layout(&mut self, layout: Layout) {
+        self.control.hear_of_layout(layout);
+        // The next turn follows it.
+        self.again = true;
+    }
+
+    /// A node asks whether it still belongs to a group that is led here.
+    pub(crate) fn tell_members(&mut self, group: GroupId, reply: ReplyTo) {
+        let layout = self.control.layout();
+        let led = self.groups.get(group).filter(|group| group.is_serving());
+        let told = led.zip(layout).map(|(group, layout)| MembersTold {
+            epoch: layout.epoch,
+            term: group.replica.term(),
+            members: group.replica.group_members().clone(),
+        });
+        self.peers.answer(reply, |out| wire::put_members(told.as_ref(), out));
+    }
+
+    /// The leader of a group says who its members are.
+    pub(crate) fn on_members(&mut self, group: GroupId, told: &MembersTold) {
+        let node = self.config.node;
+        let Some(layout) = self.control.layout() else { return };
+        let Some(held) = self.groups.get_mut(group) else { return };
+        let known = (held.replica.group_members().version, held.reach().last.term);
+        if is_out(node, group, told, known, layout) && self.holdings.leaving.insert(group) {
+            held.following.close();
+        }
+    }
+
+    /// Deletes the groups that this node no longer belongs to. Called between two turns.
+    pub(crate) fn let_go(&mut self) {
+        let quiet = |group: &GroupId| {
+            self.groups.get(*group).is_none_or(|group| group.is_quiet())
+                && self.settling.get(group).is_none_or(|plan| plan.is_quiet())
+        };
+        let done: Vec<GroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
+        for group in done {
+            self.holdings.leaving.remove(&group);
+            let Some(removed) = self.groups.remove(group) else { continue };
+            self.answer_for(removed);
+            self.fetches.on_truncated(group, Position(0));
+            self.transactions.on_group_lost(group);
+            self.repairs.forget(group);
+            self.settling.remove(&group);
+            // If the group ever returns, it must open like one that has lost its journal. Members
+            // that don't know of the removal may still count on what this node had acknowledged.
+            let checkpoint = Bytes::from(marker(group, None));
+            self.outputs.push_back(Output::RemoveGroup { group, checkpoint });
+            let line = format!("group {group} is held by other nodes now, and was deleted here");
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+            // A newer layout may already have given the group back.
+            if let Some(layout) = self.control.layout().cloned() {
+                self.create_if_missing(&layout, group);
+            }
+        }
+    }
+
+    /// Answers the requests that wait for a removed group. A connection on which answers are
+    /// missing could soon send no more requests.
+    fn answer_for(&mut self, mut removed: Group<P>) {
+        for to in removed.following.abandon() {
+            self.answer_received(ReceivedAnswer::nothing(to));
+        }
+        for to in removed.give_up_filling() {
+            self.answer_standing(to, Standing::Absent);
+        }
+    }
+
+    /// Whether this node leads group 0.
+    pub(crate) fn leads_catalog(&self) -> bool {
+        self.groups.get(CATALOG_GROUP).is_some_and(|group| group.is_serving())
+    }
+
+    pub(crate) fn propose_layout(&mut self, layout: Layout, waiter: CommandWaiter) {
+        let command = Command::SetLayout { layout: Box::new(layout) };
+        let (cluster, groups) = (&self.cluster, &mut self.groups);
+        self.control.propose(command, waiter, cluster, groups, &mut self.outputs);
+    }
+}
+
+/// Whether this node no longer belongs to a group, judged by what the group's leader has `told`.
+/// `known` has the version of the members applied here and the term of the last entry. `layout` is
+/// this node's layout.
+fn is_out(
+    node: NodeId,
+    group: GroupId,
+    told: &MembersTold,
+    known: (u64, Term),
+    layout: &Layout,
+) -> bool {
+    // A leader that was replaced without knowing it can't tell whether its successor has added this
+    // node again. If the successor has sent anything, that is of a later term.
+    let (version, term) = known;
+    let is_current = told.members.version >= version && told.term >= term;
+    // A leader with a newer layout may be about to add this node. Then this node asks it for that
+    // layout, and later asks about the members again.
+    let shall_not = told.epoch <= layout.epoch && !layout.holders(group).contains(&node);
+    is_current && shall_not && !told.members.has(node)
+}
+
+/// The journal files of a group that was just made: there is nothing to read.
+struct NothingWritten;
+
+impl SegmentSource for NothingWritten {
+    fn read(&mut self, group: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
+        Err(format!("group {group} was just made"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GROUP: GroupId = GroupId(1);
+
+    /// A layout that puts group 1 on nodes 0 and 1 of three.
+    fn layout(epoch: u64) -> Layout {
+        let mut layout = Layout::formed(2, &[NodeId(0), NodeId(1), NodeId(2)]);
+        layout.groups[1].nodes = vec![NodeId(0), NodeId(1)];
+        Layout { epoch, ..layout }
+    }
+
+    fn told(epoch: u64, term: u64) -> MembersTold {
+        let members = Members { version: 7, ..Members::formed(vec![NodeId(0), NodeId(1)]) };
+        MembersTold { epoch, term: Term(term), members }
+    }
+
+    #[test]
+    fn who_is_no_member_and_shall_be_none_is_out() {
+        let known = (7, Term(4));
+        assert!(is_out(NodeId(2), GROUP, &told(5, 4), known, &layout(5)));
+        assert!(is_out(NodeId(2), GROUP, &told(5, 9), (3, Term(4)), &layout(6)));
+        assert!(!is_out(NodeId(1), GROUP, &told(5, 4), known, &layout(5)), "it is a member");
+    }
+
+    #[test]
+    fn nobody_is_out_who_may_have_been_taken_in_again() {
+        let node = NodeId(2);
+        assert!(!is_out(node, GROUP, &told(5, 4), (8, Term(4)), &layout(5)), "knows of a change");
+        assert!(!is_out(node, GROUP, &told(5, 4), (7, Term(5)), &layout(5)), "of another leader");
+        assert!(!is_out(node, GROUP, &told(6, 4), (7, Term(4)), &layout(5)), "of an older layout");
+        let mut again = layout(6);
+        again.groups[1].nodes.push(node);
+        assert!(!is_out(node, GROUP, &told(5, 4), (7, Term(4)), &again), "shall hold it");
+    }
+}

@@ -1,0 +1,175 @@
+//! Decides which node should lead each group. Leaders are spread over the nodes, and move away from
+//! a node before it stops.
+//!
+//! The first replica of each group should lead it. If another node leads the group, it transfers
+//! the leadership once the first replica is connected and has all entries. A node that is about to
+//! stop transfers all its leaderships first, so that clients only have to retry once. A node also
+//! does that if its disk is full or hangs, because it can't append then. The others continue
+//! without it, as long as a majority of them has room. So does a node whose disk is much slower
+//! than theirs.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::Output;
+use crate::shard::replication::Group;
+use crate::shard::replication::fitness::BALANCE_INTERVAL;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
+use hutong_protocol::model::time::Time;
+
+/// How long a node that stops waits until others have taken over its leaderships.
+const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+/// How long a node that stops goes on at least, so that its messages leave before the process ends.
+const LAST_WORDS: Duration = Duration::from_millis(20);
+
+/// When the leaders are next checked, and until when a stopping node waits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leadership {
+    next_balance: Time,
+    hand_over_until: Option<Time>,
+    /// Whether the catalog's group had no leader at the last check.
+    lacked_controller: bool,
+}
+
+impl Leadership {
+    pub(crate) fn new(now: Time) -> Leadership {
+        Leadership {
+            next_balance: now + BALANCE_INTERVAL,
+            hand_over_until: None,
+            lacked_controller: false,
+        }
+    }
+}
+
+impl Leadership {
+    /// Checks the leaders soon, because some group may need another one.
+    pub(crate) fn look_now(&mut self) {
+        self.next_balance = Time(0);
+    }
+}
+
+impl<P: Page> Shard<P> {
+    /// Transfers groups to the nodes that should lead them. If this node is about to stop, any
+    /// other node will do.
+    pub(crate) fn balance_leaders(&mut self, now: Time) {
+        self.look_at_space(now);
+        if self.state == State::Stopping {
+            return self.hand_over(now);
+        }
+        if now < self.leadership.next_balance || self.state == State::Stopped {
+            return;
+        }
+        self.leadership.next_balance = now + BALANCE_INTERVAL;
+        self.look_at_disks(now);
+        self.leadership.lacked_controller = !self.hears_controller();
+        let Some(layout) = self.control.layout() else { return };
+        let (own, serves) = (self.config.node, self.state == State::Serving);
+        for group in self.groups.iter_mut().filter(|group| group.is_serving()) {
+            let Some(first) = layout.first(group.id) else { continue };
+            let is_holder = layout.holders(group.id).contains(&own);
+            // A node that was removed from group 0 and then restarted will never serve. So it must
+            // transfer its groups now.
+            if !serves && is_holder {
+                continue;
+            }
+            let is_able = |node: &NodeId| {
+                *node != own
+                    && self.peers.is_up(*node)
+                    && group.replica.voters().contains(node)
+                    && group.replica.has_all(*node)
+                    && group.fitness.is_fit(*node, now)
+            };
+            // If no majority has room, another leader couldn't accept records either.
+            let is_unfit = group.fitness.has_trouble() && !group.space.lacks_majority;
+            let must_go = is_unfit || !is_holder || !layout.is_member(own);
+            // Another drained node isn't better than this one, unless this node's disk is the
+            // problem.
+            let others = layout.holders(group.id).iter().copied();
+            let others = others.filter(|node| must_go && (is_unfit || layout.is_member(*node)));
+            let mut able = [first].into_iter().chain(others).filter(is_able);
+            let to = match group.fitness.pace.is_slow() {
+                // A member that lacks entries may have a slow disk, too.
+                true => able.min_by_key(|node| Reverse(group.replica.matched(*node))),
+                false => able.next(),
+            };
+            if let Some(to) = to {
+                group.log.replica.transfer(to);
+            }
+        }
+    }
+
+    /// Whether the catalog can be changed now, or at least after a short election.
+    pub(crate) fn can_decide(&self) -> bool {
+        !self.leadership.lacked_controller || self.hears_controller()
+    }
+
+    fn hears_controller(&self) -> bool {
+        self.groups.get(CATALOG_GROUP).is_none_or(Group::hears_leader)
+    }
+
+    /// Tells the members of each group at once when this node's disk is full, because the leader
+    /// may have to refuse records.
+    fn look_at_space(&mut self, now: Time) {
+        let peers = &mut self.peers;
+        for group in self.groups.iter_mut().filter(|group| !group.is_filling()) {
+            if group.must_tell_of_full_disk(now) {
+                let others =
+                    group.replica.voters().iter().filter(|it| **it != group.replica.node());
+                others.for_each(|node| peers.tell_unfit(*node, group.id, true));
+            }
+            group.log.space.lacks_majority = group.lacks_majority(now, |node| peers.is_up(node));
+        }
+    }
+
+    /// Checks the disk of each group. A node that can't accept records should not lead, and repeats
+    /// that as long as the problem lasts. It tells all voters, so that the next leader knows it
+    /// from the start and doesn't hand the group straight back.
+    fn look_at_disks(&mut self, now: Time) {
+        for group in self.groups.iter_mut() {
+            let is_filling = group.is_filling();
+            if !is_filling {
+                group.log.note_flushed();
+                let lines = [group.look_at_disk(), group.look_at_pace(now)].into_iter().flatten();
+                self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
+            }
+            if group.fitness.has_trouble() {
+                // A member that is being filled tells only its leader of a full disk.
+                let is_full = !is_filling && group.is_disk_full();
+                for node in group.replica.voters().iter().filter(|it| **it != self.config.node) {
+                    self.peers.tell_unfit(*node, group.id, is_full);
+                }
+            }
+        }
+    }
+
+    fn hand_over(&mut self, now: Time) {
+        if self.leadership.hand_over_until.is_none() && !self.cluster.must_linger {
+            self.peers.tell_leaves();
+        }
+        let until = *self.leadership.hand_over_until.get_or_insert(now + HAND_OVER_MAX);
+        let mut waits = now + (HAND_OVER_MAX - LAST_WORDS) < until;
+        for group in self.groups.iter_mut() {
+            if now < until && group.replica.is_leader() && !group.replica.is_alone() {
+                waits = true;
+                let others = group.replica.voters().to_vec();
+                let peers = &self.peers;
+                let is_up = |node: &NodeId| peers.is_up(*node);
+                let able = others.into_iter().filter(is_up).filter(|it| group.replica.has_all(*it));
+                let best = able.min_by_key(|it| !group.fitness.is_fit(*it, now));
+                match best {
+                    Some(node) if !group.replica.is_transferring() => {
+                        group.log.replica.transfer(node)
+                    }
+                    _ => {}
+                }
+            }
+        }
+        if !waits {
+            // From now on, this node accepts no more entries as a follower, so that everything in
+            // progress can finish.
+            self.groups.iter_mut().for_each(|group| group.following.close());
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Raises the cluster's level, which decides what nodes may write and send (`model/release`). It
+//! rises in two steps, so that no release ever finds data that it can't read in a data directory:
+//!
+//! 1. The leader of group 0 checks that every node runs and supports the level. Then it asks each
+//!    of them to mark its data directory. Releases that don't support the level refuse to open a
+//!    marked directory.
+//! 2. When all directories are marked, the leader raises the level in the catalog, with one entry
+//!    in group 0's journal.
+//!
+//! A node may come back with an unmarked directory later, for example with an older copy. It marks
+//! the directory before it talks to the others (`peers/handshake`).
+//!
+//! If a node can't mark its directory, the level doesn't rise. The others stay marked, and that
+//! node goes on working with them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::metadata::{Applied, Catalog, CatalogError, Command};
+use crate::shard::Shard;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::clients::admin::features::held_up;
+use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
+use crate::shard::peers::wire;
+use crate::shard::replication::Group;
+use hutong_protocol::model::ids::{CATALOG_SHARD, NodeId};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::time::Time;
+
+/// How long nodes have to mark their data directories.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+/// This shard's state of a change of the cluster's level.
+#[derive(Debug, Default)]
+pub struct LevelChanges {
+    rise: Option<Rise>,
+    /// Nodes that wait until this node's data directory is marked.
+    asked: Vec<ReplyTo>,
+    /// Whether the log already has the line that the level could rise.
+    has_reminded: bool,
+    /// The level of the catalog, once it is known.
+    current: Option<Level>,
+}
+
+/// A change of the level that is in progress.
+#[derive(Debug)]
+struct Rise {
+    to: Level,
+    /// The layout whose nodes were checked. If it changes meanwhile, the catalog refuses the level.
+    epoch: u64,
+    /// Nodes whose data directories aren't marked yet.
+    unmarked: BTreeSet<NodeId>,
+    until: Time,
+    waiters: Vec<CommandWaiter>,
+}
+
+impl LevelChanges {
+    /// When the change in progress is given up.
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.rise.as_ref().map(|rise| rise.until)
+    }
+}
+
+impl<P: Page> Shard<P> {
+    /// A client or a visitor asks for a level.
+    pub(in crate::shard) fn raise_level(&mut self, to: Level, waiter: CommandWaiter, now: Time) {
+        self.control.changes.note(|| format!("ask for cluster level {to}"));
+        if to <= self.control.catalog.level() {
+            return self.tell_risen(waiter, Ok(Applied::LevelRaised));
+        }
+        if !self.leads_catalog() {
+            return self.tell_risen(waiter, Err(CatalogError::NoLeader));
+        }
+        if let Some(why) = self.held_up(to) {
+            return self.tell_risen(waiter, Err(CatalogError::HeldUp(why)));
+        }
+        let layout = self.control.catalog.layout();
+        let epoch = layout.epoch;
+        let is_same = |rise: &&mut Rise| rise.to == to && rise.epoch == epoch;
+        if let Some(rise) = self.level.rise.as_mut().filter(is_same) {
+            return rise.waiters.push(waiter);
+        }
+        let unmarked: BTreeSet<NodeId> = layout.nodes.keys().copied().collect();
+        for node in unmarked.iter().filter(|node| **node != self.config.node) {
+            self.peers.ask_mark(*node, to);
+        }
+        self.outputs.push_back(Output::MarkDirectory { level: to });
+        let (until, waiters) = (now + PATIENCE, vec![waiter]);
+        let other = self.level.rise.replace(Rise { to, epoch, unmarked, until, waiters });
+        for waiter in other.into_iter().flat_map(|rise| rise.waiters) {
+            self.tell_risen(waiter, Err(CatalogError::LayoutChanged));
+        }
+    }
+
+    /// Which nodes prevent a level, as a text for users. `None` if all nodes support it.
+    pub(in crate::shard) fn held_up(&self, to: Level) -> Option<String> {
+        held_up(&self.config, &self.control.catalog, &self.peers, to)
+    }
+
+    /// The leader of group 0 asks this node to mark its data directory.
+    pub(in crate::shard) fn on_mark(&mut self, level: Level, reply: ReplyTo) {
+        if level > self.config.release.level {
+            let marked = Err(format!("it runs {}", self.config.release));
+            return self.peers.answer(reply, |out| wire::put_marked(&marked, out));
+        }
+        self.level.asked.push(reply);
+        self.outputs.push_back(Output::MarkDirectory { level });
+    }
+
+    /// This node's data directory was marked, or that failed.
+    pub(in crate::shard) fn on_directory_marked(
+        &mut self,
+        level: Level,
+        result: Result<(), IoFailure>,
+    ) {
+        let marked = match result {
+            Ok(()) => {
+                self.tell_of_mark(level);
+                self.peers.marked(level);
+                Ok(level)
+            }
+            Err(failure) => {
+                // Each new connection may ask for the mark again.
+                if self.peers.mark_failed() {
+                    let line =
+                        format!("can't mark the data directory for level {level}: {failure}");
+                    self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+                }
+                Err(failure.to_string())
+            }
+        };
+        for reply in std::mem::take(&mut self.level.asked) {
+            self.peers.answer(reply, |out| wire::put_marked(&marked, out));
+        }
+        self.on_marked(self.config.node, marked);
+    }
+
+    /// Logs a new mark, because this node can't go back to an earlier release any more, even if the
+    /// level doesn't rise after all.
+    fn tell_of_mark(&mut self, level: Level) {
+        if level > self.config.marked_level {
+            self.config.marked_level = level;
+            let line = format!(
+                "the data directory is marked for level {level}: releases before {} can't open it",
+                level.release()
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+        }
+    }
+
+    /// A node has marked its data directory, or can't do that. Once all nodes have, the level
+    /// rises.
+    pub(in crate::shard) fn on_marked(&mut self, node: NodeId, marked: Result<Level, String>) {
+        let Some(rise) = &mut self.level.rise else { return };
+        match marked {
+            Ok(level) if level >= rise.to => _ = rise.unmarked.remove(&node),
+            Ok(_) => {}
+            Err(why) => {
+                let why = format!("node {node} can't mark its data directory ({why})");
+                return self.give_up_rise(&why);
+            }
+        }
+        if !rise.unmarked.is_empty() {
+            return;
+        }
+        let Some(Rise { to, epoch, waiters, .. }) = self.level.rise.take() else { return };
+        for waiter in waiters {
+            let command = Command::RaiseLevel { to, epoch };
+            let (cluster, groups) = (&self.cluster, &mut self.groups);
+            self.control.propose(command, waiter, cluster, groups, &mut self.outputs);
+        }
+    }
+
+    /// Gives up a change that takes too long.
+    pub(in crate::shard) fn expire_rise(&mut self, now: Time) {
+        if let Some(rise) = self.level.rise.as_ref().filter(|rise| rise.until <= now) {
+            let late: Vec<String> = rise.unmarked.iter().map(NodeId::to_string).collect();
+            let why = format!(
+                "these nodes haven't marked their data directories in time: {}",
+                late.join(", ")
+            );
+            self.give_up_rise(&why);
+        }
+    }
+
+    fn give_up_rise(&mut self, why: &str) {
+        for waiter in self.level.rise.take().into_iter().flat_map(|rise| rise.waiters) {
+            let level = self.control.catalog.level();
+            let why = format!(
+                "The cluster stays at level {level}: {why}. Try again when the cause is gone. \
+                 Nodes that are marked already can't go back to an earlier release."
+            );
+            self.tell_risen(waiter, Err(CatalogError::HeldUp(why)));
+        }
+    }
+
+    fn tell_risen(&mut self, waiter: CommandWaiter, result: Result<Applied, CatalogError>) {
+        self.control.tell_done(CommandDone { waiter, result });
+        self.again = true;
+    }
+
+    /// The catalog has this level now.
+    pub(in crate::shard) fn follow_level(&mut self, level: Level) {
+        let known = self.config.release.level;
+        if level > known {
+            let reason = format!(
+                "the cluster is at level {level}, and this program can follow level {known} at \
+                 most: start release {} or a later one",
+                level.release()
+            );
+            return self.outputs.push_back(Output::Fatal { reason });
+        }
+        // The catalog of a checkpoint may be old.
+        if !self.control.has_catalog() {
+            return;
+        }
+        self.peers.at_level(level);
+        let before = self.level.current.replace(level).unwrap_or(self.config.formed_level);
+        if level != before && self.cluster.shard() == CATALOG_SHARD {
+            let line = format!("the cluster is at level {level}");
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+            // The file with the mark may have been restored from an older copy. A node without
+            // peers has no handshake that would find that.
+            if level > self.config.marked_level {
+                self.outputs.push_back(Output::MarkDirectory { level });
+            }
+        }
+    }
+
+    /// Logs once that the level could rise. Only the leader of group 0 does that.
+    pub(in crate::shard) fn remind_of_level(&mut self) {
+        let (level, newest) = (self.control.catalog.level(), self.config.release.level);
+        let is_due = !self.level.has_reminded && level < newest && self.leads_catalog();
+        if is_due && self.held_up(newest).is_none() {
+            self.level.has_reminded = true;
+            let line = format!(
+                "the cluster is at level {level}, and every node can follow level {newest}: when \
+                 none is to go back to an earlier release, raise it with 'hutong cluster upgrade'"
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+        }
+    }
+}
+
+/// The latest level of the data in the journal of group 0: that of the checkpoint's catalog, or one
+/// that a later entry raises it to. It isn't known yet whether that entry is committed.
+pub(in crate::shard) fn level_on_disk<P: Page>(catalog: &Catalog, groups: &[Group<P>]) -> Level {
+    let raised = groups.iter().filter_map(|group| group.log.level_appended());
+    raised.fold(catalog.level(), Level::max)
+}

@@ -1,0 +1,64 @@
+//! Notices that the first segments of a journal are lost, though their records are still wanted.
+//!
+//! A start can't tell them from trimmed ones: the entry that deleted their records may be behind
+//! the checkpoint, in another group, or on other disks only. So a shard looks once it serves.
+
+use crate::journal::page::Page;
+use crate::shard::Shard;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::replication::Group;
+use hutong_protocol::model::ids::SegmentId;
+use hutong_protocol::model::time::Now;
+
+impl<P: Page> Shard<P> {
+    /// Looks at all groups. A node with others only believes the second look in a row, by which
+    /// time it has heard what they know.
+    pub(crate) fn look_for_lost_segments(&mut self, now: Now) {
+        let looks = if self.cluster.has_others() { 2 } else { 1 };
+        for index in 0..self.groups.len() {
+            let group = self.groups.at_mut(index);
+            let Some(segment) = lost_segment(group) else {
+                group.lacked_segments = 0;
+                continue;
+            };
+            group.lacked_segments = group.lacked_segments.saturating_add(1);
+            if group.lacked_segments == looks {
+                self.on_segment_lost(index, segment, now);
+            }
+        }
+    }
+
+    fn on_segment_lost(&mut self, index: usize, segment: SegmentId, now: Now) {
+        let group = self.groups.at_mut(index);
+        let (id, can_be_filled) = (group.id, group.replica.voters().len() > 2);
+        let cure = match can_be_filled {
+            true => "This node takes no part in the group until it has a snapshot",
+            false => "Their consumers get KAFKA_STORAGE_ERROR until the file is put back",
+        };
+        let line = format!(
+            "group {id}: segment {segment} is missing in {}/group-{id}, and has records that are \
+             still wanted. {cure}",
+            self.config.data_directory
+        );
+        self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+        if can_be_filled {
+            // Only the turn of a group with Raft ends its lead, and answers the clients that wait.
+            group.log.replica.give_way();
+            self.turn_group(index, now);
+            let group = self.groups.at_mut(index);
+            let replies = group.following.abandon();
+            group.wants_snapshot();
+            self.refuse_all(replies);
+        }
+    }
+}
+
+/// The first segment that has records of a partition, if it lies before the journal's start.
+fn lost_segment<P: Page>(group: &Group<P>) -> Option<SegmentId> {
+    let kept = group.partitions.iter().filter_map(|partition| {
+        partition.index.landmark_within(partition.log_start()..partition.high_watermark())
+    });
+    let segment = |position| group.journal.locate(position).0;
+    let first = kept.map(|landmark| landmark.entry).min().map(segment)?;
+    (group.is_current() && first < segment(group.journal.start())).then_some(first)
+}

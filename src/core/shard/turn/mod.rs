@@ -1,0 +1,125 @@
+//! One turn of a shard, phase by phase.
+//!
+//! Only the code in this folder sees the whole shard. All other code borrows the parts that it
+//! changes (`handlers`).
+//!
+//! - `inputs`: handles events from disks and from other shards
+//! - `requests`, `dispatch`: read the requests of clients, and pass each to its handler
+//! - `access`: lets clients in, follows changed users and ACLs, and creates the first user
+//! - `handlers`: which parts of the shard each kind of work may change
+//! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
+//! - `groups`: one group's part of the turn: append, commit, answer
+//! - `applied`: what changes in the shard when entries are applied
+//! - `repairs`, `snapshots`, `settling`, `transactions`: the parts of these that need the whole
+//!   shard
+//! - `upkeep`: time-outs, retention, checkpoints and new segments
+//! - `lost_segments`: notices that the first segments of a journal are missing
+//! - `layout`: creates the groups that this node should hold, and deletes the others
+//! - `node_facts`: records each node's data directory and number of shards in the layout
+//! - `leaders`: moves the leadership of groups to the nodes that should lead them
+//! - `level`: raises the cluster level
+//! - `serving`: decides when a shard starts to serve clients, and when it has stopped
+//! - `visits`: answers `hutong cluster`, nodes that want to join, and nodes that collect metrics
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::{Shard, State};
+use hutong_protocol::model::time::Now;
+
+pub mod access;
+mod applied;
+mod dispatch;
+mod groups;
+mod handlers;
+mod inputs;
+pub mod layout;
+pub mod leaders;
+pub mod level;
+mod lost_segments;
+mod node_facts;
+pub mod nodes;
+mod repairs;
+mod requests;
+pub mod serving;
+mod settling;
+mod snapshots;
+mod transactions;
+mod upkeep;
+mod visits;
+
+impl<P: Page> Shard<P> {
+    /// Does one turn.
+    pub fn advance(&mut self, now: Now) {
+        // Disks and the other shards of this node have finished something, or have sent messages.
+        self.take_inputs();
+        self.again = false;
+        // This node may have lost a group, or have become its leader, since the last turn.
+        self.follow_groups(now);
+        // Requests of clients are checked. Each is answered or queued.
+        self.take_requests(now);
+        // Messages of other nodes are taken in, and Raft's clock ticks.
+        self.hear_nodes(now);
+        // Each group appends its queue as an entry, applies what is committed, and answers the
+        // requests that waited for that.
+        self.turn_groups(now);
+        // Applied entries change topics, offsets and log starts. Whoever asked for that is told.
+        self.carry_out_applied(now);
+        // Fetches go on if there are new records for them.
+        self.wake_fetches(now);
+        // Damaged entries are looked for and mended.
+        self.mend(now);
+        // Requests whose deadline has passed get an error, and old records are deleted.
+        self.expire(now);
+        self.retire(now);
+        // Records that stay leave the journals for dense files.
+        self.plan_settling(now);
+        // Sessions follow changed users and ACLs, and logins that take too long end.
+        self.tend_access(now);
+        // A new layout may give this node groups. Changes of the catalog go to the node that leads
+        // group 0.
+        self.follow_layout(now);
+        self.send_proposals();
+        // Requests about transactions are answered, and groups tell each other of them. What they
+        // and consumer groups have decided in this turn is appended in the next one.
+        self.again |= self.transactions.is_used && self.tend_transactions(now);
+        self.again |= self.consumer_groups.append(&mut self.groups);
+        // The shard may start to serve clients now, or may have stopped.
+        self.change_state(now);
+        // Responses and messages leave, in one piece for each connection.
+        self.give_out(now);
+    }
+
+    fn follow_groups(&mut self, now: Now) {
+        self.let_go();
+        self.connections.begin_turn(now.time);
+        if self.state != State::Starting {
+            self.coordination(now).follow_leadership();
+        }
+    }
+
+    fn turn_groups(&mut self, now: Now) {
+        self.carry_out_done();
+        if self.transactions.is_used {
+            self.tend_transactions(now);
+        }
+        self.consumer_groups.append(&mut self.groups);
+        for index in 0..self.groups.len() {
+            self.turn_group(index, now);
+        }
+    }
+
+    fn carry_out_applied(&mut self, now: Now) {
+        self.carry_out_events(now);
+        self.carry_out_done();
+    }
+
+    fn give_out(&mut self, now: Now) {
+        self.again |= self.connections.has_runnable() || self.has_room_again();
+        for line in self.connections.take_faults() {
+            self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+        }
+        self.connections.give_out(&mut self.outputs);
+        self.peers.give_out(&mut self.outputs);
+        self.outputs.extend(std::iter::from_fn(|| self.member_reads.poll(now.time)));
+    }
+}

@@ -1,0 +1,56 @@
+//! The leader of group 0 records in the layout what it has seen of each node: the random id of its
+//! data directory, and its number of shards.
+//!
+//! By the id, the others can tell if a node comes back with an empty directory. By the number, the
+//! planner knows on which shard a group runs, also while the node is down.
+
+use crate::journal::page::Page;
+use crate::metadata::Layout;
+use crate::metadata::layout::balance::SHARDS_FROM;
+use crate::shard::Shard;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use hutong_protocol::model::ids::CATALOG_SHARD;
+
+impl<P: Page> Shard<P> {
+    /// Proposes a layout with the facts that the present one lacks.
+    pub(super) fn note_nodes(&mut self) {
+        if self.cluster.shard() != CATALOG_SHARD || !self.leads_catalog() {
+            return;
+        }
+        let with_shards = self.with_seen_shards();
+        let layout = self.control.catalog.layout();
+        let (known, epoch) = (with_shards.as_ref().unwrap_or(layout), layout.epoch + 1);
+        let own = (self.config.node, self.config.directory);
+        // One at a time, since each layout is made from the one before.
+        let next = self
+            .peers
+            .seen_directories()
+            .chain([own])
+            .find_map(|(node, directory)| known.with_directory(node, directory));
+        if let Some(next) = next.or(with_shards) {
+            self.propose_layout(Layout { epoch, ..next }, CommandWaiter::Nobody);
+        }
+    }
+
+    /// The next layout, if a node has another number of shards than the present one says. Groups
+    /// may move with it, so it waits until they have leaders.
+    fn with_seen_shards(&mut self) -> Option<Layout> {
+        let catalog = &self.control.catalog;
+        if catalog.level() < SHARDS_FROM {
+            return None;
+        }
+        let seen = |node| match node == self.config.node {
+            true => Some(self.config.shards),
+            false => self.peers.shards_of(node),
+        };
+        let next = catalog.layout().with_shards(seen, self.config.formed_level >= SHARDS_FROM)?;
+        let next = self.all_led(catalog.layout(), next).ok()?;
+        if next.balanced(|_| true).is_ok_and(|balanced| balanced.groups != next.groups) {
+            let line = "some shards have more groups than their share: 'hutong cluster balance' \
+                        spreads them evenly";
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line: line.into() });
+        }
+        Some(next)
+    }
+}

@@ -1,0 +1,443 @@
+//! The part of a shard's turn that deals with other nodes: their messages, the messages of each
+//! group's Raft for them, and changes of leaders.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::journal::page::Page;
+use crate::metadata::Layout;
+use crate::replica::{Incoming, Outgoing, Trouble};
+use crate::shard::boundary::message::{Leader, Node, ShardMessage};
+use crate::shard::boundary::output::{LogLevel, Output, Part};
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::{PeerEvent, wire};
+use crate::shard::repair::FoundBy;
+use crate::shard::replication::Group;
+use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::follow::{GroupWork, ReceivedAnswer, Truncated};
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{
+    CATALOG_GROUP, GroupId, NodeId, ReadFor, ReadId, ShardId, shard_of_group,
+};
+use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::time::{Now, Time};
+
+/// How often Raft's clock ticks. A leader sends a message every tick. A follower that hears nothing
+/// for 10 to 20 ticks becomes a candidate.
+pub const RAFT_TICK: Duration = Duration::from_millis(30);
+
+/// The groups that run on this shard, no matter which nodes hold them.
+pub(crate) fn groups_of_shard(layout: &Layout, shard: ShardId, shards: u16) -> Vec<GroupId> {
+    let groups = (0..layout.groups.len() as u32).map(GroupId);
+    groups.filter(|group| shard_of_group(*group, shards) == shard).collect()
+}
+
+impl<P: Page> Shard<P> {
+    /// Handles the messages of other nodes, and advances Raft's clock.
+    pub(crate) fn hear_nodes(&mut self, now: Now) {
+        self.repairs.has_others(self.cluster.has_others());
+        if !self.cluster.has_others() {
+            // A tool may ask questions even if the node is alone.
+            if self.peers.has_links() {
+                self.hear_peers(now);
+            }
+            return;
+        }
+        if self.next_tick <= now.time {
+            // Only one tick, however late it is. A process that was paused must read its leader's
+            // messages before it can become a candidate.
+            self.next_tick = now.time + RAFT_TICK;
+            (0..self.groups.len()).for_each(|index| self.end_listening(index));
+            self.groups.iter_mut().for_each(Group::tick);
+            for index in 0..self.groups.len() {
+                let work = self.groups.at_mut(index).catch_up(now.time);
+                self.do_catch_up(index, work);
+            }
+            for group in self.groups.iter_mut() {
+                if let Some(leader) = group.measure_lag(now.time) {
+                    self.peers.ask_where(leader, group.id);
+                }
+            }
+            self.nudge_leaders(now.time);
+            self.tend_members(now.time);
+            self.balance_leaders(now.time);
+            self.peers.send_held();
+        }
+        self.hear_peers(now);
+    }
+
+    fn hear_peers(&mut self, now: Now) {
+        self.peers.advance(now.time, &mut self.outputs);
+        for event in self.peers.take_events() {
+            self.on_peer_event(event, now);
+        }
+    }
+
+    pub(crate) fn do_catch_up(&mut self, index: usize, work: Vec<CatchUpWork<P>>) {
+        let group = self.groups.at(index).id;
+        for work in work {
+            match work {
+                CatchUpWork::Ask { to } => {
+                    if !self.peers.ask_where(to, group) {
+                        self.groups.at_mut(index).catch_ups.forget(to);
+                    }
+                }
+                CatchUpWork::Read { read, segment, at, bytes } => {
+                    let read = Output::ReadJournal { group, read, segment, at, bytes };
+                    self.member_reads.add(read, bytes);
+                }
+                CatchUpWork::Send { message, entries } => {
+                    let to = message.to;
+                    let entries = entries.into_iter().collect();
+                    self.peers.send_raft(to, group, true, |out| message.encode(out), entries);
+                }
+                CatchUpWork::Offer { to, offer } => {
+                    self.peers.offer_snapshot(to, group, offer);
+                }
+                CatchUpWork::Part { to, head, part } => {
+                    self.peers.send_part(to, group, head, part);
+                }
+                CatchUpWork::Damaged { at, previous_crc } => {
+                    let own = self.groups.at(index);
+                    let outputs = &mut self.outputs;
+                    self.repairs.damaged(own, at, previous_crc, FoundBy::CatchUp, outputs);
+                }
+                CatchUpWork::Note(level, line) => {
+                    let line = format!("group {group}: {line}");
+                    self.outputs.push_back(Output::Log { level, line });
+                }
+            }
+        }
+    }
+
+    /// A read for a member that lags behind is done.
+    pub(crate) fn on_member_read(
+        &mut self,
+        group: GroupId,
+        read: ReadId,
+        page: Option<P>,
+        now: Now,
+    ) {
+        self.member_reads.done();
+        let Some(index) = self.groups.index(group) else { return };
+        let own = self.groups.at_mut(index);
+        let work = match read.purpose {
+            ReadFor::Snapshot => own.on_snapshot_read(read, page, now.time),
+            _ => own.on_catch_up_read(read, page, now.time),
+        };
+        self.do_catch_up(index, work);
+    }
+
+    fn on_peer_event(&mut self, event: PeerEvent, now: Now) {
+        match event {
+            PeerEvent::Up { node: id, shards, endpoints } => {
+                self.spread_node(id, Node { endpoints, shards, is_up: true });
+                self.tell_leads_to(id);
+            }
+            PeerEvent::Down { node } => self.on_node_down(node, now),
+            PeerEvent::Raft { from, group, message, reply } => {
+                self.on_raft(from, group, &message, reply);
+            }
+            PeerEvent::Received { from, group, term, index } => {
+                self.on_received(from, group, term, index, now.time);
+            }
+            PeerEvent::Where { group, reply } => {
+                let standing = self.groups.get(group).map(Group::standing);
+                self.answer_standing(reply, standing.unwrap_or(Standing::Absent));
+            }
+            PeerEvent::Stands { from, group, standing, unasked } => {
+                self.on_standing(from, group, standing, unasked, now.time);
+            }
+            PeerEvent::Offered { from, group, offer, reply } => {
+                self.on_offer(from, group, offer, reply, now);
+            }
+            PeerEvent::Part { group, head, bytes, reply } => {
+                self.on_part(group, head, bytes, reply, now);
+            }
+            PeerEvent::AsksMembers { group, reply } => self.tell_members(group, reply),
+            PeerEvent::Members { group, told } => self.on_members(group, &told),
+            PeerEvent::AsksLayout { reply } => self.tell_layout(reply),
+            PeerEvent::Layout(layout) => self.on_layout(*layout),
+            PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now),
+            PeerEvent::Denied { connection, action, why } => {
+                self.report_denial(connection, &action, &why, now)
+            }
+            PeerEvent::AsksMark { level, reply } => self.on_mark(level, reply),
+            PeerEvent::Marked { from, marked } => self.on_marked(from, marked),
+            PeerEvent::MustMark { level } => {
+                self.outputs.push_back(Output::MarkDirectory { level });
+            }
+            PeerEvent::Leads { node, group, term } => {
+                self.learn_leader(group, Leader { node, term })
+            }
+            PeerEvent::Transact { group, messages } => {
+                self.transactions.on_node_messages(group, messages)
+            }
+            PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
+            PeerEvent::Unfit { node, group, is_full } => self.on_unfit(node, group, is_full, now),
+            PeerEvent::Propose { command, reply } => {
+                self.control.on_proposal(&command, reply, &mut self.groups);
+            }
+            PeerEvent::Proposed { proposal, version } => {
+                let (cluster, outputs) = (&self.cluster, &mut self.outputs);
+                self.control.on_proposed(proposal, version, cluster, outputs);
+            }
+            PeerEvent::Asked { question, reply } => {
+                self.repair().on_journal_question(question, reply)
+            }
+            PeerEvent::AsksDamaged { group, reply } => self.repair().tell_damaged(group, reply),
+            PeerEvent::Given { from, place, entry } => self.repair().take_given(from, place, entry),
+            PeerEvent::Entry { from, group, at, bytes } => {
+                self.repair().on_entry(from, group, at, bytes)
+            }
+            PeerEvent::AsksSettled { from, group, question, reply } => {
+                self.on_settled_question(from, group, question, reply, now);
+            }
+            PeerEvent::Settled { from, group, number, answer } => {
+                self.settle(group, now, |settle| settle.on_answer(from, number, answer));
+            }
+            PeerEvent::Lost { reason } => self.outputs.push_back(Output::Fatal { reason }),
+            PeerEvent::Note(line) => {
+                self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+            }
+        }
+    }
+
+    /// A member's disk is full, hangs or is slow.
+    fn on_unfit(&mut self, node: NodeId, group: GroupId, is_full: bool, now: Now) {
+        let Some(own) = self.groups.get_mut(group) else { return };
+        own.fitness.heard_of(node, is_full, now.time);
+        if is_full && own.is_serving() {
+            // The answer shows whether the member is stuck, and a snapshot could help it.
+            self.peers.ask_where(node, group);
+        }
+    }
+
+    /// A member has a message of this leader in memory, and the entries up to `index`.
+    fn on_received(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        term: Term,
+        index: LogIndex,
+        now: Time,
+    ) {
+        let Some(at) = self.groups.index(group) else { return };
+        let group = self.groups.at_mut(at);
+        group.on_answer(from, term);
+        group.log.replica.on_received(from, term, index);
+        if group.on_caught_up(from, index, now) {
+            let work = group.catch_up(now);
+            self.do_catch_up(at, work);
+        }
+    }
+
+    fn on_raft(&mut self, from: NodeId, group: GroupId, message: &Bytes, reply: ReplyTo) {
+        let mut rest = &message[..];
+        let incoming = Incoming::decode(from, &mut rest);
+        let payload = message.slice_ref(rest);
+        if let Some(index) = self.groups.index(group) {
+            self.end_listening(index);
+        }
+        let answer = match (self.groups.get_mut(group), incoming) {
+            (Some(group), Ok(incoming)) => group.on_peer_message(incoming, payload, reply),
+            _ => Some(ReceivedAnswer::nothing(reply)),
+        };
+        if let Some(answer) = answer {
+            self.answer_received(answer);
+        }
+    }
+
+    /// A node with a new data directory first only listens. Its groups take part once none of the
+    /// other nodes knows the node by another data directory.
+    fn end_listening(&mut self, index: usize) {
+        let replica = &mut self.groups.at_mut(index).log.replica;
+        if replica.is_listening() && self.peers.has_heard_all() {
+            replica.has_heard_all();
+        }
+    }
+
+    fn on_node_leaves(&mut self, id: NodeId, now: Now) {
+        self.cluster.leaves(id, now.time);
+        let tell = |to| Output::SendShard { to, message: ShardMessage::Leaves { id } };
+        self.outputs.extend(self.cluster.other_shards().map(tell));
+    }
+
+    fn on_node_down(&mut self, id: NodeId, now: Now) {
+        for group in self.groups.iter_mut() {
+            group.unreachable(id);
+        }
+        if let Some(node) = self.cluster.lost_node(id) {
+            self.cluster.linger(id, now.time);
+            self.spread_node(id, node);
+        }
+    }
+
+    pub(crate) fn answer_received(&mut self, answer: ReceivedAnswer) {
+        self.peers.answer(answer.to, |out| wire::put_received(answer.term, answer.index, out));
+    }
+
+    fn spread_node(&mut self, id: NodeId, node: Node) {
+        self.cluster.learn_node(id, node.clone());
+        for to in self.cluster.other_shards() {
+            let message = ShardMessage::Node { id, node: node.clone() };
+            self.outputs.push_back(Output::SendShard { to, message });
+        }
+    }
+
+    /// Tells a node that has just connected which groups this node leads.
+    fn tell_leads_to(&mut self, node: NodeId) {
+        let places: Vec<_> = self.peers.places_of(node).collect();
+        let own = self.groups.iter().filter(|group| group.is_serving());
+        let led: Vec<_> = own.map(|group| (group.id, group.replica.term())).collect();
+        for (group, term) in led {
+            for place in &places {
+                self.peers.tell_leads_to(*place, group, term);
+            }
+        }
+    }
+
+    pub(crate) fn learn_leader(&mut self, group: GroupId, leader: Leader) {
+        if self.cluster.learn(group, leader) {
+            if leader.node != self.cluster.node() {
+                self.fetches.on_led_elsewhere(group);
+            }
+            for to in self.cluster.other_shards() {
+                let message = ShardMessage::Leads { group, leader };
+                self.outputs.push_back(Output::SendShard { to, message });
+            }
+        }
+    }
+
+    /// Does what a group's Raft asks for.
+    pub(crate) fn work(&mut self, index: usize, now: Now) {
+        loop {
+            let catalog = &self.control.catalog;
+            let group = self.groups.at_mut(index);
+            let id = group.id;
+            let Some(work) = group.work(now, &|key| catalog.was_deleted(key)) else { return };
+            match work {
+                GroupWork::WriteVote { at, page } => {
+                    self.outputs.push_back(Output::WriteVote { group: id, at, page });
+                }
+                GroupWork::Send(message) => self.send_raft(index, &message),
+                GroupWork::Received(answer) => self.answer_received(answer),
+                GroupWork::Lost(item) => self.lose(item),
+                GroupWork::Truncated(Truncated { at, first, last }) => {
+                    let line = format!(
+                        "group {id}: entries {first} to {last} were cut off: the leader of term \
+                         {} has others there, and none of these was known to be committed",
+                        group.replica.term()
+                    );
+                    self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+                    self.fetches.on_truncated(id, at);
+                }
+                GroupWork::Trouble(trouble) => self.on_trouble(index, trouble),
+                GroupWork::Differs(why) => {
+                    group.withdraw();
+                    let replies = group.following.abandon();
+                    let line = format!(
+                        "group {id}: the journal of this node differs from its leader's: {why}. \
+                         This node takes no part in the group any more. Compare the nodes with \
+                         'hutong journal verify'"
+                    );
+                    self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+                    self.refuse_all(replies);
+                }
+            }
+        }
+    }
+
+    /// This node, or the leader of the group, lacks entries that it should have.
+    fn on_trouble(&mut self, index: usize, trouble: Trouble) {
+        let group = self.groups.at_mut(index);
+        let id = group.id;
+        let replies = group.following.abandon();
+        let line = match trouble {
+            Trouble::Lost { leader, acknowledged, last } => {
+                group.wants_snapshot();
+                format!(
+                    "group {id}: this node has less than it acknowledged: node {leader}, which \
+                     leads, knows that entry {acknowledged} was on this disk, and the last one \
+                     here is {last}. The data directory is an older copy, or the disk has lost \
+                     what was written. This node takes no part in the group until it has a \
+                     snapshot"
+                )
+            }
+            Trouble::Older { leader, term, index, committed } => {
+                group.withdraw();
+                format!(
+                    "group {id}: node {leader}, which leads in term {term}, has data that is older \
+                     than what was acknowledged: entry {index} is another one there, and here all \
+                     up to {committed} were committed. Nothing is cut off here, and this node \
+                     takes no part in the group any more. To keep what it has, stop all nodes and \
+                     run 'hutong cluster recover' on its data directory; to go by what the others \
+                     have, stop it, remove it with 'hutong cluster remove', and add another node"
+                )
+            }
+        };
+        self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+        self.refuse_all(replies);
+    }
+
+    pub(super) fn refuse_all(&mut self, replies: Vec<ReplyTo>) {
+        for to in replies {
+            self.answer_received(ReceivedAnswer::nothing(to));
+        }
+    }
+
+    fn send_raft(&mut self, index: usize, message: &Outgoing) {
+        let group = self.groups.at(index);
+        let mut pages = Vec::with_capacity(message.places.len());
+        for place in &message.places {
+            // Raft's log begins where the cache does, so a missing entry was just evicted.
+            let Some(entry) = group.journal.cached(place.position) else { return };
+            let (page, end) = (entry.page.clone(), place.bytes as usize);
+            pages.push(Part::Page { page, start: 0, end });
+        }
+        let at_once = group.pending.waiting(Qos::Replicated) > 0;
+        self.peers.send_raft(message.to, group.id, at_once, |out| message.encode(out), pages);
+    }
+
+    /// Sends proposed changes of the catalog to the node that leads group 0.
+    pub(crate) fn send_proposals(&mut self) {
+        if !self.cluster.has_others() {
+            return;
+        }
+        for (to, version) in self.control.take_answers() {
+            self.peers.answer(to, |out| wire::put_proposed(version, out));
+        }
+        let Some(group) = self.groups.get_mut(CATALOG_GROUP) else { return };
+        if group.is_serving() {
+            let before = group.control.len();
+            self.control.append_proposals(group);
+            // Items that were there before wait for room in the journal, and that comes with an
+            // input.
+            self.again |= group.control.len() > before;
+            return;
+        }
+        let leader = match group.is_filling() {
+            true => self.cluster.leading(CATALOG_GROUP).map(|leader| leader.node),
+            false => group.replica.leader(),
+        };
+        let Some(leader) = leader.filter(|leader| *leader != self.config.node) else { return };
+        while let Some(proposal) = self.control.poll_proposal() {
+            let mut command = Vec::new();
+            proposal.command.encode(&mut command);
+            if !self.peers.propose(leader, proposal.number, &command) {
+                return self.control.put_back(proposal);
+            }
+            self.control.sent(&proposal);
+        }
+    }
+
+    /// When to take a turn even if nothing happens.
+    pub(crate) fn next_member_deadline(&self) -> Option<Time> {
+        let others = self.cluster.has_others() && self.state != State::Stopped;
+        let deadlines = [self.peers.next_deadline(), self.member_reads.next_deadline()];
+        others.then(|| deadlines.into_iter().flatten().fold(self.next_tick, Time::min))
+    }
+}

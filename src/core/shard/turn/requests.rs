@@ -1,0 +1,234 @@
+//! Requests of clients. They are read as long as there is room to queue them, and each goes to its
+//! handler.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::access::rights::Asker;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::produce::Taken;
+use crate::shard::peers::wire;
+use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
+use crate::shard::{Shard, State};
+use hutong_protocol::kafka::api::{
+    API_VERSIONS_KEY, DecodeError, PRODUCE_INDEX, Request, api_index, api_versions_response,
+    decode_request,
+};
+use hutong_protocol::kafka::frame::LENGTH_BYTES;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::PRODUCE_KEY;
+use hutong_protocol::limits::{PENDING_RESPONSES_MAX, TURN_DECOMPRESSED_BYTES};
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::security::names::ANONYMOUS;
+
+/// The shortest time between two log lines about invalid requests.
+const COMPLAINT_INTERVAL: Duration = Duration::from_secs(1);
+
+impl<P: Page> Shard<P> {
+    /// Handles the requests that have arrived, as long as there is room for them.
+    pub(crate) fn take_requests(&mut self, now: Now) {
+        self.backlog = self.groups.backlog();
+        if !self.queue_waiters.is_empty()
+            && self.backlog.has_room_again(self.config.memory.request_queue)
+        {
+            for connection in std::mem::take(&mut self.queue_waiters) {
+                self.connections.run(connection);
+            }
+        }
+        self.decompressed_bytes = 0;
+        let mut spent = None;
+        let runnable = self.connections.take_runnable();
+        for &connection in &runnable {
+            if spent.is_some() {
+                self.connections.run(connection);
+            } else {
+                self.take_requests_of(connection, now);
+                spent = (self.decompressed_bytes >= TURN_DECOMPRESSED_BYTES).then_some(connection);
+            }
+        }
+        self.connections.reuse(runnable);
+        // This connection's requests take long to check, so it continues only after the others had
+        // their turn.
+        if let Some(connection) = spent {
+            self.connections.run(connection);
+        }
+    }
+
+    fn take_requests_of(&mut self, connection: ConnectionId, now: Now) {
+        if self.state == State::Starting {
+            // In a cluster, the port opens before this shard can serve clients, because other nodes
+            // use it, too.
+            return self.take_early(connection, now);
+        }
+        self.sessions.enter(connection, &self.control.catalog, now.time);
+        let mut room = PENDING_RESPONSES_MAX.saturating_sub(self.backlog.requests);
+        let mut going_on = !matches!(self.state, State::Stopping | State::Stopped);
+        while going_on && let Some(mut read) = self.connections.take_read(connection) {
+            loop {
+                if room == 0 || self.backlog.is_full(self.config.memory.request_queue) {
+                    self.queue_waiters.push(connection);
+                    going_on = false;
+                    break;
+                }
+                if self.decompressed_bytes >= TURN_DECOMPRESSED_BYTES {
+                    going_on = false;
+                    break;
+                }
+                let next = self.connections.next_frame(connection, &mut read);
+                let Some((ticket, frame)) = next else { break };
+                room -= 1;
+                if !self.sessions.inspects || self.inspect(now, ticket, &read.bytes[frame.clone()])
+                {
+                    self.on_request(now, ticket, &read.bytes, frame);
+                }
+            }
+            self.connections.put_back(connection, read);
+        }
+        self.connections.settle_reading(connection, &mut self.outputs);
+    }
+
+    /// Handles a connection before this shard serves clients. Other nodes are heard at once.
+    /// Clients have to wait for a moment.
+    fn take_early(&mut self, connection: ConnectionId, now: Now) {
+        let Some(read) = self.connections.take_read(connection) else { return };
+        // A node that is alone needs nobody for its start. So visitors wait, too, until it knows
+        // whether ACLs are on.
+        let needs_others = self.cluster.has_others()
+            || self.groups.iter().any(|group| group.replica.members().len() != 1);
+        // The rights of a user are in the catalog, too.
+        let is_user = self.sessions.client(connection).is_some_and(|it| it.principal != ANONYMOUS);
+        let is_heard = needs_others && !is_user;
+        match Connections::<P>::peek_frame(&read) {
+            Some(frame) if is_heard && wire::is_hello(&read.bytes[frame.clone()]) => {
+                self.adopt_peer(connection, &read.bytes, frame, now);
+            }
+            _ => {
+                self.connections.put_back(connection, read);
+                self.early_clients.push((connection, now.time));
+                // No more is read from the client until then.
+                self.connections.settle_reading(connection, &mut self.outputs);
+            }
+        }
+    }
+
+    /// Whether connections that had to wait for room can continue.
+    pub(crate) fn has_room_again(&self) -> bool {
+        if self.queue_waiters.is_empty() {
+            return false;
+        }
+        let backlog = self.groups.backlog();
+        backlog.has_room_again(self.config.memory.request_queue)
+            && backlog.requests < PENDING_RESPONSES_MAX
+    }
+
+    /// Handles one request. If it can't be decoded, its connection is closed, as Kafka does. Nobody
+    /// could know where the next request begins, or in which format to respond.
+    ///
+    /// The request is the range `frame` of `read`. That way, requests that were read together need
+    /// no references of their own.
+    pub(crate) fn on_request(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        read: &Bytes,
+        frame: Range<usize>,
+    ) {
+        let header = match RequestHeader::decode(&read[frame.clone()]) {
+            Ok(header) => header,
+            Err(_) if wire::is_hello(&read[frame.clone()]) => {
+                return self.adopt_peer(ticket.connection, read, frame, now);
+            }
+            Err(why) => return self.refuse(now, ticket, why),
+        };
+        if header.api_key == PRODUCE_KEY {
+            self.connections.traffic.request(PRODUCE_INDEX, frame.len());
+            return match self.produce().on_request(now, ticket, header, read, frame.clone()) {
+                Ok(Taken::Done) => (),
+                Ok(Taken::Transactional) => {
+                    self.on_transactional_produce(now, ticket, header, &read.slice(frame))
+                }
+                Err(why) => self.refuse(now, ticket, why),
+            };
+        }
+        if let Some(api) = api_index(header.api_key) {
+            self.connections.traffic.request(api, frame.len());
+        }
+        self.on_other_request(now, ticket, header, &read.slice(frame));
+    }
+
+    /// Handles a request of any API but Produce.
+    pub(super) fn on_other_request(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        frame: &Bytes,
+    ) {
+        match decode_request(&header, frame) {
+            Ok(request) => {
+                let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
+                let connection = ticket.connection;
+                self.sessions.asker = Some(Asker { connection, api: header.api_key });
+                self.on_behalf_of(connection, now, |shard| {
+                    shard.dispatch(now, ticket, header, frame, request);
+                });
+                self.sessions.asker = None;
+                if seeks && self.is_cut_off(now.time) {
+                    // As long as librdkafka can, it asks the node that it talked to last. So the
+                    // connection is closed.
+                    self.connections.close(ticket.connection);
+                }
+            }
+            Err(DecodeError::UnsupportedVersion { .. }) if header.api_key == API_VERSIONS_KEY => {
+                // Only this API can still get a response, because every client understands its
+                // version 0.
+                let response = api_versions_response(header.api_version, 0, None);
+                self.connections.respond(ticket, &header, &response);
+            }
+            Err(why) => self.refuse(now, ticket, why),
+        }
+    }
+
+    /// Hands a connection over to the peers, because its first message shows that it comes from
+    /// another node.
+    pub(crate) fn adopt_peer(
+        &mut self,
+        connection: ConnectionId,
+        read: &Bytes,
+        frame: Range<usize>,
+        now: Now,
+    ) {
+        self.connections.hand_over(connection, &mut self.outputs);
+        let trust = self.sessions.hand_over(connection, &self.control, now.time);
+        // The length prefix is included, as in all later messages.
+        let frame = frame.start - LENGTH_BYTES..frame.end;
+        self.peers.adopt(connection, read.slice(frame), trust, now.time);
+    }
+
+    /// Closes a connection because its client sent something invalid. It logs one line a second at
+    /// most, because many clients may have the same problem at once.
+    pub(super) fn refuse(&mut self, now: Now, ticket: Ticket, why: DecodeError) {
+        self.metrics.bad_requests += 1;
+        self.connections.close(ticket.connection);
+        if now.time >= self.next_complaint {
+            self.next_complaint = now.time + COMPLAINT_INTERVAL;
+            let line = format!(
+                "closed connection {}: {why} ({} bad requests so far)",
+                ticket.connection, self.metrics.bad_requests
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+        }
+    }
+
+    /// Whether this node has had no leader for so long that an election would be over by now. Other
+    /// nodes may then have a leader, so clients that look for one should ask them.
+    fn is_cut_off(&self, now: Time) -> bool {
+        self.unled_since.is_some_and(|since| since + EARLY_CLIENTS_MAX <= now)
+    }
+}

@@ -1,0 +1,83 @@
+//! When a shard starts to serve clients, and when it has stopped.
+
+use std::time::Duration;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::output::Output;
+use crate::shard::replication::Group;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::CATALOG_GROUP;
+use hutong_protocol::model::time::{Now, Time};
+
+/// After a start, how long this node waits until the other groups have leaders, once it has the
+/// catalog.
+const OTHERS_MAX: Duration = Duration::from_secs(5);
+
+/// How long clients wait for a shard that doesn't serve yet. A start or an election takes less
+/// time. After that, clients should ask another node.
+pub const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
+
+impl<P: Page> Shard<P> {
+    /// Begins to serve clients when everything is ready, and stops when everything is finished.
+    pub(crate) fn change_state(&mut self, now: Now) {
+        match self.state {
+            State::Starting => self.start(now.time),
+            State::Stopping => self.stop(),
+            State::Serving | State::Stopped => {}
+        }
+        // This comes after the start, so that clients that can be served from now on aren't sent
+        // away.
+        let is_late = |(_, since): &(_, Time)| *since + EARLY_CLIENTS_MAX <= now.time;
+        let late = self.early_clients.partition_point(is_late);
+        for (connection, _) in self.early_clients.drain(..late) {
+            self.connections.close(connection);
+        }
+    }
+
+    fn start(&mut self, now: Time) {
+        let catalog = self.groups.iter().find(|group| group.id == CATALOG_GROUP);
+        if catalog.is_some_and(Group::is_current) && !self.control.has_catalog() {
+            self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
+            // The next turn creates that user, and no event may be coming to cause one.
+            self.again |= self.lacks_first_user();
+        }
+        if !self.control.has_catalog() {
+            return;
+        }
+        let until = *self.ready_by.get_or_insert(now + OTHERS_MAX);
+        // A group that is being filled from a snapshot is served by its other members.
+        let mut groups = self.groups.iter();
+        let all_current = groups.all(|group| group.is_current() || group.is_filling())
+            && self.cluster.is_complete()
+            && !self.lacks_first_user();
+        // If a group has no majority now, the others must still be served.
+        if all_current || now >= until {
+            self.state = State::Serving;
+            for (connection, _) in std::mem::take(&mut self.early_clients) {
+                self.connections.run(connection);
+            }
+            self.outputs.push_back(Output::Ready);
+        }
+    }
+
+    fn stop(&mut self) {
+        let alone = !self.cluster.has_others();
+        let done = self.groups.iter().all(|group| {
+            let at_rest = if group.is_stuck() {
+                group.journal.writes_in_flight() == 0
+            } else if alone {
+                group.is_settled()
+                    && (group.checkpoint.has_failed()
+                        || group.applied().end <= group.checkpoint.position)
+            } else {
+                // This node learns what the leader has committed meanwhile when it starts again.
+                group.following.is_closed() && group.journal.writes_in_flight() == 0
+            };
+            at_rest && group.queue.is_empty() && !group.checkpoint.is_writing()
+        });
+        if done {
+            self.state = State::Stopped;
+            self.outputs.push_back(Output::Stopped);
+        }
+    }
+}

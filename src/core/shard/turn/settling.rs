@@ -1,0 +1,102 @@
+//! The part of a shard's turn that deals with dense files.
+
+use crate::journal::page::Page;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
+use crate::shard::settle::{Allowed, Settle};
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId};
+use hutong_protocol::model::release::Level;
+use hutong_protocol::model::time::Now;
+
+/// The cluster level from which on there are dense files.
+const SETTLING_FROM: Level = Level(2);
+
+impl<P: Page> Shard<P> {
+    /// Plans the work on the files of each group for which that is due.
+    pub(crate) fn plan_settling(&mut self, now: Now) {
+        for index in 0..self.groups.len() {
+            let group = self.groups.at(index);
+            if group.settled.due.is_some_and(|due| due <= now.time) {
+                self.settle(group.id, now, |settle| settle.plan());
+                // A checkpoint or the end of a snapshot may be due now.
+                self.again = true;
+            }
+        }
+    }
+
+    /// Works on a group's files. Returns `None` if this node doesn't hold the group.
+    pub(crate) fn settle<T>(
+        &mut self,
+        group: GroupId,
+        now: Now,
+        work: impl FnOnce(&mut Settle<'_, P>) -> T,
+    ) -> Option<T> {
+        Some(work(&mut Settle {
+            now,
+            allowed: self.allowed_on_files(now),
+            config: &self.config,
+            group_count: self.groups.len(),
+            catalog: &self.control.catalog,
+            group: self.groups.get_mut(group)?,
+            plan: self.settling.entry(group).or_default(),
+            peers: &mut self.peers,
+            repairs: &mut self.repairs,
+            outputs: &mut self.outputs,
+        }))
+    }
+
+    /// Whether this shard's catalog can be trusted to have the latest settings.
+    pub(super) fn knows_settings(&self) -> bool {
+        match self.groups.get(CATALOG_GROUP) {
+            Some(group) => group.is_current(),
+            None => self.cluster.leading(CATALOG_GROUP).is_some(),
+        }
+    }
+
+    fn allowed_on_files(&self, now: Now) -> Allowed {
+        if self.state != State::Serving || self.control.catalog.level() < SETTLING_FROM {
+            Allowed::Filling
+        } else if self.knows_settings() && self.upkeep.clocks.astray(now).is_none() {
+            Allowed::Compaction
+        } else {
+            Allowed::Settling
+        }
+    }
+
+    /// A journal has got another segment. If it is nearly full, retention is checked at once, so
+    /// that records which have expired aren't copied. Settling is planned with that.
+    pub(crate) fn on_journal_grown(&mut self, group: GroupId, now: Now) {
+        let is_filling_up = self.settle(group, now, |settle| {
+            settle.on_room();
+            let journal = &settle.group.journal;
+            let bytes = journal.append_position().0.saturating_sub(journal.start().0);
+            bytes > settle.journal_size() / 2
+        });
+        if is_filling_up == Some(true) {
+            self.upkeep.hurry(now.time);
+        }
+    }
+
+    /// A block was read for consumers.
+    pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<P, IoFailure>, now: Now) {
+        let (fetches, mut parts) = self.fetch_parts();
+        for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut parts) {
+            self.settle(rotten.group, now, |settle| settle.on_rotten(rotten.key, &rotten.block));
+        }
+    }
+
+    pub(crate) fn on_settled_question(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        question: SettledQuestion,
+        reply: ReplyTo,
+        now: Now,
+    ) {
+        if self.settle(group, now, |settle| settle.on_question(from, question, reply)).is_none() {
+            self.peers.answer(reply, |out| SettledAnswer::Nothing.encode(out));
+        }
+    }
+}

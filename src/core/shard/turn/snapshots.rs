@@ -1,0 +1,178 @@
+//! The part of a shard's turn that deals with snapshots.
+
+use bytes::Bytes;
+
+use crate::journal::page::Page;
+use crate::shard::Shard;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
+use crate::shard::replication::follow::ReceivedAnswer;
+use crate::shard::replication::snapshot_transfer::fill::FillWork;
+use crate::shard::start::open;
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::{Now, Time};
+
+impl<P: Page> Shard<P> {
+    /// Another node reports what it has of a group.
+    pub(in crate::shard) fn on_standing(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        standing: Standing,
+        unasked: bool,
+        now: Time,
+    ) {
+        if let Some(index) = self.groups.index(group) {
+            let own = self.groups.at_mut(index);
+            own.on_leaders_standing(from, standing);
+            let work = own.on_standing(from, standing, unasked, now);
+            self.do_catch_up(index, work);
+        }
+    }
+
+    /// The leader of a group offers a snapshot.
+    pub(in crate::shard) fn on_offer(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        offer: Offer,
+        reply: ReplyTo,
+        now: Now,
+    ) {
+        match self.groups.index(group) {
+            Some(index) => {
+                let work = self.groups.at_mut(index).on_offer(from, offer, reply, now.time);
+                self.do_fill(index, work, now);
+            }
+            None => self.answer_standing(reply, Standing::Absent),
+        }
+    }
+
+    /// A part of a snapshot has arrived.
+    pub(in crate::shard) fn on_part(
+        &mut self,
+        group: GroupId,
+        head: PartHead,
+        bytes: Bytes,
+        reply: ReplyTo,
+        now: Now,
+    ) {
+        match self.groups.index(group) {
+            Some(index) => {
+                let work = self.groups.at_mut(index).on_part(head, bytes, reply, now.time);
+                self.do_fill(index, work, now);
+            }
+            None => self.answer_standing(reply, Standing::Absent),
+        }
+    }
+
+    pub(in crate::shard) fn answer_standing(&mut self, to: ReplyTo, standing: Standing) {
+        self.peers.answer(to, |out| standing.encode(out));
+    }
+
+    /// Takes the turn of a group that is being filled, instead of its usual turn. Returns whether
+    /// the group is being filled.
+    pub(in crate::shard) fn fill(&mut self, index: usize, now: Now) -> bool {
+        if !self.groups.at(index).is_filling() {
+            return false;
+        }
+        let work = self.groups.at_mut(index).fill(now.time);
+        self.do_fill(index, work, now);
+        self.fail_if_deposed(index);
+        self.groups.at_mut(index).log.give_out(&mut self.outputs);
+        true
+    }
+
+    /// Members that are being filled report to their leaders if they hear nothing, or lack space.
+    pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
+        for group in self.groups.iter_mut().filter(|group| group.is_filling()) {
+            let leader = self.cluster.leading(group.id).map(|leader| leader.node);
+            let Some(leader) = leader.filter(|leader| *leader != self.config.node) else {
+                continue;
+            };
+            if group.must_tell_of_full_disk(now) {
+                self.peers.tell_unfit(leader, group.id, true);
+            }
+            if let Some(standing) = group.nudge(now) {
+                self.peers.tell_standing(leader, group.id, standing);
+            }
+        }
+    }
+
+    /// The write of a group's checkpoint has succeeded or failed. Returns whether the group is
+    /// being filled, so that the write was part of that.
+    pub(in crate::shard) fn on_fill_checkpoint(
+        &mut self,
+        index: usize,
+        result: &Result<(), IoFailure>,
+        now: Now,
+    ) -> bool {
+        if !self.groups.at(index).is_filling() {
+            return false;
+        }
+        let work = self.groups.at_mut(index).on_fill_checkpoint(result.clone(), now.time);
+        self.do_fill(index, work, now);
+        true
+    }
+
+    fn do_fill(&mut self, index: usize, work: Vec<FillWork<P>>, now: Now) {
+        let group = self.groups.at(index).id;
+        for work in work {
+            match work {
+                FillWork::Answer { to, standing } => self.answer_standing(to, standing),
+                FillWork::Refuse { to } => self.answer_received(ReceivedAnswer::nothing(to)),
+                FillWork::WriteVote { at, page } => {
+                    self.outputs.push_back(Output::WriteVote { group, at, page });
+                }
+                FillWork::WriteCheckpoint { position, bytes } => {
+                    self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
+                }
+                FillWork::Note(level, line) => {
+                    let line = format!("group {group}: {line}");
+                    self.outputs.push_back(Output::Log { level, line });
+                }
+                FillWork::Cleared => {
+                    self.fetches.on_truncated(group, Position(0));
+                    self.repairs.forget(group);
+                }
+                FillWork::Catalog(catalog) => {
+                    let (cluster, outputs) = (&self.cluster, &mut self.outputs);
+                    self.control.replace(*catalog, cluster, &mut self.groups, outputs);
+                    if !self.control.has_catalog() {
+                        self.control.publish(cluster, &mut self.groups, outputs);
+                    }
+                }
+                FillWork::Filled => self.filled(index, now),
+            }
+        }
+    }
+
+    /// The whole snapshot is on disk. The group continues like one that was opened from it.
+    fn filled(&mut self, index: usize, now: Now) {
+        let group = self.groups.at_mut(index);
+        let Some((checkpoint, replies, line)) = group.take_filled(now.time) else { return };
+        let id = group.id;
+        let catalog = open::go_on_from(&self.config, group, checkpoint);
+        group.snapshots.metrics.received += 1;
+        let standing = group.standing();
+        if let Some(leader) = self.cluster.leading(id).filter(|_| replies.is_empty()) {
+            self.peers.tell_standing(leader.node, id, standing);
+        }
+        for to in replies {
+            self.answer_standing(to, standing);
+        }
+        let line = format!("group {id}: {line}");
+        self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+        match catalog.filter(|_| id == CATALOG_GROUP) {
+            Some(catalog) => {
+                let (cluster, outputs) = (&self.cluster, &mut self.outputs);
+                self.control.replace(catalog, cluster, &mut self.groups, outputs);
+            }
+            None => self.control.adopt_partitions(&mut self.groups),
+        }
+        self.again = true;
+    }
+}

@@ -1,0 +1,89 @@
+//! The parts of transactions that need the whole shard.
+
+use bytes::Bytes;
+use kafka_protocol::messages::TxnOffsetCommitRequest;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::tickets::Ticket;
+use crate::shard::clients::transactions::Parked;
+use crate::shard::clients::transactions::codes::protocol_of;
+use crate::shard::{Shard, State};
+use crate::transactions::Protocol;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::kafka::produce::PRODUCE_KEY;
+use hutong_protocol::model::time::Now;
+
+impl<P: Page> Shard<P> {
+    /// Lets the leaders of transactions go on. Returns whether the journals have got new work.
+    ///
+    /// This must come before the decisions of consumer groups are passed to the journals, so that
+    /// a transaction is opened before its offsets are staged.
+    #[inline(never)]
+    pub(super) fn tend_transactions(&mut self, now: Now) -> bool {
+        if !std::mem::replace(&mut self.cluster.has_transactions, true) {
+            let tell = |to| Output::SendShard { to, message: ShardMessage::HasTransactions };
+            self.outputs.extend(self.cluster.other_shards().map(tell));
+        }
+        let is_serving = self.state == State::Serving;
+        self.transacting(now).advance(is_serving);
+        let resumable = std::mem::take(&mut self.transactions.resumable);
+        let resumes = !resumable.is_empty();
+        resumable.into_iter().for_each(|parked| self.resume(parked, now));
+        self.transacting(now).append() || resumes || self.producer_ids.wants_block()
+    }
+
+    fn resume(&mut self, Parked { ticket, header, frame, refusals }: Parked, now: Now) {
+        if self.state != State::Serving || !self.connections.is_open(ticket.connection) {
+            return;
+        }
+        self.connections.release(ticket);
+        self.sessions.enter(ticket.connection, &self.control.catalog, now.time);
+        self.transactions.resumed = Some(refusals);
+        match header.api_key {
+            PRODUCE_KEY => self.on_transactional_produce(now, ticket, header, &frame),
+            _ => self.on_other_request(now, ticket, header, &frame),
+        }
+        self.transactions.resumed = None;
+    }
+
+    /// Handles a Produce request that names a transactional id.
+    #[inline(never)]
+    pub(super) fn on_transactional_produce(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        header: RequestHeader,
+        frame: &Bytes,
+    ) {
+        if self.transacting(now).enrol_records(ticket, header, frame)
+            && let Err(why) = self.produce().on_enrolled(now, ticket, header, frame)
+        {
+            self.refuse(now, ticket, why);
+        }
+    }
+
+    /// Handles a TxnOffsetCommit request.
+    pub(super) fn on_transactional_offsets(
+        &mut self,
+        now: Now,
+        asked @ (ticket, header, _): (Ticket, RequestHeader, &Bytes),
+        request: &TxnOffsetCommitRequest,
+    ) {
+        if protocol_of(&header) == Protocol::V1
+            && !std::mem::replace(&mut self.cluster.must_linger, true)
+        {
+            let tell = |to| Output::SendShard { to, message: ShardMessage::MustLinger };
+            self.outputs.extend(self.cluster.other_shards().map(tell));
+        }
+        let admitted = match self.coordination(now).may_stage(header.api_version, request) {
+            Ok(group) => match self.transacting(now).enrol_offsets(asked, request, group) {
+                Some(number) => number.map(|number| (group, number)),
+                None => return,
+            },
+            Err(code) => Err(code),
+        };
+        self.coordination(now).stage_offsets(ticket, header, request, admitted);
+    }
+}

@@ -1,0 +1,170 @@
+//! Work that the clock asks for: time-outs and retention. And work that keeps the journals short:
+//! checkpoints and segments.
+
+use bytes::Bytes;
+
+use crate::journal::page::Page;
+use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::{checkpoint, retention};
+use crate::shard::replication::Group;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, SegmentId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::Now;
+
+impl<P: Page> Shard<P> {
+    /// Answers requests whose deadlines have passed.
+    pub(crate) fn expire(&mut self, now: Now) {
+        self.admin_requests.expire(now.time, &mut self.connections);
+        self.producer_ids.expire(now.time, &mut self.connections);
+        self.expire_rise(now.time);
+        let is_led = |group: &Group<P>| group.hears_leader() || group.is_filling();
+        let is_led = self.groups.is_empty() || self.groups.iter().any(is_led);
+        self.unled_since = if is_led { None } else { self.unled_since.or(Some(now.time)) };
+        self.coordination(now).expire();
+        if self.state == State::Serving && self.consumer_groups.is_retention_due(now.time) {
+            let is_astray = self.upkeep.clocks.astray(now).is_some();
+            self.coordination(now).retire_offsets(is_astray);
+        }
+        for index in 0..self.groups.len() {
+            let group = self.groups.at_mut(index);
+            let mut expired = Vec::new();
+            group.log.pending.expire(now.time, |response| expired.push(response.answer));
+            let queued = group.log.queue.take_expired(now.time);
+            expired.extend(queued.into_iter().map(|batch| batch.answer));
+            group.log.metrics.expired += expired.len() as u64;
+            let mut produce = self.produce();
+            for answer in expired {
+                produce.answer(answer, ProduceOutcome::TimedOut);
+            }
+        }
+    }
+
+    /// Deletes what topics no longer want to keep.
+    pub(crate) fn retire(&mut self, now: Now) {
+        // `is_due` comes first, because it moves the time of the next check. Otherwise the check
+        // would stay due in every turn.
+        if !self.upkeep.is_due(now.time) || self.state != State::Serving {
+            return;
+        }
+        self.remind_of_level();
+        self.look_for_lost_segments(now);
+        // A node without others has no check of leaders, at which this is done otherwise.
+        if !self.cluster.has_others() {
+            self.groups.iter_mut().for_each(|group| group.log.note_flushed());
+        }
+        let catalog = &self.control.catalog;
+        self.upkeep.clocks.retain(|node| catalog.layout().nodes.contains_key(&node));
+        self.outputs.extend(self.upkeep.look_at_clock(now));
+        for group in self.groups.iter_mut().filter(|group| group.is_serving()) {
+            self.upkeep.retire(&mut group.log, catalog, now);
+            self.again |= !group.control.is_empty();
+        }
+        self.outputs.extend(self.upkeep.report(now.time));
+        if self.knows_settings() {
+            for group in self.groups.iter_mut().filter(|it| it.is_current() && !it.is_filling()) {
+                self.upkeep.expire_producers(&mut group.log, catalog, now);
+            }
+        }
+        // Segments can also become useless after a shutdown or when a topic is deleted. Then no log
+        // start moves that would free them, and the next checkpoint may be far away.
+        let is_full = self.groups.iter().any(|group| group.space_deadline().is_some());
+        for index in 0..self.groups.len() {
+            let group = self.groups.at_mut(index);
+            // A quiet group doesn't notice that its neighbours lack space.
+            if (is_full || group.space.has_lost_partitions) && !group.is_filling() {
+                group.log.hurry_checkpoint(now.time);
+            }
+            group.log.settled.plan_now();
+            if self.groups.at_mut(index).trim() > 0 {
+                self.groups.at_mut(index).log.give_out(&mut self.outputs);
+            }
+        }
+    }
+
+    pub(crate) fn take_checkpoint(&mut self, index: usize) {
+        let stopping = self.state == State::Stopping;
+        let group = self.groups.at_mut(index);
+        if group.is_filling() || group.is_stuck() {
+            return group.log.checkpoint.drop_taken();
+        }
+        let applied = group.applied();
+        let is_last = stopping
+            && group.is_settled()
+            && group.queue.is_empty()
+            && !group.checkpoint.is_writing()
+            && !group.checkpoint.has_failed()
+            && applied.end > group.checkpoint.position;
+        if is_last || group.checkpoint.is_due(applied.end) {
+            let catalog = (group.id == CATALOG_GROUP).then_some(&self.control.catalog);
+            let bytes = Bytes::from(checkpoint::encode(group, catalog));
+            group.log.checkpoint.take(applied, bytes);
+            group.log.settled.on_checkpoint_taken();
+        }
+        let flushed = group.progress().flush;
+        if let Some((until, bytes)) = group.log.checkpoint.poll(flushed) {
+            group.snapshots.keep(|| retention::start_after(&group.log, until.end), until, &bytes);
+            let (group, position) = (group.id, until.end);
+            self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
+        }
+    }
+
+    pub(crate) fn on_checkpoint_written(
+        &mut self,
+        group: GroupId,
+        position: Position,
+        result: Result<(), IoFailure>,
+        now: Now,
+    ) {
+        let Some(index) = self.groups.index(group) else { return };
+        if self.on_fill_checkpoint(index, &result, now) {
+            return;
+        }
+        let written = result.is_ok();
+        if let Err(failure) = result {
+            let line = format!(
+                "group {group}: the checkpoint could not be written: {failure:?}. The last one \
+                 stays; a restart reads more of the journal"
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
+        }
+        let group = self.groups.at_mut(index);
+        group.log.checkpoint.done(position, written);
+        if written {
+            group.log.settled.on_checkpoint_written();
+            group.trim();
+            self.groups.at_mut(index).log.give_out(&mut self.outputs);
+        }
+    }
+
+    pub(crate) fn on_segment_created(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        result: Result<(), IoFailure>,
+        now: Now,
+    ) {
+        if result.is_ok() {
+            self.on_journal_grown(group, now);
+        }
+        let Some(created) = self.groups.get_mut(group) else { return };
+        let is_news = created.space_deadline().is_none() && !created.has_told_of_room();
+        if result == Err(IoFailure::NoSpace) && is_news {
+            let what = match created.has_nothing_left() {
+                true => "Nothing can be written, and the group has no leader,",
+                false => {
+                    "When the segments there are full, produce requests get KAFKA_STORAGE_ERROR"
+                }
+            };
+            let line = format!(
+                "group {group}: no disk space for segment {segment}. {what} until some is freed"
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+        }
+        if let Err(why) = created.on_segment_created(segment, result, now.time) {
+            self.fatal(group, "making a segment", IoFailure::Failed(why));
+        }
+    }
+}

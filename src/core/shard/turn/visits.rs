@@ -1,0 +1,150 @@
+//! Answers visitors: `hutong cluster`, nodes that want to join, and other nodes that collect
+//! metrics.
+
+use crate::journal::page::Page;
+use crate::metadata::Layout;
+use crate::metadata::layout::balance;
+use crate::shard::Shard;
+use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
+use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
+use crate::shard::peers::wire::PROTOCOL_VERSION;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::security::names::PeerSecurity;
+
+impl<P: Page> Shard<P> {
+    pub(crate) fn on_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
+        self.on_behalf_of(reply.connection, now, |shard| shard.take_visit(visit, reply, now.time));
+    }
+
+    fn take_visit(&mut self, visit: Visit, reply: ReplyTo, now: Time) {
+        let answer = match visit {
+            Visit::Join { cluster_id, node, level } => Some(self.joining(&cluster_id, node, level)),
+            Visit::Raise { to } => {
+                self.raise_level(to, CommandWaiter::Visitor(reply), now);
+                None
+            }
+            Visit::Ends { group, from } => {
+                let part = self.ends(group, from);
+                Some(part.map(|part| part.encode()).map_err(|_| format!("no group {group} here")))
+            }
+            Visit::Pulse => Some(Ok(self.pulse().encode())),
+            Visit::Foreign { version } => Some(Err(format!(
+                "whoever asks speaks version {version} of the peer protocol, and node {} versions \
+                 {PEER_PROTOCOL_OLDEST} to {PROTOCOL_VERSION}: take the same release as the node's",
+                self.config.node
+            ))),
+            Visit::Change(_) if !self.control.has_catalog() => Some(Err(self.starting())),
+            // Without a majority, the change would be made whenever one is back, and nobody would
+            // be told.
+            Visit::Change(_) if !self.can_decide() => Some(Err(NO_MAJORITY.into())),
+            Visit::Change(Change::Add { .. })
+                if self.control.catalog.access().authorizer
+                    && self.config.access.peers != PeerSecurity::Required =>
+            {
+                let why = "ACLs are on, so nodes must prove who they are: start this node with \
+                           --peer-certificate, --peer-key and --peer-ca first";
+                Some(Err(why.into()))
+            }
+            Visit::Change(change) => {
+                self.control.changes.note(|| format!("ask for a new layout: {change:?}"));
+                let is_up = |node| self.cluster.is_up(node);
+                let catalog = &self.control.catalog;
+                let topics_in =
+                    |group| catalog.topics_in(group).map(|topic| topic.name.to_string()).collect();
+                let layout = catalog.layout();
+                let allowed = match change {
+                    Change::Balance { .. } => balance::check_level(catalog.level()),
+                    _ => Ok(()),
+                };
+                let made = allowed.and_then(|()| change.made_to(layout, is_up, topics_in));
+                match made.and_then(|next| self.all_led(layout, next)) {
+                    Ok(layout) => {
+                        self.propose_layout(layout, CommandWaiter::Visitor(reply));
+                        None
+                    }
+                    Err(why) => Some(Err(why)),
+                }
+            }
+        };
+        if let Some(answer) = answer {
+            self.peers.answer(reply, |out| visit::put_answer(&answer, out));
+        }
+    }
+
+    /// Returns the next layout if each group that it takes a node from has a leader, because the
+    /// leader moves the group to its new members.
+    ///
+    /// A new group has no leader until a majority of its first members runs. If some of them
+    /// dropped the group before they have created it, it would never get one.
+    pub(super) fn all_led(&self, layout: &Layout, next: Layout) -> Result<Layout, String> {
+        let is_led = |group| next.is_given_up(group) || self.cluster.leading(group).is_some();
+        let leaderless = layout.taken_by(&next).find(|group| !is_led(*group));
+        match leaderless {
+            None => Ok(next),
+            Some(group) => Err(format!(
+                "group {group} would move, and has no leader yet: wait until 'hutong cluster \
+                 status' tells one, and try again"
+            )),
+        }
+    }
+
+    /// A change that a visitor asked for was made or refused.
+    pub(crate) fn answer_visitor(&mut self, reply: ReplyTo, done: &CommandDone) {
+        let answer = done.result.as_ref().map(|_| Vec::new()).map_err(|error| error.to_string());
+        self.peers.answer(reply, |out| visit::put_answer(&answer, out));
+    }
+
+    /// The answer to a node that belongs to the cluster but has no data yet. It contains what the
+    /// node must know to start.
+    fn joining(&self, cluster_id: &str, node: NodeId, known: Level) -> Result<Vec<u8>, String> {
+        let own = &self.config;
+        if cluster_id != own.cluster_id {
+            return Err(format!("this is the cluster '{}', not '{cluster_id}'", own.cluster_id));
+        }
+        if !self.control.has_catalog() {
+            return Ok(Joining::NotYet(self.starting()).encode(known));
+        }
+        let level = self.control.catalog.level();
+        let layout = self.control.catalog.layout();
+        let joining = match layout.nodes.get(&node) {
+            None => Joining::NotYet(format!(
+                "node {node} is not of this cluster yet: 'hutong cluster add {node}@HOST:PORT' \
+                 makes it one"
+            )),
+            Some(known) if known.directory != 0 => {
+                return Err(format!(
+                    "node {node} has been in this cluster with another data directory. Start it \
+                     with that one; if it is gone, 'hutong cluster remove {node}' and add a node \
+                     under a new id"
+                ));
+            }
+            Some(_) if known < level => {
+                return Err(format!(
+                    "the cluster is at level {level}, which node {node} can't follow: start it \
+                     with release {} or a later one",
+                    level.release()
+                ));
+            }
+            Some(_) => Joining::Formed {
+                formation: Formation {
+                    nodes: own.formed.clone(),
+                    groups: own.groups,
+                    segment_bytes: own.segment_bytes,
+                    level: own.formed_level,
+                },
+                nodes: self.cluster.addresses().to_vec(),
+            },
+        };
+        Ok(joining.encode(known))
+    }
+
+    fn starting(&self) -> String {
+        format!(
+            "node {} was just started and doesn't know its cluster yet: ask another, or try again",
+            self.config.node
+        )
+    }
+}

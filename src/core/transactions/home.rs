@@ -1,0 +1,424 @@
+//! The decisions of a home: new epochs, who takes part in a transaction, and its end.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use super::id_state::{IdState, Phase, Rise, Verdict};
+use super::leader::{Context, Leader};
+use super::message::{Asker, Enrolment, Message};
+use super::outbox::{Outbox, Then, Waiter};
+use super::record::Record;
+use super::timers::{Clock, REPEAT_MS};
+use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
+use hutong_protocol::limits::{
+    OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_OUTCOMES_OWED_MAX, TRANSACTION_PARTS_MAX,
+    TRANSACTION_WAIT_MS, TRANSACTIONAL_IDS_MAX,
+};
+use hutong_protocol::model::ids::{ConnectionId, GroupId};
+use hutong_protocol::model::position::Term;
+use hutong_protocol::model::time::Now;
+
+/// Clients get no higher epoch, even if no producer id is at hand. The rest is for forced aborts.
+const EPOCH_LAST: i16 = i16::MAX - 8;
+
+/// A transactional id, with the decisions that aren't applied yet.
+#[derive(Debug)]
+pub(super) struct LiveId {
+    pub id: Rc<str>,
+    pub state: IdState,
+    pub parts: BTreeSet<Part>,
+    pub clock: Clock,
+    pub waiters: Vec<Waiter>,
+    /// The batch with its last record.
+    pub recorded: u64,
+    /// Whether a confirmation has come since that record.
+    pub has_news: bool,
+    /// The new instance that waits to be told the present epoch.
+    heir: Option<Caller>,
+    /// The newest connection over which a request of version 1 came.
+    connection: Option<ConnectionId>,
+}
+
+/// How a transaction ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Asked {
+        commit: bool,
+        protocol: Protocol,
+    },
+    /// By InitProducerId, from the same instance or from a new one.
+    Init {
+        is_same: bool,
+    },
+    Forced {
+        timed_out: bool,
+    },
+}
+
+impl LiveId {
+    pub(super) fn new(id: Rc<str>, state: IdState, now: Now) -> LiveId {
+        LiveId {
+            id,
+            state,
+            parts: BTreeSet::new(),
+            clock: Clock::new(now.time),
+            waiters: Vec::new(),
+            recorded: 0,
+            has_news: false,
+            heir: None,
+            connection: None,
+        }
+    }
+
+    fn take_record(&mut self) -> Record {
+        self.has_news = false;
+        Record::Id { id: self.id.clone(), state: self.state.clone() }
+    }
+
+    pub(super) fn record(&mut self, outbox: &mut Outbox) {
+        self.recorded = outbox.record(&self.take_record());
+    }
+
+    pub(super) fn release_waiters(&mut self, outbox: &mut Outbox) {
+        let is_free = |waiter: &mut Waiter| {
+            let mut owed = self.state.unconfirmed.iter();
+            !owed.any(|(to, it)| it.number <= waiter.number && waiter.groups.contains(to))
+        };
+        for waiter in self.waiters.extract_if(.., is_free) {
+            self.heir.take_if(|heir| *heir == waiter.caller);
+            outbox.answers.push((waiter.caller, Answer::Done(waiter.producer)));
+        }
+    }
+
+    /// Drops the outcomes that need not be sent any more, and answers who has waited for them.
+    pub(super) fn drop_outcomes(
+        &mut self,
+        outbox: &mut Outbox,
+        is_done: impl Fn(GroupId, &Outcome) -> bool,
+    ) {
+        let owed = self.state.unconfirmed.len();
+        self.state.unconfirmed.retain(|(to, outcome)| !is_done(*to, outcome));
+        self.has_news |= self.state.unconfirmed.len() < owed;
+        self.release_waiters(outbox);
+    }
+
+    fn enter(&mut self, phase: Phase, now: Now) {
+        (self.state.phase, self.state.since) = (phase, now.wallclock);
+        self.state.is_extended = false;
+        self.clock.restart(now.time);
+        self.heir = None;
+    }
+
+    /// Gives the producer the next epoch, or a new producer id if its epochs are used up.
+    fn raise(&mut self, rise: Option<Rise>, context: &mut Context<'_>) {
+        let former = self.state.producer;
+        let fresh = if former.epoch >= context.epoch_max { (context.producer_id)() } else { None };
+        self.state.producer = match fresh {
+            Some(id) => Producer { id, epoch: 0 },
+            None => Producer { epoch: former.epoch + 1, ..former },
+        };
+        self.state.former = rise.map(|rise| (former, rise));
+    }
+}
+
+impl Leader {
+    /// Whether InitProducerId or EndTxn for this id can't do without a new producer id.
+    pub fn needs_producer_id(&self, id: &str, is_init: bool) -> bool {
+        self.ids.get(id).map_or(is_init, |live| live.state.producer.epoch >= EPOCH_LAST)
+    }
+
+    /// Whether this producer has a transaction that an EndTxn would end.
+    pub fn is_open(&self, id: &str, producer: Producer) -> bool {
+        let state = self.ids.get(id).map(|live| &live.state);
+        state.is_some_and(|state| state.phase == Phase::Ongoing && state.producer == producer)
+    }
+
+    /// Handles InitProducerId. The answer waits until all participants know all outcomes, since
+    /// Kafka Streams and Connect read their state right after it.
+    pub fn init(
+        &mut self,
+        caller: Caller,
+        id: &str,
+        named: Option<Producer>,
+        timeout_ms: u32,
+        context: &mut Context<'_>,
+    ) {
+        let done = match self.ids.contains_key(id) {
+            true => self.renew(caller, id, named, timeout_ms, context),
+            false => self.create(id, timeout_ms, context),
+        };
+        let owed = self.ids.get(id).into_iter().flat_map(|live| &live.state.unconfirmed);
+        let groups = owed.map(|(group, _)| *group).collect();
+        self.answer_when_confirmed(caller, id, done.map(|()| groups), context.now);
+    }
+
+    fn create(&mut self, id: &str, timeout_ms: u32, context: &mut Context) -> Result<(), Fault> {
+        if self.ids.len() >= TRANSACTIONAL_IDS_MAX {
+            return Err(Fault::TooMany);
+        }
+        let (producer_id, now) = ((context.producer_id)().ok_or(Fault::Busy)?, context.now);
+        let state = IdState::new(producer_id, timeout_ms, now.wallclock);
+        let mut live = LiveId::new(id.into(), state, now);
+        live.record(&mut self.outbox);
+        self.timers.arm(&mut live, now.time.after_ms(REPEAT_MS));
+        self.ids.insert(live.id.clone(), live);
+        Ok(())
+    }
+
+    fn renew(
+        &mut self,
+        caller: Caller,
+        id: &str,
+        named: Option<Producer>,
+        timeout_ms: u32,
+        context: &mut Context<'_>,
+    ) -> Result<(), Fault> {
+        let live = self.ids.get_mut(id).ok_or(Fault::UnknownProducer)?;
+        if live.state.judge_init(named)? == Verdict::Repeated {
+            return Ok(());
+        }
+        live.state.timeout_ms = timeout_ms;
+        live.connection = None;
+        match live.heir.filter(|_| named.is_none()) {
+            // Nobody knows the present epoch yet. So attempts that fail don't use up epochs.
+            Some(earlier) => {
+                self.outbox.answers.push((earlier, Answer::Refused(Fault::Busy)));
+                live.record(&mut self.outbox);
+            }
+            None => self.decide(id, End::Init { is_same: named.is_some() }, context),
+        }
+        let live = self.ids.get_mut(id).ok_or(Fault::UnknownProducer)?;
+        live.heir = named.is_none().then_some(caller);
+        Ok(())
+    }
+
+    /// Whether a request of version 1 comes over a connection that its client has given up. Such a
+    /// request may be meant for an earlier transaction, and nothing in it tells (KAFKA-17754).
+    pub fn is_late(&self, id: &str, producer: Producer, connection: ConnectionId) -> bool {
+        let live = self.ids.get(id).filter(|live| live.state.producer == producer);
+        live.is_some_and(|live| live.connection > Some(connection))
+    }
+
+    /// Handles AddPartitionsToTxn and AddOffsetsToTxn. The answer waits until `groups` know the
+    /// last outcome. Before that they would take new records for those of the last transaction.
+    pub fn add(
+        &mut self,
+        (caller, connection): (Caller, ConnectionId),
+        enrolment: &Enrolment<'_>,
+        groups: Vec<GroupId>,
+        now: Now,
+    ) {
+        let joined = self.join(enrolment, &groups, now).map(|it| it.connection = Some(connection));
+        self.answer_when_confirmed(caller, enrolment.id, joined.map(|()| groups), now);
+    }
+
+    fn answer_when_confirmed(
+        &mut self,
+        caller: Caller,
+        id: &str,
+        groups: Result<Vec<GroupId>, Fault>,
+        now: Now,
+    ) {
+        let then = groups.map(|groups| {
+            let LiveId { id, state, .. } = &self.ids[id];
+            let number = state.number - u64::from(state.phase == Phase::Ongoing);
+            let (producer, until) = (state.producer, now.time.after_ms(TRANSACTION_WAIT_MS));
+            Then::Await(id.clone(), Waiter { caller, producer, groups, number, until })
+        });
+        self.outbox.then(then.unwrap_or_else(|it| Then::Answer(caller, Answer::Refused(it))));
+    }
+
+    /// Adds groups and parts to the open transaction, which may begin with that.
+    fn join(
+        &mut self,
+        enrolment: &Enrolment<'_>,
+        groups: &[GroupId],
+        now: Now,
+    ) -> Result<&mut LiveId, Fault> {
+        let live = self.ids.get_mut(enrolment.id).ok_or(Fault::UnknownProducer)?;
+        live.state.check(enrolment.producer)?;
+        let owed = groups.iter().map(|group| live.state.owed_to(*group).count()).max();
+        if owed >= Some(TRANSACTION_OUTCOMES_OWED_MAX) || live.state.producer.epoch == i16::MAX {
+            return Err(Fault::Busy);
+        }
+        let named = if enrolment.protocol == Protocol::V1 { enrolment.parts } else { &[] };
+        let parts: Vec<_> = named.iter().copied().filter(|it| !live.parts.contains(it)).collect();
+        if live.parts.len() + parts.len() > TRANSACTION_PARTS_MAX
+            || self.parts + parts.len() > OPEN_TRANSACTION_PARTS_MAX
+        {
+            return Err(Fault::TooMany);
+        }
+        let (begins, known) = (live.state.phase != Phase::Ongoing, live.state.groups.len());
+        if begins {
+            live.enter(Phase::Ongoing, now);
+            live.state.number += 1;
+            live.state.former = None;
+            self.timers.arm(live, now.time.after_ms(live.state.timeout_ms));
+        }
+        for group in groups {
+            if !live.state.groups.contains(group) {
+                live.state.groups.push(*group);
+            }
+        }
+        if begins || live.state.groups.len() > known {
+            live.record(&mut self.outbox);
+        }
+        if !parts.is_empty() {
+            self.parts += parts.iter().filter(|part| live.parts.insert(**part)).count();
+            live.recorded = self.outbox.record(&Record::Added { id: live.id.clone(), parts });
+        }
+        Ok(live)
+    }
+
+    /// Decides whether a producer may write to parts of a group.
+    pub(super) fn admit(
+        &mut self,
+        group: GroupId,
+        enrolment: &Enrolment<'_>,
+        now: Now,
+    ) -> Result<&LiveId, Fault> {
+        if enrolment.protocol == Protocol::V2 {
+            return Ok(self.join(enrolment, &[group], now)?);
+        }
+        let live = self.ids.get(enrolment.id).ok_or(Fault::UnknownProducer)?;
+        live.state.check(enrolment.producer)?;
+        let is_added = live.state.groups.contains(&group)
+            && enrolment.parts.iter().all(|part| live.parts.contains(part));
+        if is_added { Ok(live) } else { Err(Fault::NotAdded) }
+    }
+
+    pub(super) fn on_enrol(
+        &mut self,
+        from: GroupId,
+        asker: Asker,
+        proven: Term,
+        enrolment: &Enrolment<'_>,
+        now: Now,
+    ) {
+        let (message, recorded) = match self.admit(from, enrolment, now) {
+            Ok(LiveId { state, recorded, .. }) => {
+                let (number, timeout_ms) = (state.number, state.timeout_ms);
+                let owed = state.owed_to(from).collect();
+                (Message::Admit { asker, number, timeout_ms, owed }, Some(*recorded))
+            }
+            Err(fault) => (Message::Refuse { asker, fault }, None),
+        };
+        let (id, producer) = (enrolment.id.into(), enrolment.producer);
+        match proven == self.term() && recorded.is_some_and(|it| self.outbox.is_applied(it)) {
+            true => self.outbox.send(from, &id, producer, message),
+            false => self.outbox.then_send(from, &id, producer, message),
+        }
+    }
+
+    /// Whether an EndTxn of version 1 would end a transaction, and is the first request about it
+    /// over a connection that is older than this leader. It may have waited there while its client
+    /// went on at another leader.
+    pub fn doubts(&self, id: &str, producer: Producer, connection: ConnectionId) -> bool {
+        Some(connection) <= self.older_connections
+            && self.is_open(id, producer)
+            && self.ids[id].connection != Some(connection)
+    }
+
+    /// Notes that an id's client still uses a connection.
+    pub fn trust(&mut self, id: &str, connection: ConnectionId) {
+        if let Some(live) = self.ids.get_mut(id) {
+            live.connection = Some(connection);
+        }
+    }
+
+    /// Handles EndTxn.
+    pub fn end(
+        &mut self,
+        (caller, connection): (Caller, ConnectionId),
+        (id, named): (&str, Producer),
+        (commit, protocol): (bool, Protocol),
+        context: &mut Context<'_>,
+    ) {
+        let may_be_late = protocol == Protocol::V1 && self.doubts(id, named, connection);
+        let verdict = self.ids.get_mut(id).ok_or(Fault::UnknownProducer).and_then(|live| {
+            let verdict = live.state.judge_end(named, commit, protocol)?;
+            if protocol == Protocol::V1 {
+                live.connection = Some(connection);
+            } else if live.state.has_committed_in_epoch() && live.connection != Some(connection) {
+                // A tool has come too late. Only a producer that has just changed to version 2
+                // aborts nothing here, and it does that over its own connection.
+                return Err(Fault::WrongState);
+            }
+            // A client that still uses the connection asks again.
+            if may_be_late { Err(Fault::Unproven) } else { Ok(verdict) }
+        });
+        if verdict == Ok(Verdict::New) {
+            self.decide(id, End::Asked { commit, protocol }, context);
+        }
+        let done = |_| Answer::Done(self.ids[id].state.producer);
+        self.outbox.then(Then::Answer(caller, verdict.map_or_else(Answer::Refused, done)));
+    }
+
+    /// Ends the open transaction, if there is one, and raises the epoch if that kind of end does.
+    pub(super) fn decide(&mut self, id: &str, end: End, context: &mut Context<'_>) {
+        let Some(live) = self.ids.get_mut(id) else { return };
+        let (mut producer, was_open) = (live.state.producer, live.state.phase == Phase::Ongoing);
+        let commit = matches!(end, End::Asked { commit: true, .. });
+        let (phase, rise) = match end {
+            End::Asked { .. } if commit => (Phase::Committed, Some(Rise::End)),
+            End::Asked { .. } => (Phase::Aborted, Some(Rise::End)),
+            End::Init { is_same } => (Phase::Empty, is_same.then_some(Rise::Init)),
+            End::Forced { .. } => (Phase::Aborted, Some(Rise::Forced)),
+        };
+        if !matches!(end, End::Asked { protocol: Protocol::V1, .. }) {
+            live.raise(rise, context);
+            producer.epoch = producer.epoch.saturating_add(1);
+        }
+        live.enter(phase, context.now);
+        self.parts -= std::mem::take(&mut live.parts).len();
+        let (number, own) = (live.state.number, self.outbox.group);
+        let outcome = Outcome { producer, number, commit };
+        let mut others = std::mem::take(&mut live.state.groups);
+        others.retain(|group| *group != own);
+        live.state.unconfirmed.extend(others.iter().map(|group| (*group, outcome)));
+        let decision = live.take_record();
+        live.recorded = match self.participant.close(outcome, self.outbox.term) {
+            Some(ending) => self.outbox.end(Some(&decision), ending),
+            None => self.outbox.record(&decision),
+        };
+        self.participant.tell_askers(outcome, &mut self.outbox);
+        for group in others {
+            self.outbox.then_send(group, &live.id, producer, Message::Outcome { number, commit });
+        }
+        if was_open {
+            let timed_out = end == End::Forced { timed_out: true };
+            self.outbox.then(Then::Count { commit, timed_out });
+        }
+        self.timers.arm(live, context.now.time.after_ms(REPEAT_MS));
+    }
+
+    pub(super) fn on_confirm(&mut self, from: GroupId, id: &str, producer_id: i64, number: u64) {
+        let Some(live) = self.ids.get_mut(id) else { return };
+        let confirmed = (from, producer_id, number);
+        live.drop_outcomes(&mut self.outbox, |to, it| (to, it.producer.id, it.number) == confirmed);
+    }
+
+    pub(super) fn on_remind(
+        &mut self,
+        from: GroupId,
+        id: &Rc<str>,
+        producer: Producer,
+        number: u64,
+        abort: bool,
+        context: &mut Context<'_>,
+    ) {
+        let state = self.ids.get(id).map(|live| &live.state);
+        let is_ours = |it: &&IdState| it.check(producer) != Err(Fault::UnknownProducer);
+        let last = state.filter(is_ours).filter(|state| state.number == number);
+        if last.is_some_and(|state| state.groups.contains(&from)) {
+            if abort {
+                self.decide(id, End::Forced { timed_out: false }, context);
+            }
+        } else if !state.is_some_and(|state| state.owed_to(from).any(|it| it.number == number)) {
+            // Either the participant has ended it since, or the two journals were restored from
+            // different moments. Then it would stay open for ever.
+            let commit = last.is_some_and(|state| state.phase == Phase::Committed);
+            self.outbox.then_send(from, id, producer, Message::Outcome { number, commit });
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! The leader of one group, which is a home and a participant at once.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::home::LiveId;
+use super::id_state::Phase;
+use super::message::{Asker, Enrolment, Envelope, Message};
+use super::outbox::{Batch, Outbox, Then};
+use super::participant::Participant;
+use super::store::Store;
+use super::timers::Timers;
+use super::words::{Answer, Caller, Outcome};
+use hutong_protocol::model::ids::{ConnectionId, GroupId, PartitionKey};
+use hutong_protocol::model::position::Term;
+use hutong_protocol::model::time::{Now, Wallclock};
+
+/// A transaction hangs if it is open in a group this long after its time-out.
+const HANGS_AFTER_MS: i64 = 10_000;
+
+/// The state that only the leader has. It lives for one term.
+#[derive(Debug)]
+pub struct Leader {
+    pub(super) ids: BTreeMap<Rc<str>, LiveId>,
+    /// How many parts all ids have added.
+    pub(super) parts: usize,
+    pub(super) participant: Participant,
+    pub(super) outbox: Outbox,
+    pub(super) timers: Timers,
+    /// The newest connection that was open while another node may have led.
+    pub(super) older_connections: Option<ConnectionId>,
+    counted: Numbers,
+}
+
+/// The time, settings and resources that a leader's decisions depend on.
+pub struct Context<'a> {
+    pub now: Now,
+    /// How long an unused id is kept.
+    pub id_expiration_ms: i64,
+    /// A producer with this epoch gets a new producer id in place of the next epoch.
+    pub epoch_max: i16,
+    /// Takes an unused producer id, if one is at hand.
+    pub producer_id: &'a mut dyn FnMut() -> Option<i64>,
+    /// Whether the disk is too full to begin transactions.
+    pub is_disk_full: bool,
+    /// Whether a group is gone for good, so that it will confirm no outcome.
+    pub is_given_up: &'a dyn Fn(GroupId) -> bool,
+}
+
+/// A group's transactions, for the metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Numbers {
+    /// The ids whose home the group is.
+    pub ids: u64,
+    /// Their open transactions.
+    pub open: u64,
+    pub oldest_open_ms: u64,
+    /// The transactions of any home that are open in this group well after their time-out.
+    pub hanging: u64,
+    /// The outcomes that participants haven't confirmed to this home.
+    pub unconfirmed: u64,
+    /// The aborted transactions that the group's partitions list for consumers.
+    pub aborted_kept: u64,
+    pub committed: u64,
+    /// This includes those that have timed out.
+    pub aborted: u64,
+    pub timed_out: u64,
+}
+
+impl Leader {
+    /// Continues with the state that the last leader recorded. `written` has the producer ids of
+    /// each partition's open transactions, and `counted` the counters of earlier terms.
+    pub fn recover(
+        (group, term): (GroupId, Term),
+        store: &Store,
+        written: impl Iterator<Item = (i64, PartitionKey)>,
+        older_connections: Option<ConnectionId>,
+        counted: Numbers,
+        now: Now,
+    ) -> Leader {
+        let mut leader = Leader {
+            ids: BTreeMap::new(),
+            parts: 0,
+            participant: Participant::recover(store, written, now),
+            outbox: Outbox::new(group, term),
+            timers: Timers::default(),
+            older_connections,
+            counted,
+        };
+        store.ids().for_each(|(id, stored)| leader.inherit(id, stored, now));
+        leader
+    }
+
+    /// The term in which it leads.
+    pub fn term(&self) -> Term {
+        self.outbox.term
+    }
+
+    /// Handles a message of another group's leader.
+    pub fn receive(&mut self, envelope: Envelope, context: &mut Context<'_>) {
+        if !self.outbox.has_room() {
+            // The disk doesn't keep up. The sender repeats the message.
+            return;
+        }
+        let Envelope { from, term, id, producer, message } = envelope;
+        match message {
+            Message::Admit { asker, .. }
+            | Message::Refuse { asker, .. }
+            | Message::Partitions { asker, .. }
+                if asker.term != self.term() => {}
+            Message::Enrol { .. } if context.is_disk_full => {}
+            Message::Enrol { caller, proven, protocol, parts } => {
+                let enrolment = Enrolment { id: &id, producer, protocol, parts: &parts };
+                self.on_enrol(from, Asker { term, caller }, proven, &enrolment, context.now);
+            }
+            Message::Admit { asker, number, timeout_ms, owed } => {
+                owed.into_iter().for_each(|outcome| self.on_outcome(from, term, &id, outcome));
+                self.on_admit(term, (producer.id, asker.caller), number, timeout_ms, context.now);
+            }
+            Message::Refuse { asker, fault } => self.on_refuse(producer.id, asker.caller, fault),
+            Message::Outcome { number, commit } => {
+                self.on_outcome(from, term, &id, Outcome { producer, number, commit });
+            }
+            Message::Confirm { number } => self.on_confirm(from, &id, producer.id, number),
+            Message::Remind { number, abort } => {
+                self.on_remind(from, &id, producer, number, abort, context);
+            }
+            Message::Describe { caller } => {
+                let (asker, keys) = (Asker { term, caller }, self.participant.written(producer.id));
+                self.outbox.send(from, &id, producer, Message::Partitions { asker, keys });
+            }
+            Message::Partitions { asker, keys } => {
+                self.outbox.answers.push((asker.caller, Answer::Partitions(producer.id, keys)));
+            }
+        }
+    }
+
+    /// Asks the participants of an id's open transaction for their partitions. Returns how many
+    /// answers the caller can expect.
+    pub fn describe(&mut self, caller: Caller, id: &str) -> usize {
+        let Some(live) = self.ids.get(id) else { return 0 };
+        for group in &live.state.groups {
+            self.outbox.send(*group, &live.id, live.state.producer, Message::Describe { caller });
+        }
+        live.state.groups.len()
+    }
+
+    /// The batches to append, in this order.
+    pub fn take_batches(&mut self) -> impl Iterator<Item = Batch> {
+        self.outbox.batches.drain(..)
+    }
+
+    /// This batch and all earlier ones were applied.
+    pub fn applied(&mut self, batch: u64) {
+        while let Some(then) = self.outbox.next_after(batch) {
+            match then {
+                Then::Answer(caller, answer) => self.outbox.answers.push((caller, answer)),
+                Then::Send(to, envelope) => self.outbox.messages.push((to, envelope)),
+                Then::Await(id, waiter) => {
+                    let Some(live) = self.ids.get_mut(&id) else { continue };
+                    live.waiters.push(waiter);
+                    live.release_waiters(&mut self.outbox);
+                }
+                Then::Count { commit, timed_out } => {
+                    self.counted.committed += u64::from(commit);
+                    self.counted.aborted += u64::from(!commit);
+                    self.counted.timed_out += u64::from(timed_out);
+                }
+            }
+        }
+    }
+
+    /// The answers that are due.
+    pub fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
+        std::mem::take(&mut self.outbox.answers)
+    }
+
+    /// The messages that are due, each with the group that it is for.
+    pub fn take_messages(&mut self) -> Vec<(GroupId, Envelope)> {
+        std::mem::take(&mut self.outbox.messages)
+    }
+
+    /// The counters alone.
+    pub fn counted(&self) -> Numbers {
+        self.counted
+    }
+
+    /// The counters and the gauges. Only the partitions know `aborted_kept`.
+    pub fn numbers(&self, store: &Store, now: Wallclock) -> Numbers {
+        let states = || self.ids.values().map(|live| &live.state);
+        let open = || states().filter(|state| state.phase == Phase::Ongoing);
+        let overdue = store.all_opened().map(|it| now.0 - it.since.0 - i64::from(it.timeout_ms));
+        Numbers {
+            ids: self.ids.len() as u64,
+            open: open().count() as u64,
+            oldest_open_ms: open().map(|state| now.0 - state.since.0).fold(0, i64::max) as u64,
+            hanging: overdue.filter(|ms| *ms > HANGS_AFTER_MS).count() as u64,
+            unconfirmed: states().map(|state| state.unconfirmed.len() as u64).sum(),
+            ..self.counted
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The messages between a home and its participants. `docs/dev/peer-protocol.md` shows their bytes.
+//!
+//! A message may be lost, repeated or overtaken, and may come from a leader that is deposed.
+
+use std::rc::Rc;
+
+use super::words::{
+    Caller, Fault, Outcome, Part, Producer, Protocol, put_list, read_all, read_id, read_list,
+};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_text};
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::position::Term;
+
+/// A message with its sender, and the producer that it is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Envelope {
+    pub from: GroupId,
+    pub term: Term,
+    pub id: Rc<str>,
+    pub producer: Producer,
+    pub message: Message,
+}
+
+/// A producer's wish to write to parts of one group.
+#[derive(Clone, Debug)]
+pub struct Enrolment<'a> {
+    pub id: &'a str,
+    pub producer: Producer,
+    pub protocol: Protocol,
+    pub parts: &'a [Part],
+}
+
+/// The request for which a question was asked. Callers are only unique within a leader's term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Asker {
+    pub term: Term,
+    pub caller: Caller,
+}
+
+/// A message from one group's leader to another's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// To the home: may the producer write here? `proven` is a term in which the home is known to
+    /// have led since the sender does, or 0.
+    Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
+    /// It may, once the outcomes `owed` are written.
+    Admit { asker: Asker, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
+    /// It may not.
+    Refuse { asker: Asker, fault: Fault },
+    /// To a participant: the transaction has ended.
+    Outcome { number: u64, commit: bool },
+    /// To the home: that outcome is durable here.
+    Confirm { number: u64 },
+    /// To the home: this transaction is still open here. An operator may want to `abort` it.
+    Remind { number: u64, abort: bool },
+    /// To a participant: in which partitions does the open transaction have records?
+    Describe { caller: Caller },
+    /// The answer to that.
+    Partitions { asker: Asker, keys: Vec<PartitionKey> },
+}
+
+impl Envelope {
+    /// Appends the bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.from.0.to_le_bytes());
+        out.extend(self.term.0.to_le_bytes());
+        put_text(out, &self.id);
+        self.producer.encode(out);
+        self.message.encode(out);
+    }
+
+    /// The messages in `bytes`. An error is the last item.
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Envelope, DecodeError>> {
+        read_all(bytes, |reader| {
+            Ok(Envelope {
+                from: GroupId(reader.u32()?),
+                term: Term(reader.u64()?),
+                id: read_id(reader)?,
+                producer: Producer::decode(reader)?,
+                message: Message::decode(reader)?,
+            })
+        })
+    }
+}
+
+impl Message {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let mut begin = |kind: u8, numbers: &[u64]| {
+            out.push(kind);
+            numbers.iter().for_each(|number| out.extend(number.to_le_bytes()));
+        };
+        match self {
+            Message::Enrol { caller, proven, protocol, parts } => {
+                begin(1, &[caller.0, proven.0]);
+                out.push((*protocol == Protocol::V2).into());
+                put_list(out, parts, Part::encode);
+            }
+            Message::Admit { asker, number, timeout_ms, owed } => {
+                begin(2, &[asker.term.0, asker.caller.0, *number]);
+                out.extend(timeout_ms.to_le_bytes());
+                put_list(out, owed, Outcome::encode);
+            }
+            Message::Refuse { asker, fault } => {
+                begin(3, &[asker.term.0, asker.caller.0]);
+                out.push(*fault as u8);
+            }
+            Message::Outcome { number, commit } => {
+                begin(4, &[*number]);
+                out.push((*commit).into());
+            }
+            Message::Confirm { number } => begin(5, &[*number]),
+            Message::Remind { number, abort } => {
+                begin(6, &[*number]);
+                out.push((*abort).into());
+            }
+            Message::Describe { caller } => begin(7, &[caller.0]),
+            Message::Partitions { asker, keys } => {
+                begin(8, &[asker.term.0, asker.caller.0]);
+                put_list(out, keys, |key, out| out.extend(key.0.to_le_bytes()));
+            }
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
+        Ok(match reader.u8()? {
+            1 => Message::Enrol {
+                caller: Caller(reader.u64()?),
+                proven: Term(reader.u64()?),
+                protocol: if reader.boolean()? { Protocol::V2 } else { Protocol::V1 },
+                parts: read_list(reader, Part::decode)?,
+            },
+            2 => Message::Admit {
+                asker: read_asker(reader)?,
+                number: reader.u64()?,
+                timeout_ms: reader.u32()?,
+                owed: read_list(reader, Outcome::decode)?,
+            },
+            3 => Message::Refuse { asker: read_asker(reader)?, fault: Fault::decode(reader)? },
+            4 => Message::Outcome { number: reader.u64()?, commit: reader.boolean()? },
+            5 => Message::Confirm { number: reader.u64()? },
+            6 => Message::Remind { number: reader.u64()?, abort: reader.boolean()? },
+            7 => Message::Describe { caller: Caller(reader.u64()?) },
+            8 => Message::Partitions {
+                asker: read_asker(reader)?,
+                keys: read_list(reader, |reader| Ok(PartitionKey(reader.u32()?)))?,
+            },
+            tag => return Err(DecodeError::UnknownTag { what: "message about transactions", tag }),
+        })
+    }
+}
+
+fn read_asker(reader: &mut Reader<'_>) -> Result<Asker, DecodeError> {
+    Ok(Asker { term: Term(reader.u64()?), caller: Caller(reader.u64()?) })
+}

@@ -1,0 +1,345 @@
+//! A group's part in transactions: it asks the home before it accepts data, and writes the markers.
+//!
+//! A participant remembers nothing of a transaction that has ended. Two rules keep an outdated
+//! admission from opening it again. An admission only counts as the answer to a question that is
+//! still open, and that question notes each outcome that comes meanwhile. And it must come from a
+//! leader that knows all earlier outcomes: see [`HomeTerm`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
+use std::rc::Rc;
+
+use super::leader::Leader;
+use super::message::{Enrolment, Message};
+use super::outbox::{Ending, Outbox, Then};
+use super::record::{Opened, Record};
+use super::store::Store;
+use super::timers::REPEAT_MS;
+use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
+use hutong_protocol::limits::{
+    EXPECTED_BATCHES_MAX, OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
+};
+use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::position::Term;
+use hutong_protocol::model::time::{Now, Time};
+
+/// How long after its time-out the home is reminded of an open transaction, and then how often.
+const REMIND_MS: u32 = 5000;
+
+/// Says for which transaction a queued batch was accepted. That may end while the batch waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pass(NonZeroU32);
+
+impl Pass {
+    fn of(number: u64) -> Pass {
+        // A batch doesn't wait for four billion transactions of its producer.
+        Pass(NonZeroU32::MIN.saturating_add((number % u64::from(u32::MAX)) as u32))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Participant {
+    open: BTreeMap<i64, Open>,
+    /// The sum of all `Open::written`.
+    written: usize,
+    /// The producers and partitions whose batch with sequence 0 was refused for now.
+    expected: BTreeSet<(i64, PartitionKey)>,
+    /// By producer id.
+    questions: BTreeMap<(i64, Caller), Question>,
+    homes: BTreeMap<GroupId, HomeTerm>,
+    /// When questions are repeated next.
+    pub next_look: Option<Time>,
+}
+
+#[derive(Debug)]
+struct Open {
+    opened: Opened,
+    /// The parts that the home has confirmed to be added, for version 1.
+    added: BTreeSet<Part>,
+    /// The partitions that have records of it.
+    written: BTreeSet<PartitionKey>,
+    /// Whether a request of version 2 has come, so that its sequence numbers begin at 0.
+    has_own_epoch: bool,
+    remind_at: Time,
+}
+
+/// A message for a home, which is repeated until it is answered.
+#[derive(Debug)]
+struct Question {
+    home: GroupId,
+    id: Rc<str>,
+    producer: Producer,
+    message: Message,
+    /// The producer's last transaction that has ended since the question was asked.
+    ended: u64,
+    until: Time,
+}
+
+/// The highest term in which a home was heard. Its leaders of lower terms may lack decisions.
+#[derive(Clone, Copy, Debug)]
+struct HomeTerm {
+    term: Term,
+    /// Whether it is known to be at least what earlier leaders of this group have heard. For that
+    /// the home commits an entry before it answers the first question.
+    is_proven: bool,
+}
+
+impl Participant {
+    pub(super) fn recover(
+        store: &Store,
+        written: impl Iterator<Item = (i64, PartitionKey)>,
+        now: Now,
+    ) -> Participant {
+        let mut participant = Participant::default();
+        for opened in store.all_opened() {
+            participant.insert(opened.clone(), now.time, REMIND_MS);
+        }
+        for (producer_id, key) in written {
+            if let Some(open) = participant.open.get_mut(&producer_id) {
+                participant.written += usize::from(open.written.insert(key));
+            }
+        }
+        participant
+    }
+
+    fn insert(&mut self, opened: Opened, now: Time, remind_ms: u32) {
+        let (added, written, remind_at) =
+            (BTreeSet::new(), BTreeSet::new(), now.after_ms(remind_ms));
+        let open = Open { opened, added, written, has_own_epoch: false, remind_at };
+        self.open.insert(open.opened.producer.id, open);
+        self.next_look.get_or_insert(now.after_ms(REPEAT_MS));
+    }
+
+    pub(super) fn written(&self, producer_id: i64) -> Vec<PartitionKey> {
+        self.open.get(&producer_id).into_iter().flat_map(|open| &open.written).copied().collect()
+    }
+
+    /// Ends a transaction if it is open here, and returns its markers.
+    pub(super) fn close(&mut self, outcome: Outcome, home_term: Term) -> Option<Ending> {
+        self.open.get(&outcome.producer.id).filter(|it| it.opened.number == outcome.number)?;
+        let written = self.open.remove(&outcome.producer.id)?.written;
+        self.written -= written.len();
+        Some(Ending { outcome, home_term, partitions: written.into_iter().collect() })
+    }
+
+    /// Notes an outcome in the questions about its producer, and answers operators who wait for it.
+    pub(super) fn tell_askers(&mut self, outcome: Outcome, outbox: &mut Outbox) {
+        let id = outcome.producer.id;
+        let awaited = Message::Remind { number: outcome.number, abort: true };
+        let all = (id, Caller(0))..=(id, Caller(u64::MAX));
+        let answered = self.questions.extract_if(all, |_, question| {
+            question.ended = question.ended.max(outcome.number);
+            // A request of version 1 must not wait its way into the next transaction.
+            matches!(question.message, Message::Enrol { protocol: Protocol::V1, .. })
+                || question.message == awaited
+        });
+        for ((_, caller), question) in answered {
+            let answer = match outcome.commit {
+                _ if question.message != awaited => Answer::Refused(Fault::Busy),
+                true => Answer::Refused(Fault::WrongState),
+                false => Answer::Done(outcome.producer),
+            };
+            outbox.then(Then::Answer(caller, answer));
+        }
+    }
+
+    fn hear(&mut self, home: GroupId, term: Term) -> &mut HomeTerm {
+        let known = self.homes.entry(home).or_insert(HomeTerm { term, is_proven: false });
+        known.term = known.term.max(term);
+        known
+    }
+
+    /// Repeats the open questions, and reminds homes of overdue transactions.
+    pub(super) fn look(&mut self, now: Time, outbox: &mut Outbox) {
+        self.questions.retain(|_, question| question.until > now);
+        for it in self.questions.values() {
+            outbox.send(it.home, &it.id, it.producer, it.message.clone());
+        }
+        for open in self.open.values_mut().filter(|open| open.remind_at <= now) {
+            open.remind_at = now.after_ms(REMIND_MS);
+            let Opened { ref id, home, producer, number, .. } = open.opened;
+            outbox.send(home, id, producer, Message::Remind { number, abort: false });
+        }
+        let is_idle = self.questions.is_empty() && self.open.is_empty();
+        self.next_look = (!is_idle).then(|| now.after_ms(REPEAT_MS));
+    }
+}
+
+impl Leader {
+    /// The number and the pass of the open transaction, if it may write to these parts.
+    pub fn admitted(&mut self, enrolment: &Enrolment<'_>) -> Option<(u64, Pass)> {
+        let open = self.participant.open.get_mut(&enrolment.producer.id)?;
+        if open.opened.producer != enrolment.producer || *open.opened.id != *enrolment.id {
+            return None;
+        }
+        open.has_own_epoch = enrolment.protocol == Protocol::V2;
+        let is_added = |part| open.has_own_epoch || open.added.contains(part);
+        let number = open.opened.number;
+        enrolment.parts.iter().all(is_added).then(|| (number, Pass::of(number)))
+    }
+
+    /// Asks the home to admit a producer. Returns true if that is done already, as it can be if
+    /// this group is the home. Otherwise the caller gets an answer, unless `until` comes first.
+    pub fn enrol(
+        &mut self,
+        (caller, until): (Caller, Time),
+        home: GroupId,
+        enrolment: &Enrolment<'_>,
+        now: Now,
+    ) -> bool {
+        let Enrolment { id, producer, protocol, parts } = *enrolment;
+        let parts = if protocol == Protocol::V1 { parts } else { &[] };
+        if home != self.outbox.group {
+            let known = self.participant.homes.get(&home).filter(|known| known.is_proven);
+            let proven = known.map_or(Term(0), |known| known.term);
+            let message = Message::Enrol { caller, proven, protocol, parts: parts.to_vec() };
+            let question = Question { home, id: id.into(), producer, message, ended: 0, until };
+            self.ask(caller, question, now.time);
+            return false;
+        }
+        // The data follows the home's record in the same journal, so it needn't wait for it.
+        match self.admit(home, enrolment, now) {
+            Ok(live) => {
+                let (id, since) = (live.id.clone(), now.wallclock);
+                let (number, timeout_ms) = (live.state.number, live.state.timeout_ms);
+                self.open(Opened { id, home, producer, number, since, timeout_ms }, parts, now);
+                true
+            }
+            Err(fault) => {
+                self.outbox.then(Then::Answer(caller, Answer::Refused(fault)));
+                false
+            }
+        }
+    }
+
+    fn ask(&mut self, caller: Caller, question: Question, now: Time) {
+        self.outbox.send(question.home, &question.id, question.producer, question.message.clone());
+        self.participant.questions.insert((question.producer.id, caller), question);
+        self.participant.next_look.get_or_insert(now.after_ms(REPEAT_MS));
+    }
+
+    fn open(&mut self, opened: Opened, parts: &[Part], now: Now) {
+        let producer_id = opened.producer.id;
+        let known = self.participant.open.get(&producer_id);
+        let known = known.map(|open| (open.opened.producer, open.opened.number));
+        if known != Some((opened.producer, opened.number)) {
+            // The home has told all outcomes that it knows. So another open transaction is left
+            // from journals that were restored from different moments.
+            let orphan =
+                known.map(|(producer, number)| Outcome { producer, number, commit: false });
+            if let Some(ending) = orphan.and_then(|it| self.participant.close(it, Term(0))) {
+                self.outbox.end(None, ending);
+            }
+            self.outbox.record(&Record::Opened(opened.clone()));
+            let remind_ms = opened.timeout_ms.saturating_add(REMIND_MS);
+            self.participant.insert(opened, now.time, remind_ms);
+        }
+        if let Some(open) = self.participant.open.get_mut(&producer_id) {
+            open.added.extend(parts);
+        }
+    }
+
+    pub(super) fn on_admit(
+        &mut self,
+        home_term: Term,
+        key: (i64, Caller),
+        number: u64,
+        timeout_ms: u32,
+        now: Now,
+    ) {
+        let Some(&Question { home, ended, .. }) = self.participant.questions.get(&key) else {
+            return;
+        };
+        let known = self.participant.hear(home, home_term);
+        known.is_proven = true;
+        if home_term < known.term || number <= ended {
+            return;
+        }
+        let question = self.participant.questions.remove(&key);
+        if let Some(Question { id, producer, message: Message::Enrol { parts, .. }, .. }) = question
+        {
+            let since = now.wallclock;
+            self.open(Opened { id, home, producer, number, since, timeout_ms }, &parts, now);
+            self.outbox.answers.push((key.1, Answer::Done(producer)));
+        }
+    }
+
+    pub(super) fn on_refuse(&mut self, producer_id: i64, caller: Caller, fault: Fault) {
+        if self.participant.questions.remove(&(producer_id, caller)).is_some() {
+            self.outbox.answers.push((caller, Answer::Refused(fault)));
+        }
+    }
+
+    pub(super) fn on_outcome(&mut self, home: GroupId, term: Term, id: &Rc<str>, outcome: Outcome) {
+        self.participant.hear(home, term);
+        if let Some(ending) = self.participant.close(outcome, term) {
+            self.outbox.end(None, ending);
+        }
+        self.participant.tell_askers(outcome, &mut self.outbox);
+        let confirm = Message::Confirm { number: outcome.number };
+        self.outbox.then_send(home, id, outcome.producer, confirm);
+    }
+
+    /// Asks the home to abort a producer's open transaction, for an operator.
+    ///
+    /// # Errors
+    /// If that producer has none in this group. Otherwise the caller gets an answer.
+    pub fn abort(&mut self, caller: Caller, named: Producer, now: Time) -> Result<(), Fault> {
+        let open = self.participant.open.get(&named.id).ok_or(Fault::WrongState)?;
+        let Opened { id, home, producer, number, .. } = open.opened.clone();
+        if producer != named {
+            return Err(Fault::Fenced);
+        }
+        if self.participant.questions.contains_key(&(named.id, caller)) {
+            return Ok(());
+        }
+        let message = Message::Remind { number, abort: true };
+        let until = now.after_ms(TRANSACTION_WAIT_MS);
+        self.ask(caller, Question { home, id, producer, message, ended: 0, until }, now);
+        Ok(())
+    }
+
+    /// Checks a batch just before it is appended. Returns whether its sequence must begin at 0.
+    ///
+    /// # Errors
+    /// If its transaction has ended, or has too many partitions.
+    pub fn may_write(
+        &self,
+        producer_id: i64,
+        pass: Pass,
+        key: PartitionKey,
+    ) -> Result<bool, Fault> {
+        let open = self.participant.open.get(&producer_id);
+        let open = open.filter(|it| Pass::of(it.opened.number) == pass).ok_or(Fault::Fenced)?;
+        let is_first = !open.written.contains(&key);
+        let is_full = open.written.len() >= TRANSACTION_PARTS_MAX
+            || self.participant.written >= OPEN_TRANSACTION_PARTS_MAX;
+        if is_first && is_full {
+            return Err(Fault::TooMany);
+        }
+        Ok(is_first
+            && (open.has_own_epoch || self.participant.expected.contains(&(producer_id, key))))
+    }
+
+    /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its
+    /// producer yet, so it would let the next batch overtake it.
+    pub fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
+        let expected = &mut self.participant.expected;
+        if expected.len() >= EXPECTED_BATCHES_MAX {
+            expected.pop_first();
+        }
+        expected.insert((producer_id, key));
+    }
+
+    /// Notes that a batch was appended. Returns whether it is its transaction's first one in the
+    /// partition.
+    pub fn wrote(&mut self, producer_id: i64, key: PartitionKey) -> bool {
+        let open = self.participant.open.get_mut(&producer_id);
+        let is_first = open.is_some_and(|open| open.written.insert(key));
+        if is_first {
+            self.participant.written += 1;
+            self.participant.expected.remove(&(producer_id, key));
+        }
+        is_first
+    }
+}

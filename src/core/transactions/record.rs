@@ -1,0 +1,131 @@
+//! The records about transactions in a journal. `docs/dev/journal-format.md` shows their bytes.
+
+use std::rc::Rc;
+
+use super::id_state::{IdState, Phase, Rise};
+use super::words::{Outcome, Part, Producer, one_of, put_list, read_all, read_id, read_list};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_option, put_text};
+use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::time::Wallclock;
+
+/// One change of a group's transactions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// At the home: the new state of an id.
+    Id { id: Rc<str>, state: IdState },
+    /// At the home: a client of version 1 has added parts to its open transaction.
+    Added { id: Rc<str>, parts: Vec<Part> },
+    /// At the home: an unused id is forgotten.
+    Expired { id: Rc<str> },
+    /// At a participant: a transaction may write from here on.
+    Opened(Opened),
+    /// At a participant: the producer's open transaction ends. The same entry has its markers.
+    Ended { producer_id: i64, commit: bool },
+}
+
+/// An open transaction, as a participant knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Opened {
+    pub id: Rc<str>,
+    pub home: GroupId,
+    pub producer: Producer,
+    pub number: u64,
+    /// When it came to this group.
+    pub since: Wallclock,
+    pub timeout_ms: u32,
+}
+
+impl Record {
+    /// Appends the record's bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Record::Id { id, state } => {
+                out.push(1);
+                put_text(out, id);
+                encode_state(state, out);
+            }
+            Record::Added { id, parts } => {
+                out.push(2);
+                put_text(out, id);
+                put_list(out, parts, Part::encode);
+            }
+            Record::Expired { id } => {
+                out.push(3);
+                put_text(out, id);
+            }
+            Record::Opened(opened) => {
+                out.push(4);
+                put_text(out, &opened.id);
+                out.extend(opened.home.0.to_le_bytes());
+                opened.producer.encode(out);
+                out.extend(opened.number.to_le_bytes());
+                out.extend(opened.since.0.to_le_bytes());
+                out.extend(opened.timeout_ms.to_le_bytes());
+            }
+            Record::Ended { producer_id, commit } => {
+                out.push(5);
+                out.extend(producer_id.to_le_bytes());
+                out.push((*commit).into());
+            }
+        }
+    }
+
+    /// The records in `bytes`. An error is the last item.
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
+        read_all(bytes, Record::decode)
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
+        Ok(match reader.u8()? {
+            1 => Record::Id { id: read_id(reader)?, state: decode_state(reader)? },
+            2 => Record::Added { id: read_id(reader)?, parts: read_list(reader, Part::decode)? },
+            3 => Record::Expired { id: read_id(reader)? },
+            4 => Record::Opened(Opened {
+                id: read_id(reader)?,
+                home: GroupId(reader.u32()?),
+                producer: Producer::decode(reader)?,
+                number: reader.u64()?,
+                since: Wallclock(reader.i64()?),
+                timeout_ms: reader.u32()?,
+            }),
+            5 => Record::Ended { producer_id: reader.i64()?, commit: reader.boolean()? },
+            tag => return Err(DecodeError::UnknownTag { what: "record about transactions", tag }),
+        })
+    }
+}
+
+fn encode_state(state: &IdState, out: &mut Vec<u8>) {
+    state.producer.encode(out);
+    put_option(out, state.former, |out, (former, rise)| {
+        former.encode(out);
+        out.push(rise as u8);
+    });
+    out.extend(state.timeout_ms.to_le_bytes());
+    out.extend(state.number.to_le_bytes());
+    out.push(state.phase as u8);
+    out.extend(state.since.0.to_le_bytes());
+    out.push(state.is_extended.into());
+    put_list(out, &state.groups, |group, out| out.extend(group.0.to_le_bytes()));
+    put_list(out, &state.unconfirmed, |(group, outcome), out| {
+        out.extend(group.0.to_le_bytes());
+        outcome.encode(out);
+    });
+}
+
+fn decode_state(reader: &mut Reader<'_>) -> Result<IdState, DecodeError> {
+    let rises = [Rise::Init, Rise::End, Rise::Forced];
+    let phases = [Phase::Empty, Phase::Ongoing, Phase::Committed, Phase::Aborted];
+    Ok(IdState {
+        producer: Producer::decode(reader)?,
+        former: reader.option(|reader| {
+            Ok((Producer::decode(reader)?, one_of(reader, "cause", &rises, |rise| rise as u8)?))
+        })?,
+        timeout_ms: reader.u32()?,
+        number: reader.u64()?,
+        phase: one_of(reader, "phase", &phases, |phase| phase as u8)?,
+        since: Wallclock(reader.i64()?),
+        is_extended: reader.boolean()?,
+        groups: read_list(reader, |reader| Ok(GroupId(reader.u32()?)))?,
+        unconfirmed: read_list(reader, |it| Ok((GroupId(it.u32()?), Outcome::decode(it)?)))?,
+    })
+}

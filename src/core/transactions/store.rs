@@ -1,0 +1,101 @@
+//! The committed state of a group's transactions: the result of all records that were applied.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::id_state::{IdState, Phase};
+use super::record::{Opened, Record};
+use super::words::Part;
+use hutong_protocol::model::codec::DecodeError;
+
+/// The ids whose home a group is, and the transactions in which it takes part.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Store {
+    ids: BTreeMap<Rc<str>, StoredId>,
+    open: BTreeMap<i64, Opened>,
+}
+
+/// One transactional id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredId {
+    pub state: IdState,
+    /// The parts that a client of version 1 has added to the open transaction.
+    pub parts: Vec<Part>,
+}
+
+impl Store {
+    /// Applies the change that a record describes.
+    pub fn apply(&mut self, record: Record) {
+        match record {
+            Record::Id { id, state } => match self.ids.get_mut(&id) {
+                Some(stored) if state.phase == Phase::Ongoing => stored.state = state,
+                Some(stored) => *stored = StoredId { state, parts: Vec::new() },
+                None => {
+                    self.ids.insert(id, StoredId { state, parts: Vec::new() });
+                }
+            },
+            Record::Added { id, parts } => {
+                if let Some(stored) = self.ids.get_mut(&id) {
+                    stored.parts.extend(parts);
+                }
+            }
+            Record::Expired { id } => {
+                self.ids.remove(&id);
+            }
+            Record::Opened(opened) => {
+                self.open.insert(opened.producer.id, opened);
+            }
+            Record::Ended { producer_id, .. } => {
+                self.open.remove(&producer_id);
+            }
+        }
+    }
+
+    /// A transactional id whose home this group is.
+    pub fn id(&self, id: &str) -> Option<&StoredId> {
+        self.ids.get(id)
+    }
+
+    /// All such ids, sorted.
+    pub fn ids(&self) -> impl Iterator<Item = (&Rc<str>, &StoredId)> {
+        self.ids.iter()
+    }
+
+    /// The transaction that a producer has open in this group.
+    pub fn opened(&self, producer_id: i64) -> Option<&Opened> {
+        self.open.get(&producer_id)
+    }
+
+    /// All transactions that are open in this group, by producer id.
+    pub fn all_opened(&self) -> impl Iterator<Item = &Opened> {
+        self.open.values()
+    }
+
+    /// Whether there is neither an id nor an open transaction.
+    pub fn is_empty(&self) -> bool {
+        self.ids.is_empty() && self.open.is_empty()
+    }
+
+    /// Appends the store, as the records that lead to it.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        for (id, StoredId { state, parts }) in &self.ids {
+            Record::Id { id: id.clone(), state: state.clone() }.encode(out);
+            if !parts.is_empty() {
+                Record::Added { id: id.clone(), parts: parts.clone() }.encode(out);
+            }
+        }
+        self.all_opened().for_each(|opened| Record::Opened(opened.clone()).encode(out));
+    }
+
+    /// Reads the store in `bytes`, which must contain nothing else.
+    ///
+    /// # Errors
+    /// What is wrong with the bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
+        let mut store = Store::default();
+        for record in Record::decode_all(bytes) {
+            store.apply(record?);
+        }
+        Ok(store)
+    }
+}

@@ -1,0 +1,161 @@
+//! The timers of a home. It aborts overdue transactions, repeats outcomes, and forgets
+//! unused ids.
+//!
+//! A leader measures with the clock that never jumps. Only a new leader asks the wall clock how
+//! much time is left.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::home::{End, LiveId};
+use super::id_state::Phase;
+use super::leader::{Context, Leader};
+use super::message::Message;
+use super::record::Record;
+use super::store::StoredId;
+use hutong_protocol::limits::TRANSACTION_TIMERS_PER_TURN_MAX;
+use hutong_protocol::model::time::{Now, Time};
+
+/// How often a message is sent while it has no answer.
+pub(super) const REPEAT_MS: u32 = 250;
+/// The time that a new leader gives an overdue transaction. Its client couldn't end it without a
+/// leader, and the wall clock may be wrong.
+const EXTENSION_MS: i64 = 3000;
+/// A new leader keeps an unused id at least this long, for the same reasons.
+const ID_EXTENSION_MS: i64 = 600_000;
+
+/// One timer for each id. It is never later than the id's earliest deadline, so that a producer in
+/// steady work seldom moves it.
+#[derive(Debug, Default)]
+pub(super) struct Timers {
+    due: BTreeSet<(Time, Rc<str>)>,
+    /// The setting for which the timers are set.
+    id_expiration_ms: i64,
+}
+
+/// How long an id has been in its phase.
+#[derive(Debug)]
+pub(super) struct Clock {
+    started: Time,
+    /// The time that had passed before this leader's term.
+    earlier_ms: i64,
+    timer: Time,
+    /// The number of the last outcome that was owed when the timer last ran.
+    owed_then: u64,
+}
+
+impl Clock {
+    pub(super) fn new(now: Time) -> Clock {
+        Clock { started: now, earlier_ms: 0, timer: Time::NEVER, owed_then: 0 }
+    }
+
+    pub(super) fn restart(&mut self, now: Time) {
+        (self.started, self.earlier_ms) = (now, 0);
+    }
+}
+
+impl Timers {
+    pub(super) fn arm(&mut self, live: &mut LiveId, at: Time) {
+        if at < live.clock.timer {
+            self.due.remove(&(live.clock.timer, live.id.clone()));
+            self.due.insert((at, live.id.clone()));
+            live.clock.timer = at;
+        }
+    }
+
+    /// When an id's transaction times out, or when the id expires if it has none.
+    fn deadline(&self, live: &LiveId) -> Time {
+        let (limit, at_least) = match live.state.phase {
+            Phase::Ongoing => (live.state.timeout_ms.into(), 0),
+            _ => (self.id_expiration_ms, ID_EXTENSION_MS.min(self.id_expiration_ms)),
+        };
+        let left = (limit - live.clock.earlier_ms).max(at_least);
+        live.clock.started + Duration::from_millis(left as u64)
+    }
+}
+
+impl Leader {
+    /// Takes over an id from the last leader.
+    pub(super) fn inherit(&mut self, id: &Rc<str>, stored: &StoredId, now: Now) {
+        let mut live = LiveId::new(id.clone(), stored.state.clone(), now);
+        live.parts.extend(&stored.parts);
+        self.parts += live.parts.len();
+        let state = &mut live.state;
+        live.clock.owed_then = state.number;
+        // If the clock was set back, each new leader would otherwise give the whole time again.
+        live.has_news = state.since > now.wallclock;
+        state.since = state.since.min(now.wallclock);
+        live.clock.earlier_ms = now.wallclock.0 - state.since.0;
+        let latest = (i64::from(state.timeout_ms) - EXTENSION_MS).max(0);
+        if state.phase == Phase::Ongoing && !state.is_extended && live.clock.earlier_ms > latest {
+            (live.clock.earlier_ms, state.is_extended, live.has_news) = (latest, true, true);
+        }
+        self.timers.arm(&mut live, now.time);
+        self.ids.insert(id.clone(), live);
+    }
+
+    /// When `expire` must be called next.
+    pub fn next_deadline(&self) -> Option<Time> {
+        let first = self.timers.due.first().map(|(at, _)| *at);
+        first.into_iter().chain(self.participant.next_look).min()
+    }
+
+    /// Does what is due.
+    pub fn expire(&mut self, context: &mut Context<'_>) {
+        let now = context.now.time;
+        if self.timers.id_expiration_ms != context.id_expiration_ms {
+            self.timers.id_expiration_ms = context.id_expiration_ms;
+            self.ids.values_mut().for_each(|live| self.timers.arm(live, now));
+        }
+        if self.participant.next_look.is_some_and(|at| at <= now) {
+            self.participant.look(now, &mut self.outbox);
+        }
+        for _ in 0..TRANSACTION_TIMERS_PER_TURN_MAX {
+            if self.timers.due.first().is_none_or(|(at, _)| *at > now) {
+                break;
+            }
+            let (_, id) = self.timers.due.pop_first().expect("it was just seen");
+            self.on_timer(id, context);
+        }
+    }
+
+    fn on_timer(&mut self, id: Rc<str>, context: &mut Context<'_>) {
+        let Some(live) = self.ids.get_mut(&id) else { return };
+        let (now, deadline) = (context.now.time, self.timers.deadline(live));
+        live.clock.timer = Time::NEVER;
+        live.waiters.retain(|waiter| waiter.until > now);
+        live.drop_outcomes(&mut self.outbox, |to, _| (context.is_given_up)(to));
+        let (is_open, owes) = (live.state.phase == Phase::Ongoing, live.state.unconfirmed.len());
+        let is_durable = self.outbox.is_applied(live.recorded);
+        // The timer may run just after a decision. An outcome that is on its way isn't repeated.
+        let newest = live.state.unconfirmed.last().map_or(0, |(_, outcome)| outcome.number);
+        let owed_then = std::mem::replace(&mut live.clock.owed_then, newest);
+        let old = if live.clock.started.after_ms(REPEAT_MS) <= now { newest } else { owed_then };
+        for (to, outcome) in live.state.unconfirmed.iter().filter(|(_, it)| it.number <= old) {
+            let message = Message::Outcome { number: outcome.number, commit: outcome.commit };
+            if is_durable {
+                self.outbox.send(*to, &id, outcome.producer, message);
+            } else if self.outbox.has_room() {
+                self.outbox.then_send(*to, &id, outcome.producer, message);
+            }
+        }
+        if deadline <= now && is_open {
+            return self.decide(&id, End::Forced { timed_out: true }, context);
+        }
+        if deadline <= now && owes == 0 {
+            self.ids.remove(&id);
+            self.outbox.record(&Record::Expired { id });
+            return;
+        }
+        if live.has_news {
+            live.record(&mut self.outbox);
+        }
+        if deadline > now {
+            self.timers.arm(live, deadline);
+        }
+        if owes > 0 {
+            self.timers.arm(live, now.after_ms(REPEAT_MS));
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Copies one dense file, and checks its blocks on the way.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use super::live_source::{PIECE_BYTES, Pace, read_paced};
+use super::target::Room;
+use crate::data_dir::dense_path;
+use crate::os::aligned::{AlignedMemory, open_direct};
+use hutong_core::dense::gather::read_blocks;
+use hutong_core::dense::{Block, Directory};
+use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+
+/// An open dense file of the node.
+pub struct Original<'a> {
+    pub group: GroupId,
+    pub id: DenseId,
+    pub path: &'a Path,
+    pub file: &'a File,
+    pub bytes: u64,
+}
+
+/// Copies a file, and returns its damaged blocks. A file without a readable directory is left out:
+/// the check of the whole copy tells whether anything of it is needed.
+///
+/// # Errors
+/// A sentence: the file can't be read or written.
+pub fn copy_file(
+    original: &Original<'_>,
+    room: &Room,
+    pace: &mut Pace<'_>,
+) -> Result<Vec<(PartitionKey, Block)>> {
+    let Original { group, id, path, file, bytes } = *original;
+    let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
+    let mut read = |at, into: &mut [u8]| {
+        read_paced(file, at, into, &mut piece, pace).map_err(|error| error.to_string())
+    };
+    let Ok(directory) = Directory::read(group, id, bytes, &mut read) else { return Ok(Vec::new()) };
+    let failed = |error: io::Error| room.failed(&error);
+    room.check(bytes).map_err(failed)?;
+    let copy = open_direct(&dense_path(room.path(), group, id), true, 0).map_err(failed)?;
+    // Encoded anew, so the copy has two good directories and footers even if the node has one.
+    let end = directory.encode(group);
+    let blocks_end = bytes - end.len() as u64;
+    let (scattered, blocks): (Vec<_>, Vec<_>) =
+        directory.blocks.into_iter().partition(|(_, block)| block.is_scattered());
+    let (mut blocks, mut rotten) = (blocks.into_iter().peekable(), Vec::new());
+    // The bytes from `window_at` on, of which not all blocks are checked yet.
+    let (mut window_at, mut window) = (0, Vec::new());
+    for at in (0..blocks_end).step_by(PIECE_BYTES) {
+        let (kept, until) = (window.len(), blocks_end.min(at + PIECE_BYTES as u64));
+        window.resize((until - window_at) as usize, 0);
+        read_paced(file, at, &mut window[kept..], &mut piece, pace)
+            .with_context(|| format!("can't read {}", path.display()))?;
+        write(&copy, at, &window[kept..], &mut piece).map_err(failed)?;
+        let is_read = |(at, bytes): (u64, usize)| at + bytes as u64 <= until;
+        while let Some((key, block)) = blocks.next_if(|(_, block)| is_read(block.extent())) {
+            if !block.is_intact(key, &window[(block.extent().0 - window_at) as usize..]) {
+                rotten.push((key, block));
+            }
+        }
+        let needed = blocks.peek().map_or(until, |(_, block)| block.extent().0);
+        window.drain(..(needed - window_at) as usize);
+        window_at = needed;
+    }
+    write(&copy, blocks_end, &end, &mut piece).and_then(|()| copy.sync_all()).map_err(failed)?;
+    // Scattered blocks are only whole at the file's end. The copy is read, to spare the node.
+    let mut no_progress = |_| ();
+    let mut unpaced = Pace::new(None, &mut no_progress);
+    let mut read = |at, into: &mut [u8]| {
+        read_paced(&copy, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())
+    };
+    read_blocks(&scattered, &mut read, |key, block, found| {
+        rotten.extend(found.is_err().then_some((key, block)));
+    });
+    Ok(rotten)
+}
+
+/// Writes through aligned memory.
+fn write(file: &File, at: u64, bytes: &[u8], piece: &mut AlignedMemory) -> io::Result<()> {
+    for (at, part) in (at..).step_by(PIECE_BYTES).zip(bytes.chunks(PIECE_BYTES)) {
+        let piece = &mut piece.bytes_mut()[..part.len()];
+        piece.copy_from_slice(part);
+        file.write_all_at(piece, at)?;
+    }
+    Ok(())
+}

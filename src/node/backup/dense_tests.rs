@@ -1,0 +1,134 @@
+//! Dense files that are copied while others come and go.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::dense_copy::DenseCopy;
+use super::live_source::Pace;
+use super::target::Target;
+use crate::data_dir::{dense_path, group_dir};
+use hutong_core::dense::{Block, Class, Directory, Shelf};
+use hutong_core::journal::page::align_up;
+use hutong_protocol::model::ids::{CATALOG_GROUP as GROUP, DenseId, PartitionKey};
+use hutong_protocol::model::position::Offset;
+
+const KEY: PartitionKey = PartitionKey(7);
+
+/// The directories of a node and of its copy.
+struct Dirs {
+    top: PathBuf,
+    target: Target,
+}
+
+impl Dirs {
+    fn new(name: &str) -> (Dirs, DenseCopy) {
+        let name = format!("hutong-dense-copy-{name}-{}", std::process::id());
+        let top = std::env::temp_dir().join(name);
+        let from = top.join("data");
+        fs::create_dir_all(group_dir(&from, GROUP)).unwrap();
+        let target = Target::make(&from, 4096, &top.join("copy")).unwrap();
+        let copy = DenseCopy::new(&from, GROUP, target.room());
+        (Dirs { top, target }, copy)
+    }
+
+    fn path(&self, file: u32) -> PathBuf {
+        dense_path(&self.top.join("data"), GROUP, DenseId(file))
+    }
+
+    /// Writes a file with blocks of these sizes, one for each offset from 0 on.
+    fn settle(&self, number: u32, sizes: &[u32]) -> (Vec<u8>, Directory) {
+        let (file, mut content, mut blocks) = (DenseId(number), Vec::new(), Vec::new());
+        for (offset, &bytes) in (0..).zip(sizes) {
+            let (first, next, at) = (Offset(offset), Offset(offset + 1), content.len() as u64);
+            let block = Block { first, next, max_timestamp: 0, at, bytes, file };
+            let batches: Vec<u8> = (0..bytes).map(|at| (at % 251) as u8).collect();
+            content.extend(&batches);
+            content.extend(block.seal(KEY, &batches));
+            blocks.push((KEY, block));
+        }
+        let (class, cleaned) = (Class::Lasting, Vec::new());
+        let directory = Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
+        content.resize(align_up(content.len()), 0);
+        content.extend(directory.encode(GROUP));
+        fs::write(self.path(number), &content).unwrap();
+        (content, directory)
+    }
+
+    fn remove(&self, file: u32) {
+        fs::remove_file(self.path(file)).unwrap();
+    }
+
+    fn copied(&self) -> Vec<Vec<u8>> {
+        let paths = (0..10).map(|file| dense_path(self.target.path(), GROUP, DenseId(file)));
+        paths.filter_map(|path| fs::read(path).ok()).collect()
+    }
+}
+
+impl Drop for Dirs {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.top);
+    }
+}
+
+fn catch_up(copy: &mut DenseCopy) -> usize {
+    copy.catch_up(&mut Pace::new(None, &mut |_| ())).unwrap() as usize
+}
+
+#[test]
+fn the_copy_has_the_files_of_the_moment_at_which_they_were_held() {
+    let (dirs, mut copy) = Dirs::new("held");
+    let (first, _) = dirs.settle(1, &[100, 5000]);
+    assert_eq!(catch_up(&mut copy), first.len());
+    let (second, _) = dirs.settle(2, &[200]);
+    assert_eq!(catch_up(&mut copy), second.len(), "only the difference is copied");
+    assert!(!copy.hold().unwrap());
+    let (merged, _) = dirs.settle(3, &[300]);
+    dirs.remove(2);
+    assert!(copy.hold().unwrap());
+    dirs.settle(4, &[400]);
+    [1, 3].into_iter().for_each(|file| dirs.remove(file));
+    copy.finish(&mut Pace::new(None, &mut |_| ())).unwrap();
+    assert!(dirs.copied() == [first, merged]);
+}
+
+#[test]
+fn a_file_may_go_before_its_turn_and_a_number_may_come_again() {
+    let (dirs, mut copy) = Dirs::new("again");
+    let (first, _) = dirs.settle(1, &[9000]);
+    dirs.settle(2, &[100]);
+    copy.catch_up(&mut Pace::new(None, &mut |_| drop(fs::remove_file(dirs.path(2))))).unwrap();
+    assert!(dirs.copied() == [first]);
+    dirs.remove(1);
+    let (other, _) = dirs.settle(1, &[100]);
+    catch_up(&mut copy);
+    assert!(dirs.copied() == [other]);
+}
+
+#[test]
+fn rot_is_found_in_just_its_block_wherever_the_reads_end() {
+    let sizes = [(1 << 20) - 4, 0, 10, 2_500_000, 700_000, 1];
+    for rotten in 0..sizes.len() {
+        let (dirs, mut copy) = Dirs::new("rot");
+        let (mut content, directory) = dirs.settle(1, &sizes);
+        let (_, block) = directory.blocks[rotten];
+        content[(block.at + u64::from(block.bytes / 2)) as usize] ^= 1;
+        fs::write(dirs.path(1), content).unwrap();
+        catch_up(&mut copy);
+        let mut shelf = Shelf::default();
+        shelf.add(directory);
+        copy.mark_rotten(&mut shelf);
+        let missing = shelf.missing(KEY, Offset(0)..Offset(6));
+        assert_eq!((missing.len(), &missing[0]), (1, &(block.first..block.next)));
+    }
+}
+
+#[test]
+fn a_damaged_footer_is_whole_in_the_copy() {
+    let (dirs, mut copy) = Dirs::new("footer");
+    let (whole, _) = dirs.settle(1, &[100]);
+    let mut content = whole.clone();
+    content[whole.len() - 1] ^= 1;
+    fs::write(dirs.path(1), content).unwrap();
+    catch_up(&mut copy);
+    assert!(dirs.copied() == [whole]);
+}

@@ -1,0 +1,61 @@
+//! The first start of a node on a backup. If other nodes of its former cluster still run, there
+//! would be two clusters of the same name, and clients would talk to both.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::net::node_connection::{NodeConnection, is_tls_mistake};
+use crate::os::aligned::sync_dir;
+use crate::start::last_node::fence_copy;
+use hutong_core::shard::peers::hello::Hello;
+use hutong_tls::NodeTls;
+use hutong_tls::dialer::Dialer;
+
+/// The file that marks a backup on which no node was started yet. Release 0.1.0 starts on a backup
+/// as well, but leaves this file there.
+pub const NEW_COPY: &str = "copy";
+/// How long to wait for the answer of one node.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// On the first start on a backup, checks that none of the other nodes in `--peers` runs, and
+/// fences the producers that the backup knows.
+///
+/// # Errors
+/// A sentence: which node runs, and what to do.
+pub fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -> Result<()> {
+    let mark = dir.path().join(NEW_COPY);
+    if !mark.exists() {
+        return Ok(());
+    }
+    let node = config.node_id;
+    // A new backup knows no other nodes. If this one does, it was started before and got them then.
+    let is_new = dir.known_nodes().is_none_or(|known| known.iter().all(|it| it.node == node));
+    for peer in config.peers.iter().filter(|peer| is_new && peer.node != node) {
+        // Any answer means that it runs, even a refusal.
+        let answers = |dialer: Dialer| {
+            let hello = Hello::of_visitor(&dir.facts().cluster_id);
+            let answer = NodeConnection::greet_by(&dialer, (&peer.host, peer.port), hello, TIMEOUT);
+            answer.err().is_none_or(|error| is_tls_mistake(&error))
+        };
+        // The former cluster may run without TLS, although this node requires it.
+        if answers(tls.dialer()) || (tls.dials().is_some() && answers(Dialer::default())) {
+            bail!(
+                "{} is a copy of node {node}, and node {peer} runs: they would be two clusters of \
+                 one name. If that cluster is to live, 'hutong cluster remove {node}' and add a \
+                 node with an empty data directory; to read the copy beside it, start it without \
+                 --peers, on another port. If the copy is to take its place, stop all others first",
+                dir.path().display()
+            );
+        }
+    }
+    if is_new {
+        fence_copy(dir)?;
+    }
+    fs::remove_file(&mark)
+        .and_then(|()| sync_dir(dir.path()))
+        .with_context(|| format!("can't remove {}", mark.display()))
+}

@@ -1,0 +1,275 @@
+//! Copies the journal of one group while the node appends entries and deletes old segments.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, bail};
+
+use super::live_source::{Frontier, LiveSource, Pace};
+use super::segment_writer::SegmentWriter;
+use super::target::{Room, Target};
+use crate::data_dir::{DirFacts, group_dir, names_in, segment_of_name};
+use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
+use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, recover};
+use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::log::checkpoint;
+use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::position::{LogIndex, Position, Term};
+
+/// How long to wait before the next look, if the next entry isn't there.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How long to wait for the next entry in all.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// How often a copy begins again, because the node has deleted the segment with its next entry.
+const BEGINNINGS_MAX: u32 = 20;
+
+/// A journal that was copied in part.
+pub struct JournalCopy {
+    from: PathBuf,
+    group: GroupId,
+    node: NodeId,
+    segment_bytes: u64,
+    room: Room,
+    writer: SegmentWriter,
+    /// The end of the last copied entry, or the place of the first one.
+    end: Position,
+    /// The last copied entry. If none was copied yet, the entry before the first one, or `None` if
+    /// that was deleted.
+    chain: Option<Chain>,
+    beginnings: u32,
+    /// The size of all copied entries.
+    bytes: u64,
+    /// How long to wait for the next entry.
+    pub patience: Duration,
+}
+
+/// Why there was no next entry.
+enum Walked {
+    /// The journal ends there.
+    End,
+    /// There are later entries. The missing one is damaged, or was being written.
+    Gap(RecoverError),
+    /// A file can't be read. It may have been deleted just then.
+    Failed(RecoverError),
+}
+
+impl JournalCopy {
+    /// Prepares to copy the journal of a group.
+    ///
+    /// # Errors
+    /// A sentence: the target can't be written to.
+    pub fn new(
+        from: &Path,
+        facts: &DirFacts,
+        group: GroupId,
+        target: &Target,
+    ) -> Result<JournalCopy> {
+        target.group(group)?;
+        let (node, segment_bytes) = (NodeId(facts.node_id), facts.segment_bytes);
+        let room = target.room();
+        Ok(JournalCopy {
+            from: from.to_path_buf(),
+            group,
+            node,
+            segment_bytes,
+            writer: SegmentWriter::new(room.clone(), group, node, segment_bytes),
+            room,
+            end: Position(0),
+            chain: None,
+            beginnings: 0,
+            bytes: 0,
+            patience: PATIENCE,
+        })
+    }
+
+    /// The group whose journal this is.
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// The size of all entries in the copy.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The term of the last copied entry.
+    pub fn term(&self) -> Term {
+        self.chain.unwrap_or_default().term
+    }
+
+    /// Copies entries up to `until`, or all that are on the disk when this is called. Returns
+    /// whether it had to start again at the oldest segment, because the node had deleted the one
+    /// with the next entry. The caller must then copy the group's checkpoint again.
+    ///
+    /// # Errors
+    /// A sentence: an entry is damaged or doesn't come, the node is faster than the copy, or the
+    /// target can't be written to.
+    pub fn go_on(&mut self, until: Option<LogIndex>, pace: &mut Pace<'_>) -> Result<bool> {
+        let (mut has_begun_anew, mut after_gap) = (false, false);
+        let mut since = Instant::now();
+        // Without `until`, only this tells damage in the last entries from the journal's end.
+        let vote = match until {
+            Some(_) => VoteFile::default(),
+            None => self.vote_file(),
+        };
+        // What was cut off may have been on the disk as well.
+        let on_disk = vote.truncation.map_or(vote.flushed, |_| Position(0));
+        while !self.has(until) {
+            let segments = self.segments()?;
+            if self.begin_anew(&segments)? {
+                (has_begun_anew, after_gap) = (true, false);
+                // If all entries were deleted, there may be nothing to copy.
+                continue;
+            }
+            let before = self.end;
+            let walked = self.walk(&segments, until, &vote, pace)?;
+            if !self.has_next(&self.segments()?) {
+                // The file may have been used again while it was read, so its end means nothing.
+                continue;
+            }
+            let has_moved = self.end > before;
+            match (&walked, until) {
+                // If the entry before the first one isn't known, there is a first one, so look
+                // again for it.
+                (Walked::End, None) if self.chain.is_some() && self.end >= on_disk => break,
+                // The missing entry of the last look is there now: it was being written, and isn't
+                // damaged. All entries that were on the disk at the start come before it.
+                (Walked::Gap(_), None) if after_gap && has_moved && self.end >= on_disk => {
+                    break;
+                }
+                _ => {}
+            }
+            after_gap = matches!(walked, Walked::Gap(_));
+            if has_moved {
+                since = Instant::now();
+            } else if since.elapsed() > self.patience {
+                return Err(self.stuck(walked, until));
+            } else {
+                std::thread::sleep(PAUSE);
+            }
+        }
+        self.writer.finish().map_err(|error| self.room.failed(&error))?;
+        Ok(has_begun_anew)
+    }
+
+    fn has(&self, until: Option<LogIndex>) -> bool {
+        let index = self.chain.map_or(LogIndex(0), |chain| chain.index);
+        until.is_some_and(|until| self.beginnings > 0 && index >= until)
+    }
+
+    fn vote_file(&self) -> VoteFile {
+        let file = fs::read(group_dir(&self.from, self.group).join("vote"));
+        VoteFile::decode(&file.unwrap_or_default()).unwrap_or_default()
+    }
+
+    fn segments(&self) -> Result<Vec<SegmentId>> {
+        let names = names_in(&group_dir(&self.from, self.group))?;
+        let segments = names.iter().filter_map(|name| segment_of_name(name, "segment-"));
+        let mut segments: Vec<SegmentId> = segments.collect();
+        segments.sort_unstable();
+        Ok(segments)
+    }
+
+    /// Whether the segment with the next entry still exists.
+    fn has_next(&self, segments: &[SegmentId]) -> bool {
+        segments.first().is_none_or(|first| self.end.0 / self.segment_bytes >= first.0)
+    }
+
+    /// Starts again at the oldest segment, unless the segment with the next entry still exists.
+    fn begin_anew(&mut self, segments: &[SegmentId]) -> Result<bool> {
+        let first = segments.first().copied().unwrap_or(SegmentId(0));
+        if self.beginnings > 0 && self.has_next(segments) {
+            return Ok(false);
+        }
+        if self.beginnings == BEGINNINGS_MAX {
+            bail!(
+                "group {} of {} lets go of its journal faster than it can be copied: allow more \
+                 with --per-second, choose a faster disk, or try again when less is produced",
+                self.group,
+                self.from.display()
+            );
+        }
+        self.writer.begin_anew().map_err(|error| self.room.failed(&error))?;
+        self.end = Position(first.0 * self.segment_bytes + SEGMENT_HEADER_BYTES);
+        self.chain = match first {
+            SegmentId(0) => Some(Chain::default()),
+            first => self.last_before(first),
+        };
+        (self.beginnings, self.bytes) = (self.beginnings + 1, 0);
+        Ok(true)
+    }
+
+    /// The last entry before a segment, if the group's checkpoint ends there. That is so if all
+    /// entries were deleted and none has come since.
+    fn last_before(&self, segment: SegmentId) -> Option<Chain> {
+        let bytes = fs::read(group_dir(&self.from, self.group).join("checkpoint")).ok()?;
+        let applied = checkpoint::decode(&bytes).ok()?.applied;
+        let chain = Chain { index: applied.index, term: applied.term, crc: applied.crc };
+        (applied.end.0 == segment.0 * self.segment_bytes).then_some(chain)
+    }
+
+    /// Copies entries as long as each one is whole and follows the one before.
+    fn walk(
+        &mut self,
+        segments: &[SegmentId],
+        until: Option<LogIndex>,
+        vote: &VoteFile,
+        pace: &mut Pace<'_>,
+    ) -> Result<Walked> {
+        let (frontier, mut bytes) = (Frontier::default(), 0);
+        frontier.end.set(self.end.0);
+        let (mut end, mut chain, mut failed) = (self.end, self.chain, None);
+        let (group, node, segment_bytes) = (self.group, self.node, self.segment_bytes);
+        let VoteFile { truncation, flushed, .. } = *vote;
+        let files = JournalFiles { group, node, segment_bytes, segments, truncation, flushed };
+        let writer = &mut self.writer;
+        let mut source = LiveSource::new(&self.from, segment_bytes, pace, &frontier);
+        let walked = recover(&files, end, chain, &mut source, |entry| {
+            let position = entry.header.position;
+            // Without a chain, recovery accepts any whole entry. It must be the first of all.
+            let is_first = chain.is_some() || position == end;
+            if frontier.is_done.get() || !is_first {
+                return frontier.is_done.set(true);
+            }
+            if let Err(error) = writer.put(position, entry.data(0..entry.used_bytes())) {
+                failed = Some(error);
+                return frontier.is_done.set(true);
+            }
+            let (index, term, crc) = (entry.header.index, entry.header.term, entry.crc);
+            (end, chain) = (entry.end(), Some(Chain { index, term, crc }));
+            bytes += end.0 - position.0;
+            frontier.end.set(end.0);
+            frontier.is_done.set(until.is_some_and(|until| index >= until));
+        });
+        if let Some(error) = failed {
+            return Err(self.room.failed(&error));
+        }
+        (self.end, self.chain) = (end, chain);
+        self.bytes += bytes;
+        Ok(match walked {
+            Ok(_) => Walked::End,
+            Err(error @ RecoverError::Damaged { .. }) => Walked::Gap(error),
+            Err(error) => Walked::Failed(error),
+        })
+    }
+
+    /// Says why the next entry can't be copied.
+    fn stuck(&self, walked: Walked, until: Option<LogIndex>) -> anyhow::Error {
+        let (group, from) = (self.group, self.from.display());
+        match (walked, until) {
+            (Walked::End, Some(until)) => anyhow!(
+                "group {group} of {from} doesn't get entry {until}, which is committed: the node \
+                 doesn't run, or can't keep up ('hutong cluster status' tells). Copy another node"
+            ),
+            (Walked::End, None) => anyhow!(
+                "group {group} of {from} has no whole entry at position {}: 'hutong journal \
+                 verify' tells more once the node is stopped",
+                self.end
+            ),
+            (Walked::Gap(error) | Walked::Failed(error), _) => {
+                anyhow!("{from} can't be copied: {error}")
+            }
+        }
+    }
+}

@@ -1,0 +1,362 @@
+//! Copies the data directory of a node while the node runs.
+//!
+//! The node isn't asked for anything: its files are read as they grow. Each journal is copied entry
+//! by entry, as far as the entries are whole. All journals end within a short time, that of group 0
+//! last, so its catalog knows every topic that has records in another journal.
+//!
+//! Three things of a group are fixed in this order: its checkpoint, its set of dense files, and the
+//! end of its journal. So the files have all that the checkpoint doesn't find in the journal. And
+//! the journal has each entry for which the files were changed: new log starts, and the records
+//! for which compaction has dropped older ones.
+//!
+//! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
+//! `hutong.json` is written last, because no node starts without it.
+
+mod dense_copy;
+mod dense_file;
+#[cfg(test)]
+mod dense_tests;
+pub mod first_start;
+mod journal_copy;
+mod live_source;
+mod segment_writer;
+mod target;
+#[cfg(test)]
+mod tests;
+mod whole;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use crate::data_dir::{
+    DirFacts, GONE, group_dir, group_files, known_nodes, names_in, random, read_facts, vote_copies,
+};
+use crate::disk::segment_source::DirSource;
+use dense_copy::DenseCopy;
+use first_start::NEW_COPY;
+use hutong_core::dense::Shelf;
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::shard::NodeAddress;
+use hutong_core::shard::log::checkpoint::{self, Checkpoint};
+use hutong_core::shard::start::last_node::{Alone, LastNode};
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId};
+use hutong_protocol::model::position::{LogIndex, Term};
+use journal_copy::JournalCopy;
+use live_source::Pace;
+use target::Target;
+
+/// How many times the dense files that are new are copied, before the journals are.
+const DENSE_ROUNDS_MAX: u32 = 4;
+
+/// The last committed entry of each group, as its leader says; groups without a leader are missing.
+/// Empty for a node that is alone: all entries on its disk are committed.
+///
+/// The term is that of the leader and also of the entry: a leader serves clients once it has
+/// committed an entry of its own term.
+pub type Committed = BTreeMap<GroupId, (LogIndex, Term)>;
+
+/// A backup that can be made.
+pub struct Backup {
+    from: PathBuf,
+    facts: DirFacts,
+    is_alone: bool,
+    target: Target,
+}
+
+/// What was copied of one group.
+struct GroupCopy {
+    journal: JournalCopy,
+    dense: DenseCopy,
+}
+
+/// The result of a backup.
+#[derive(Debug)]
+pub struct Copied {
+    pub node: NodeId,
+    /// The size of all journal entries.
+    pub bytes: u64,
+    pub groups: usize,
+    /// The size and the number of all dense files.
+    pub dense_bytes: u64,
+    pub dense_files: usize,
+    pub topics: usize,
+    /// Topics with partitions that the node has no replica of. Those are empty in the copy.
+    pub missing: Vec<String>,
+    /// The state with which the copy starts. It tells what else is missing.
+    pub alone: Alone,
+}
+
+impl Backup {
+    /// Checks both directories, and creates the target if it doesn't exist.
+    ///
+    /// # Errors
+    /// A sentence: `from` is no data directory, or `to` can't take a copy.
+    pub fn prepare(from: &Path, to: &Path) -> Result<Backup> {
+        let shown = from.display();
+        let from = fs::canonicalize(from).with_context(|| format!("can't open {shown}"))?;
+        let facts = read_facts(&from)?
+            .ok_or_else(|| anyhow!("{shown} is no data directory: it has no hutong.json"))?;
+        let is_alone = facts.is_alone(known_nodes::read(&from)?.as_deref());
+        let target = Target::make(&from, facts.segment_bytes, to)?;
+        Ok(Backup { from, facts, is_alone, target })
+    }
+
+    /// Whether the node is the only one of its cluster, so that no other knows what is committed.
+    pub fn is_alone(&self) -> bool {
+        self.is_alone
+    }
+
+    /// The cluster that the node belongs to.
+    pub fn cluster_id(&self) -> &str {
+        &self.facts.cluster_id
+    }
+
+    /// Makes the copy. `committed` asks the cluster, several times. `progress` is called with the
+    /// number of bytes that were read so far. A copy that fails is removed.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn carry_out(
+        mut self,
+        per_second: Option<u64>,
+        committed: &mut dyn FnMut() -> Result<Committed>,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<Copied> {
+        let mut pace = Pace::new(per_second, progress);
+        let mut copies = Vec::new();
+        for group in self.groups()? {
+            let journal = JournalCopy::new(&self.from, &self.facts, group, &self.target)?;
+            let dense = DenseCopy::new(&self.from, group, self.target.room());
+            copies.push(GroupCopy { journal, dense });
+        }
+        // The group with the catalog must end last.
+        copies.rotate_left(1);
+        self.copy_most(&mut copies, committed, &mut pace)?;
+        // Only the entries since then are missing. They are copied quickly, so all journals end at
+        // about the same time.
+        let mut until = committed()?;
+        self.each(&mut copies, |copy| self.end(copy, &mut until, committed, &mut pace))?;
+        self.each(&mut copies, |copy| copy.dense.finish(&mut pace))?;
+        copies.rotate_right(1);
+        let files = copies.iter().map(|copy| self.files(copy.journal.group()));
+        let files = files.collect::<Result<Vec<GroupFiles>>>()?;
+        let alone = self.begin(&copies, &files)?;
+        self.target.finish(&self.from)?;
+        let dense = files.iter().flat_map(|files| &files.dense);
+        Ok(Copied {
+            node: NodeId(self.facts.node_id),
+            bytes: copies.iter().map(|copy| copy.journal.bytes()).sum(),
+            groups: copies.len(),
+            dense_bytes: dense.clone().map(|(_, bytes)| bytes).sum(),
+            dense_files: dense.count(),
+            topics: alone.topics,
+            missing: alone.emptied.clone(),
+            alone,
+        })
+    }
+
+    /// Copies what the node has now. Journals come last, because they are soon out of date.
+    fn copy_most(
+        &self,
+        copies: &mut Vec<GroupCopy>,
+        committed: &mut dyn FnMut() -> Result<Committed>,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        // If the cluster can't be asked, say so before hours of copying.
+        let mut until = committed()?;
+        let mut bytes = 0;
+        for _ in 0..DENSE_ROUNDS_MAX {
+            let before = bytes;
+            self.each(copies, |copy| copy.dense.catch_up(pace).map(|new| bytes += new))?;
+            if bytes - before < self.facts.segment_bytes {
+                break;
+            }
+        }
+        if bytes > 0 {
+            until = committed()?;
+        }
+        self.each(copies, |GroupCopy { journal, .. }| {
+            journal.go_on(self.last(journal.group(), &until)?, pace).map(drop)
+        })
+    }
+
+    /// Takes a step for each group. One that fails because it has left the node is given up.
+    fn each(
+        &self,
+        copies: &mut Vec<GroupCopy>,
+        mut step: impl FnMut(&mut GroupCopy) -> Result<()>,
+    ) -> Result<()> {
+        for mut copy in std::mem::take(copies) {
+            let group = copy.journal.group();
+            match step(&mut copy) {
+                Ok(()) => copies.push(copy),
+                Err(_) if self.has_left(group) => self.target.remove(group)?,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// The groups that the node has a replica of. The one with the catalog comes first.
+    fn groups(&self) -> Result<Vec<GroupId>> {
+        let names = names_in(&self.from)?;
+        let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
+        let mut groups: Vec<GroupId> = groups.map(GroupId).collect();
+        groups.retain(|group| !group_dir(&self.from, *group).join(GONE).exists());
+        groups.sort_unstable();
+        match groups.first() {
+            Some(&CATALOG_GROUP) => Ok(groups),
+            _ => bail!(
+                "{} lacks group 0, which has the catalog: start the node first, or copy another",
+                self.from.display()
+            ),
+        }
+    }
+
+    /// Whether the cluster has moved a group to other nodes. The copy then does without it.
+    fn has_left(&self, group: GroupId) -> bool {
+        group != CATALOG_GROUP && group_dir(&self.from, group).join(GONE).exists()
+    }
+
+    /// The entry up to which a group's journal must be copied; `None` for all that is on the disk.
+    fn last(&self, group: GroupId, committed: &Committed) -> Result<Option<LogIndex>> {
+        let last = committed.get(&group).map(|(index, _)| *index);
+        match self.is_alone || last.is_some() {
+            true => Ok(last),
+            false => bail!(
+                "group {group} has no leader, who would know what is committed: try again when \
+                 'hutong cluster status' finds nothing wrong"
+            ),
+        }
+    }
+
+    /// Copies a group's checkpoint, holds its dense files, and copies the rest of its journal.
+    fn end(
+        &self,
+        copy: &mut GroupCopy,
+        until: &mut Committed,
+        committed: &mut dyn FnMut() -> Result<Committed>,
+        pace: &mut Pace<'_>,
+    ) -> Result<()> {
+        let group = copy.journal.group();
+        let mut must_ask = group == CATALOG_GROUP;
+        // This ends, because a journal begins anew only so often.
+        loop {
+            let checkpoint = self.copy_checkpoint(group)?;
+            let covered = checkpoint.as_ref().map(|checkpoint| checkpoint.applied.index);
+            let mut partitions = checkpoint.iter().flat_map(|it| it.partitions.iter());
+            let needs_dense = partitions.any(|it| it.log_start() < it.journal_from());
+            if copy.dense.hold()? || needs_dense || must_ask {
+                *until = committed()?;
+            }
+            let last = self.last(group, until)?.map(|last| covered.map_or(last, |it| it.max(last)));
+            if !copy.journal.go_on(last, pace)? {
+                return self.check_term(&copy.journal, until);
+            }
+            // The journal now has the new log starts for which the segments were deleted.
+            must_ask = true;
+        }
+    }
+
+    /// Checks that the copied entries are the committed ones. A former leader that is down may
+    /// still have entries of its own in their place, which the other nodes have replaced.
+    fn check_term(&self, copy: &JournalCopy, committed: &Committed) -> Result<()> {
+        let group = copy.group();
+        match committed.get(&group).is_some_and(|(_, term)| copy.term() < *term) {
+            false => Ok(()),
+            true => bail!(
+                "group {group} of {} ends with entries that the other nodes have replaced: start \
+                 the node and try again, or copy another",
+                self.from.display()
+            ),
+        }
+    }
+
+    /// Copies a group's checkpoint, if it has one, and returns it.
+    fn copy_checkpoint(&self, group: GroupId) -> Result<Option<Checkpoint>> {
+        let path = group_dir(&self.from, group).join("checkpoint");
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => bail!("can't read {}: {error}", path.display()),
+        };
+        let checkpoint = checkpoint::decode(&bytes);
+        let checkpoint = checkpoint
+            .map_err(|why| anyhow!("can't copy {}: {why}: copy another node", path.display()))?;
+        self.target.write(&group_dir(self.target.path(), group), "checkpoint", &bytes)?;
+        Ok(Some(checkpoint))
+    }
+
+    /// The files of a group in the copy.
+    fn files(&self, group: GroupId) -> Result<GroupFiles> {
+        // The votes of the original node mean nothing in a cluster of its own.
+        self.target.write(&group_dir(self.target.path(), group), "vote", &[])?;
+        group_files(self.target.path(), group)
+    }
+
+    /// Checks that each group has all of its settled records.
+    fn check_whole(
+        &self,
+        copies: &[GroupCopy],
+        files: &[GroupFiles],
+        alone: &Alone,
+    ) -> Result<(), String> {
+        let begins = |group| {
+            let found = alone.groups.iter().find(|it| it.group == group);
+            found.map(|it| checkpoint::decode(&it.checkpoint)).transpose()
+        };
+        let catalog = begins(CATALOG_GROUP)?.and_then(|checkpoint| checkpoint.catalog);
+        let catalog = catalog.ok_or("it has no catalog")?;
+        for (copy, files) in copies.iter().zip(files) {
+            let Some(checkpoint) = begins(files.group)? else { continue };
+            let mut shelf = Shelf::open(files, &mut DirSource::new(self.target.path()));
+            copy.dense.mark_rotten(&mut shelf);
+            for partition in checkpoint.partitions.iter() {
+                let Some((topic, number)) = catalog.partition(partition.key) else { continue };
+                let name = format!("{}-{number}", topic.name);
+                let settled = partition.log_start()..partition.journal_from();
+                whole::check(&shelf, (partition.key, &name), settled, partition.log_end())
+                    .map_err(|why| format!("group {}: {why}", files.group))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the checkpoints, votes and facts with which the copy starts.
+    fn begin(&self, copies: &[GroupCopy], files: &[GroupFiles]) -> Result<Alone> {
+        let path = self.target.path();
+        let directory = u128::from_ne_bytes(random()?);
+        let node = LastNode {
+            node: NodeId(self.facts.node_id),
+            formed: &self.facts.formed(),
+            groups: self.facts.groups,
+            formed_level: self.facts.formed_level(),
+            segment_bytes: self.facts.segment_bytes,
+        };
+        let alone = node.copied(files, &mut DirSource::new(path), directory);
+        let alone = alone.map_err(|why| anyhow!("the copy can't be used: {why}"))?;
+        self.check_whole(copies, files, &alone)
+            .map_err(|why| anyhow!("{} can't be copied: {why}", self.from.display()))?;
+        for group in &alone.groups {
+            let dir = self.target.group(group.group)?;
+            self.target.write(&dir, "vote", &group.vote)?;
+            self.target.write(&dir, "checkpoint", &group.checkpoint)?;
+        }
+        vote_copies::renew(path, alone.groups.iter().map(|group| group.group))
+            .map_err(|error| self.target.failed(&error))?;
+        // The command line says where the node is.
+        let host = String::new();
+        let own = NodeAddress { node: node.node, host, port: 0, directory };
+        known_nodes::write(path, &[own]).map_err(|error| self.target.failed(&error))?;
+        self.target.write(path, NEW_COPY, &[])?;
+        // The cluster's level may have risen while the journals were copied.
+        let facts = read_facts(&self.from)?.unwrap_or_else(|| self.facts.clone());
+        let facts = DirFacts { directory, ..facts };
+        let json = serde_json::to_vec_pretty(&facts).context("can't write the facts as JSON")?;
+        self.target.write(path, "hutong.json", &json)?;
+        Ok(alone)
+    }
+}

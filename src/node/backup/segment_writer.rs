@@ -1,0 +1,122 @@
+//! Writes the segment files of a copy. The files are sparse: they have the full size of a segment,
+//! but take only as much space as their entries.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+
+use super::target::Room;
+use crate::data_dir::{names_in, segment_of_name, segment_path};
+use crate::os::aligned::{AlignedMemory, open_direct};
+use hutong_core::journal::format::SegmentHeader;
+use hutong_core::journal::page::align_up;
+use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::position::Position;
+
+/// The size of one write. Writes are direct. Otherwise the kernel would collect dirty pages and
+/// write them all at once, which slows down the node's own writes.
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// Writes one group's entries, in order.
+pub struct SegmentWriter {
+    room: Room,
+    group: GroupId,
+    node: NodeId,
+    segment_bytes: u64,
+    /// The segment that was written last, and the number of bytes written to it.
+    segment: Option<SegmentId>,
+    at: u64,
+    /// `None` while nothing is written: a node may have many groups, each with a writer.
+    open: Option<OpenSegment>,
+}
+
+struct OpenSegment {
+    file: File,
+    buffer: AlignedMemory,
+    filled: usize,
+}
+
+impl SegmentWriter {
+    /// Creates a writer that has written nothing yet.
+    pub fn new(room: Room, group: GroupId, node: NodeId, segment_bytes: u64) -> SegmentWriter {
+        SegmentWriter { room, group, node, segment_bytes, segment: None, at: 0, open: None }
+    }
+
+    /// Appends an entry. `entry` is without the padding.
+    ///
+    /// # Errors
+    /// The system's.
+    pub fn put(&mut self, position: Position, entry: &[u8]) -> io::Result<()> {
+        let segment = SegmentId(position.0 / self.segment_bytes);
+        if self.segment != Some(segment) {
+            self.finish()?;
+            self.room.check(self.segment_bytes)?;
+            (self.segment, self.at) = (Some(segment), 0);
+            let (group, segment_bytes, node) = (self.group, self.segment_bytes, self.node);
+            self.open(segment)?.file.set_len(segment_bytes)?;
+            self.append(&SegmentHeader { group, segment, segment_bytes, node }.encode())?;
+        } else if self.open.is_none() {
+            self.open(segment)?;
+        }
+        let filled = self.open.as_ref().map_or(0, |open| open.filled);
+        let next = self.at + filled as u64;
+        assert!(next == position.0 % self.segment_bytes, "entries of a segment have no gaps");
+        self.append(entry)
+    }
+
+    fn open(&mut self, segment: SegmentId) -> io::Result<&mut OpenSegment> {
+        let file = open_direct(&segment_path(self.room.path(), self.group, segment), true, 0)?;
+        let buffer = AlignedMemory::zeroed(BUFFER_BYTES);
+        Ok(self.open.insert(OpenSegment { file, buffer, filled: 0 }))
+    }
+
+    /// Appends bytes, and pads them with zeros to a whole block.
+    fn append(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let Some(open) = &mut self.open else { return Ok(()) };
+            let taken = bytes.len().min(BUFFER_BYTES - open.filled);
+            let (now, later) = bytes.split_at(taken);
+            let padded = align_up(open.filled + taken);
+            let free = &mut open.buffer.bytes_mut()[open.filled..padded];
+            free[..taken].copy_from_slice(now);
+            free[taken..].fill(0);
+            (open.filled, bytes) = (padded, later);
+            if padded == BUFFER_BYTES {
+                self.flush()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let Some(open) = &mut self.open else { return Ok(()) };
+        open.file.write_all_at(&open.buffer.bytes()[..open.filled], self.at)?;
+        self.at += open.filled as u64;
+        open.filled = 0;
+        Ok(())
+    }
+
+    /// Syncs all entries to the disk. More entries may follow.
+    ///
+    /// # Errors
+    /// The system's.
+    pub fn finish(&mut self) -> io::Result<()> {
+        self.flush()?;
+        self.open.take().map_or(Ok(()), |open| open.file.sync_all())
+    }
+
+    /// Deletes all segments that were written.
+    ///
+    /// # Errors
+    /// The system's.
+    pub fn begin_anew(&mut self) -> io::Result<()> {
+        (self.segment, self.open) = (None, None);
+        let dir = self.room.group(self.group);
+        for name in names_in(&dir).map_err(io::Error::other)? {
+            if segment_of_name(&name, "segment-").is_some() {
+                fs::remove_file(dir.join(name))?;
+            }
+        }
+        Ok(())
+    }
+}

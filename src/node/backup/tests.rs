@@ -1,0 +1,330 @@
+//! Journals that are copied while entries come and segments go.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::journal_copy::JournalCopy;
+use super::live_source::Pace;
+use super::target::Target;
+use super::{Backup, Committed, Copied};
+use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::segments::Segments;
+use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
+use hutong_core::replica::members::Members;
+use hutong_core::replica::vote::{Vote, VoteFile};
+use hutong_core::shard::log::checkpoint::Checkpoint;
+use hutong_core::shard::log::marker::marker;
+use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, SegmentId};
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::time::Wallclock;
+
+const SEGMENT_BYTES: u64 = 32 << 10;
+const GROUP: GroupId = GroupId(3);
+const NODE: NodeId = NodeId(5);
+
+/// One journal in files, with entries of one block each.
+struct Running {
+    top: PathBuf,
+    journal: Journal<MemoryPage>,
+    term: Term,
+    /// The last entry.
+    last: Chain,
+    /// Writes are done for the journal, and reach their file later.
+    is_late: bool,
+    late: Vec<(File, u64, Vec<u8>)>,
+}
+
+impl Running {
+    fn start(name: &str) -> Running {
+        let top = std::env::temp_dir().join(format!("hutong-copy-{name}-{}", std::process::id()));
+        fs::create_dir_all(group_dir(&top.join("data"), GROUP)).unwrap();
+        let segments = Segments::new(SEGMENT_BYTES, SegmentId(0), SegmentId(0));
+        let tail = JournalTail { append: Position(0), last_crc: 0 };
+        let mut journal = Journal::new(GROUP, NODE, segments, tail, 1 << 20);
+        journal.prepare_segments();
+        let (term, last) = (Term(1), Chain::default());
+        let mut running = Running { top, journal, term, last, is_late: false, late: Vec::new() };
+        running.carry();
+        running
+    }
+
+    fn path(&self, dir: &str, segment: u64) -> PathBuf {
+        segment_path(&self.top.join(dir), GROUP, SegmentId(segment))
+    }
+
+    fn append(&mut self, entries: u64) {
+        for _ in 0..entries {
+            let (term, index) = (self.term, LogIndex(self.last.index.0 + 1));
+            let stamp = EntryStamp { term, index, leader: NODE, appended_at: Wallclock(0) };
+            let appended = self.journal.append(stamp, &[], |_| ());
+            self.last = Chain { index, term, crc: appended.crc, end: appended.end };
+            self.carry();
+        }
+    }
+
+    /// Writes a checkpoint of all entries.
+    fn save(&self) {
+        let nothing = Checkpoint::before_all(Members::formed(vec![NODE]));
+        let checkpoint = Checkpoint { applied: self.last, ..nothing }.encode();
+        fs::write(group_dir(&self.top.join("data"), GROUP).join("checkpoint"), checkpoint).unwrap();
+    }
+
+    fn carry(&mut self) {
+        while let Some(output) = self.journal.poll_output() {
+            match output {
+                JournalOutput::CreateSegment { segment, header } => {
+                    let mut bytes = header.to_vec();
+                    bytes.resize(SEGMENT_BYTES as usize, 0);
+                    fs::write(self.path("data", segment.0), bytes).unwrap();
+                    self.journal.on_segment_created(segment);
+                }
+                JournalOutput::Write { write, segment, at, page } => {
+                    let path = self.path("data", segment.0);
+                    let file = File::options().write(true).open(path).unwrap();
+                    self.late.push((file, at, page.bytes().to_vec()));
+                    if !self.is_late {
+                        self.write_late();
+                    }
+                    self.journal.on_written(write);
+                }
+                JournalOutput::RemoveSegment { segment } => {
+                    // Kept for reuse, and reused.
+                    let (path, spare) = (self.path("data", segment.0), self.top.join("spare"));
+                    fs::rename(path, &spare).unwrap();
+                    fs::write(spare, [7; SEGMENT_BYTES as usize]).unwrap();
+                }
+                JournalOutput::GrowSegment { .. } => unreachable!("there is space"),
+            }
+        }
+    }
+
+    fn write_late(&mut self) {
+        self.late.drain(..).for_each(|(file, at, bytes)| file.write_all_at(&bytes, at).unwrap());
+    }
+
+    fn copy(&self) -> (Target, JournalCopy) {
+        let (from, to) = (self.top.join("data"), self.top.join("copy"));
+        let target = Target::make(&from, SEGMENT_BYTES, &to).unwrap();
+        let copy = JournalCopy::new(&from, &facts(), GROUP, &target).unwrap();
+        (target, copy)
+    }
+
+    /// Makes a backup of the whole data directory. Group 0 has no entries. `committed` is called
+    /// each time that the backup asks the cluster, and returns the last committed entry of the
+    /// other group.
+    fn back_up(
+        &mut self,
+        mut committed: impl FnMut(&mut Running) -> (u64, u64),
+    ) -> Result<Copied, String> {
+        let (from, to) = (self.top.join("data"), self.top.join("copy"));
+        fs::create_dir(group_dir(&from, CATALOG_GROUP)).unwrap();
+        fs::write(from.join("hutong.json"), serde_json::to_vec(&facts()).unwrap()).unwrap();
+        let backup = Backup::prepare(&from, &to).unwrap();
+        let mut committed = || {
+            let (index, term) = committed(self);
+            let last = (LogIndex(index), Term(term));
+            Ok(Committed::from([(CATALOG_GROUP, Default::default()), (GROUP, last)]))
+        };
+        let copied = backup.carry_out(None, &mut committed, &mut |_| ());
+        copied.map_err(|why| why.to_string())
+    }
+
+    /// The segments of the copy, each of which must be as it is here.
+    fn copied(&self) -> Vec<u64> {
+        let is_there = |segment: &u64| self.path("copy", *segment).exists();
+        let copied: Vec<u64> = (0..100).filter(is_there).collect();
+        for segment in &copied {
+            let read = |dir| fs::read(self.path(dir, *segment)).unwrap();
+            assert!(read("copy") == read("data"), "segment {segment} differs");
+        }
+        copied
+    }
+}
+
+/// The facts of one node of two.
+fn facts() -> DirFacts {
+    DirFacts {
+        format_version: 2,
+        cluster_id: "c".into(),
+        node_id: NODE.0,
+        directory: 1,
+        nodes: vec![NODE.0, NODE.0 + 1],
+        groups: 4,
+        segment_bytes: SEGMENT_BYTES,
+        shards: None,
+        levels: None,
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.top);
+    }
+}
+
+fn go_on(copy: &mut JournalCopy, until: Option<u64>) -> bool {
+    copy.go_on(until.map(LogIndex), &mut Pace::new(None, &mut |_| ())).unwrap()
+}
+
+#[test]
+fn a_journal_is_copied_to_its_end_or_to_an_entry_and_on_from_there() {
+    let mut node = Running::start("end");
+    // Seven to a segment.
+    node.append(17);
+    let (_target, mut copy) = node.copy();
+    assert!(go_on(&mut copy, None));
+    assert_eq!((node.copied(), copy.bytes()), (vec![0, 1, 2], 17 * 4096));
+    node.append(13);
+    assert!(!go_on(&mut copy, Some(20)));
+    assert_eq!(copy.bytes(), 20 * 4096);
+    assert!(!go_on(&mut copy, Some(18)), "it is there already");
+    assert!(!go_on(&mut copy, None));
+    assert_eq!((node.copied(), copy.bytes()), (vec![0, 1, 2, 3, 4], 30 * 4096));
+}
+
+#[test]
+fn what_was_let_go_of_before_it_was_copied_is_left_out() {
+    let mut node = Running::start("trimmed");
+    node.append(10);
+    let (_target, mut copy) = node.copy();
+    go_on(&mut copy, None);
+    node.append(30);
+    // Only what was copied goes: the copy may keep it.
+    node.journal.trim(Position(SEGMENT_BYTES));
+    node.carry();
+    assert!(!go_on(&mut copy, Some(12)));
+    node.journal.trim(Position(4 * SEGMENT_BYTES));
+    node.carry();
+    assert!(go_on(&mut copy, None), "the checkpoint is to be copied again");
+    assert_eq!((node.copied(), copy.bytes()), (vec![4, 5], 12 * 4096));
+    node.append(1);
+    assert!(!go_on(&mut copy, None));
+    assert_eq!(copy.bytes(), 13 * 4096);
+}
+
+#[test]
+fn a_copy_that_the_node_keeps_overtaking_ends_and_says_so() {
+    let mut node = Running::start("overtaken");
+    node.append(10);
+    let (_target, mut copy) = node.copy();
+    let mut with_each_read = |_| {
+        node.append(14);
+        node.journal.trim(Position(node.last.end.0 - 4096));
+        node.carry();
+    };
+    let why = copy.go_on(None, &mut Pace::new(None, &mut with_each_read)).unwrap_err().to_string();
+    assert!(why.contains("lets go of its journal faster than it can be copied"), "{why}");
+}
+
+#[test]
+fn a_journal_of_which_no_entry_is_left_is_copied() {
+    let mut node = Running::start("empty");
+    // They fill the first segment.
+    node.append(7);
+    node.save();
+    node.journal.trim(Position(SEGMENT_BYTES));
+    node.carry();
+    let (_target, mut copy) = node.copy();
+    copy.patience = Duration::from_millis(1);
+    assert!(go_on(&mut copy, Some(7)));
+    assert!(!go_on(&mut copy, None));
+    assert_eq!((node.copied(), copy.bytes(), copy.term()), (vec![], 0, Term(1)));
+    node.append(8);
+    assert!(!go_on(&mut copy, None));
+    assert_eq!((node.copied(), copy.bytes()), (vec![1, 2], 8 * 4096));
+}
+
+#[test]
+fn an_entry_that_comes_while_it_is_looked_for_is_no_damage() {
+    let mut node = Running::start("late");
+    node.append(3);
+    node.is_late = true;
+    node.append(1);
+    let late = std::mem::take(&mut node.late);
+    node.is_late = false;
+    // These say that the one before them was on the disk.
+    node.append(2);
+    let (_target, mut copy) = node.copy();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_millis(50));
+            late.iter().for_each(|(file, at, bytes)| file.write_all_at(bytes, *at).unwrap());
+        });
+        go_on(&mut copy, None);
+    });
+    assert_eq!((node.copied(), copy.bytes()), (vec![0], 6 * 4096));
+}
+
+#[test]
+fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
+    let mut node = Running::start("damaged");
+    node.append(20);
+    let (_target, mut copy) = node.copy();
+    copy.patience = Duration::from_millis(1);
+    // The third of the second segment.
+    let file = File::options().write(true).open(node.path("data", 1)).unwrap();
+    file.write_all_at(&[1], 3 * 4096 + 20).unwrap();
+    let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
+    assert!(why.contains("can't be copied: group 3: damaged entry in segment 1"), "{why}");
+}
+
+#[test]
+fn damage_in_the_last_entry_is_not_taken_for_the_end() {
+    let mut node = Running::start("last");
+    node.append(5);
+    let (_target, mut copy) = node.copy();
+    copy.patience = Duration::from_millis(1);
+    let file = File::options().write(true).open(node.path("data", 0)).unwrap();
+    file.write_all_at(&[1], 5 * 4096 + 20).unwrap();
+    // Only the vote file says that there were five.
+    let mut vote = VoteFile::default();
+    vote.flushed = Position(6 * 4096);
+    let mut bytes = vec![0; 2 * 4096];
+    let (at, slot) = vote.next(Vote::default());
+    bytes[at as usize..at as usize + slot.len()].copy_from_slice(&slot);
+    fs::write(group_dir(&node.top.join("data"), GROUP).join("vote"), bytes).unwrap();
+    let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
+    assert!(why.contains("has no whole entry at position 20480"), "{why}");
+}
+
+#[test]
+fn a_backup_with_entries_that_were_replaced_meanwhile_is_none() {
+    let mut node = Running::start("replaced");
+    node.append(8);
+    let (before, mut asked) = (node.last, 0);
+    node.append(2);
+    let why = node.back_up(|node| {
+        asked += 1;
+        if asked == 2 {
+            // The leader of a later term has other entries there.
+            node.journal.truncate(before.end, before.crc);
+            node.journal.release_writes();
+            (node.term, node.last) = (Term(2), before);
+            node.append(2);
+        }
+        (10, node.term.0)
+    });
+    let why = why.unwrap_err();
+    assert!(why.contains("ends with entries that the other nodes have replaced"), "{why}");
+    assert!(!node.top.join("copy").exists());
+}
+
+#[test]
+fn a_group_that_moves_to_other_nodes_during_a_backup_is_left_out() {
+    let mut node = Running::start("moved");
+    node.append(10);
+    let mut asked = 0;
+    let copied = node.back_up(|node| {
+        asked += 1;
+        if asked == 2 {
+            assert_eq!(node.copied(), [0, 1]);
+            group_dirs::remove(&node.top.join("data"), GROUP, &marker(GROUP, None)).unwrap();
+        }
+        (10, 1)
+    });
+    assert_eq!(copied.unwrap().groups, 1);
+    assert!(node.copied().is_empty());
+}

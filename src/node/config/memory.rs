@@ -1,0 +1,123 @@
+//! Divides a memory limit among the caches, queues and jobs of a node.
+//!
+//! Ordinary load can fill the caches, queues and jobs. So all of them shrink to the same percentage
+//! of their usual sizes, until they fit into three quarters of the limit together. The last quarter
+//! is for the things that grow with use: partitions, connections, the kernel's socket buffers, and
+//! gaps in the heap. The limits that only unusual load reaches are each set to that quarter.
+
+use super::JOURNAL_CACHE_BYTES_MIN;
+use hutong_protocol::limits::{
+    COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES,
+    JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PARTITIONS_FRAME_BYTES_MAX, READ_CHUNK_BYTES,
+    READ_CHUNKS_KEPT,
+};
+
+pub(super) const MIB: usize = 1 << 20;
+/// The memory of the program and its threads, and that of each shard without its caches.
+const NODE_BYTES: usize = 10 * MIB;
+const SHARD_BYTES: usize = 4 * MIB;
+/// The buffers with which a job reads ahead and writes behind.
+const JOB_BYTES: usize = 16 * MIB;
+/// The memory for a partition of a long poll, roughly.
+const LONG_POLL_PARTITION_BYTES: usize = 400;
+/// About how much a partition of a fetch session takes.
+const FETCH_SESSION_PARTITION_BYTES: usize = 400;
+
+/// The properties of a node that decide how much memory it takes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Demand {
+    pub shards: usize,
+    pub groups: usize,
+    pub is_alone: bool,
+    /// The sizes that options have set.
+    pub journal_cache: Option<usize>,
+    pub compaction: Option<usize>,
+}
+
+/// The sizes that a node gets.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shares {
+    pub percent: usize,
+    pub journal_cache: usize,
+    pub compaction: usize,
+    pub sizes: MemorySizes,
+}
+
+impl Demand {
+    /// The largest sizes that fit into a limit, or else the smallest ones.
+    pub fn within(&self, limit: usize) -> Shares {
+        let fits = |percent: &usize| self.limit_for(&self.shares(*percent)) <= limit;
+        let mut shares = self.shares((1..=100).rev().find(fits).unwrap_or(0));
+        let (sizes, of_group) = (&mut shares.sizes, (limit / 4 / self.groups).max(4 * MIB));
+        // A follower with the same limit would drop more, and the leader would send it again.
+        sizes.uncommitted = of_group.min(sizes.peer_queue);
+        sizes.consumer_groups = sizes.consumer_groups.min(of_group);
+        sizes.staged_offsets = sizes.staged_offsets.min(of_group);
+        // The widest request must be able to wait.
+        let widest = PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES;
+        sizes.long_poll_partitions = (limit / 4 / self.shards / LONG_POLL_PARTITION_BYTES)
+            .clamp(widest, sizes.long_poll_partitions);
+        // Sessions stay after their clients are gone, so they only get a part of that quarter.
+        sizes.fetch_session_partitions = (limit / 16 / self.shards / FETCH_SESSION_PARTITION_BYTES)
+            .min(sizes.fetch_session_partitions);
+        shares
+    }
+
+    /// The smallest limit into which the node fits.
+    pub fn least_limit(&self) -> usize {
+        self.limit_for(&self.shares(0)).next_multiple_of(MIB)
+    }
+
+    fn shares(&self, percent: usize) -> Shares {
+        let part = |usual: usize, least_mib: usize| {
+            (usual.div_ceil(MIB) * percent / 100).max(least_mib) * MIB
+        };
+        let usual = MemorySizes::DEFAULT;
+        let journal_cache =
+            part(JOURNAL_CACHE_BYTES_DEFAULT, JOURNAL_CACHE_BYTES_MIN as usize / MIB);
+        let compaction = part(COMPACTION_KEYS_DEFAULT * COMPACTION_KEY_BYTES, 4);
+        let dense_cache = part(usual.dense_cache, 6);
+        Shares {
+            percent,
+            journal_cache: self.journal_cache.unwrap_or(journal_cache),
+            compaction: self.compaction.unwrap_or(compaction),
+            sizes: MemorySizes {
+                request_queue: part(usual.request_queue, 2),
+                small_frames: part(usual.small_frames, 2),
+                large_frames: part(usual.large_frames, 8),
+                spare_buffers: part(usual.spare_buffers, 2),
+                unsent: part(usual.unsent, 4),
+                fetch_response: part(usual.fetch_response, 1),
+                dense_cache,
+                consumer_reads: (percent < 100).then_some(dense_cache),
+                settled_gather: part(usual.settled_gather, 4),
+                peer_unsent: part(usual.peer_unsent, 16),
+                unwritten: part(usual.unwritten, 8),
+                peer_queue: part(usual.peer_queue, 8),
+                settle: part(usual.settle, 4),
+                has_huge_pages: percent >= 50,
+                ..usual
+            },
+        }
+    }
+
+    /// The limit that the node needs with these sizes.
+    fn limit_for(&self, shares: &Shares) -> usize {
+        let sizes = &shares.sizes;
+        // A shard keeps journal chunks by the size of its cache, and reads as much at a time as it
+        // keeps of blocks.
+        let chunks = shares.journal_cache.min(READ_CHUNKS_KEPT * READ_CHUNK_BYTES);
+        let for_consumers = shares.journal_cache + chunks + 2 * sizes.dense_cache + sizes.unsent;
+        let frames = sizes.small_frames + sizes.large_frames + sizes.spare_buffers;
+        let outlines = shares.journal_cache / 4;
+        let mut of_shard = SHARD_BYTES + outlines + for_consumers + frames + sizes.request_queue;
+        let mut of_group = sizes.unwritten;
+        if !self.is_alone {
+            of_shard += sizes.peer_unsent + sizes.settled_gather;
+            of_group += sizes.peer_queue;
+        }
+        // Beside a copy, two other lanes each gather blocks in a quarter of its memory.
+        let jobs = JOB_BYTES + sizes.settle / 2 * 3 + shares.compaction;
+        (NODE_BYTES + jobs + self.shards * of_shard + self.groups * of_group).div_ceil(3) * 4
+    }
+}

@@ -1,0 +1,353 @@
+//! Turns settings as they were written into what they mean, and validates them once.
+//!
+//! [`RawConfig`] is what a person has written, as options or in a TOML file with the same names. An
+//! option overrides the file, and the file overrides the default. [`Config`] is the meaning.
+//! Nothing behind this module looks at arguments, asks whether an option was set, or checks a range
+//! again.
+//!
+//! `options` has the command line, `presets` the defaults of `--dev` and of the image, and `page`
+//! the page's options. `file` reads the configuration file. `listeners` reads the listeners of a
+//! node. `reach` says where one of them listens, and which address its clients are told. `peers`
+//! reads the list of the cluster's nodes. `text_file` reads text in the encodings in which people
+//! save it, also for the tools. `security/` has the options about TLS, logins and the audit log,
+//! and finds what they leave open.
+//!
+//! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
+//! option has set, once the data directory is known. `memory` divides a memory limit among caches,
+//! queues and jobs.
+
+use std::fmt;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::config::cpus::placement;
+use crate::config::listeners::{Listener, ListenerOptions, listeners};
+use crate::config::peers::Peer;
+use crate::config::security::{PASSWORD_VARIABLE, Security};
+use crate::config::settling::Settling;
+use hutong_protocol::limits::{
+    ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, NODE_ID_MAX,
+    SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
+    SHARDS_MAX, TOPIC_PARTITIONS_MAX,
+};
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::release::Level;
+use hutong_protocol::security::secret::Secret;
+
+mod byte_size;
+mod cgroups;
+mod cpus;
+mod file;
+mod fit;
+pub mod listeners;
+mod memory;
+mod options;
+mod page;
+pub mod peers;
+mod presets;
+mod reach;
+pub mod security;
+pub mod settling;
+pub mod text_file;
+
+pub use byte_size::ByteSize;
+pub use cgroups::ContainerLimits;
+pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
+pub use fit::Given;
+pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
+pub use page::PageConfig;
+
+/// The default for the most clients of a shard.
+const CONNECTIONS_MAX_DEFAULT: u32 = 20_000;
+/// The default for how long a client may be silent, as with Kafka.
+const CONNECTIONS_MAX_IDLE_MS_DEFAULT: i64 = 600_000;
+/// The default for how long an empty consumer group waits for more members, as with Kafka.
+const REBALANCE_DELAY_MS_DEFAULT: u32 = 3000;
+/// The smallest journal cache. It must have room for the entries that are being written.
+const JOURNAL_CACHE_BYTES_MIN: u64 = 8 << 20;
+
+/// The validated meaning of all settings.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub node_id: NodeId,
+    /// `None` means the id in the data directory, or a random one if that is new.
+    pub cluster_id: Option<String>,
+    /// All nodes of the cluster in ascending order. Empty if no cluster was named.
+    pub peers: Vec<Peer>,
+    /// Whether an empty data directory joins an existing cluster.
+    pub join: bool,
+    pub data_dir: PathBuf,
+    /// Whether the data goes into a new directory below `data_dir`, which is deleted at the end.
+    pub ephemeral: bool,
+    /// Where the node listens, and which addresses clients are told. Other nodes use the first
+    /// listener.
+    pub listeners: Vec<Listener>,
+    pub security: Security,
+    pub shards: u16,
+    /// `None` means the number in the data directory or, if that is new, nodes times shards.
+    pub groups: Option<u32>,
+    /// `None`: as the data directory says, or the newest if it is new.
+    pub cluster_level: Option<Level>,
+    pub cpus: CpuPlacement,
+    /// `None` means the size in the data directory, or the default if that is new.
+    pub segment_bytes: Option<u64>,
+    pub settling: Settling,
+    pub journal_cache_bytes: usize,
+    pub memory: MemorySizes,
+    /// They take effect by [`Config::with_shards`] and [`Config::fit_memory`].
+    pub limits: ContainerLimits,
+    pub given: Given,
+    /// For all shards together. 0 turns the scrub off.
+    pub scrub_bytes_per_second: u64,
+    /// Whether `--io-memory` was given, which has no effect any more.
+    pub io_memory_given: bool,
+    pub io: Io,
+    pub journal_sync: JournalSync,
+    pub auto_create_topics: bool,
+    pub default_partitions: i32,
+    /// How long an empty consumer group waits for more members.
+    pub initial_rebalance_delay_ms: u32,
+    pub connections_max: u32,
+    /// How long a client may be silent. `None` means for ever.
+    pub connections_max_idle: Option<Duration>,
+    /// The address of the metrics over HTTP. With port 0 the system chooses the port.
+    pub metrics: Option<SocketAddr>,
+    /// `None` turns the page off.
+    pub page: Option<PageConfig>,
+    pub log_format: LogFormat,
+    pub log_level: LogLevel,
+}
+
+/// An invalid setting. The command line exits with code 2 for these.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ConfigError(pub String);
+
+impl Config {
+    /// Reads the file that `args` names, if any, and validates the settings of both.
+    ///
+    /// # Errors
+    /// One sentence that says what is wrong and what to do.
+    pub fn from_args(args: &ServeArgs) -> Result<Config, ConfigError> {
+        let file = args.config.as_deref().map(RawConfig::from_file).transpose()?;
+        let mut raw = args.settings.clone().over(file.unwrap_or_default());
+        if let Some(password) = std::env::var_os(PASSWORD_VARIABLE) {
+            raw.security.bootstrap_password = Some(Secret::new(password.into_encoded_bytes()));
+        }
+        if std::env::var_os(presets::CONTAINER_VARIABLE).is_some_and(|value| value == "1") {
+            raw = raw.for_container();
+        }
+        Ok(Config { limits: ContainerLimits::of_process(), ..Config::new(raw, &allowed_cpus()?)? })
+    }
+
+    /// Validates settings. `allowed` are the CPUs that this process may use.
+    ///
+    /// # Errors
+    /// One sentence that says what is wrong and what to do.
+    pub fn new(raw: RawConfig, allowed: &[usize]) -> Result<Config, ConfigError> {
+        let raw = if raw.dev == Some(true) { raw.for_dev() } else { raw };
+        let ephemeral = raw.ephemeral == Some(true);
+        let node_id = NodeId(within("--node-id", raw.node_id, 0, 0, NODE_ID_MAX)?);
+        let (shards, cpus) =
+            placement(raw.shards, raw.cpus.as_deref(), raw.no_pin == Some(true), allowed)?;
+        let settling = Settling::new(&raw)?;
+        let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
+        let page = PageConfig::new(&raw)?;
+        let peers = peers::checked(raw.peers, node_id, shards)?;
+        let own = peers.iter().find(|peer| peer.node == node_id);
+        let options = ListenerOptions {
+            listen: raw.listen,
+            advertise: raw.advertise,
+            listeners: raw.listeners,
+            advertised: raw.advertised_listeners,
+            protocols: raw.listener_security_protocol_map,
+        };
+        let listeners = listeners(options, own, shards)?;
+        Ok(Config {
+            node_id,
+            cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
+            join: joins(raw.join, &peers)?,
+            security: Security::new(&raw.security, &listeners, peers.len() < 2)?,
+            peers,
+            data_dir: raw.data_dir.unwrap_or_else(|| data_dir_default(ephemeral)),
+            ephemeral,
+            listeners,
+            shards,
+            groups: groups(raw.groups)?,
+            cluster_level: cluster_level(raw.cluster_level)?,
+            cpus,
+            segment_bytes: segment_bytes(raw.segment_bytes)?,
+            settling,
+            journal_cache_bytes: journal_cache_bytes(raw.journal_cache)?,
+            memory: MemorySizes::DEFAULT,
+            limits: ContainerLimits::default(),
+            given,
+            scrub_bytes_per_second: raw
+                .scrub_per_second
+                .map_or(SCRUB_BYTES_PER_SECOND_DEFAULT, |size| size.0),
+            io_memory_given: raw.io_memory.is_some(),
+            io: raw.io.unwrap_or_default(),
+            journal_sync: raw.journal_sync.unwrap_or_default(),
+            auto_create_topics: raw.no_auto_create_topics != Some(true),
+            default_partitions: within(
+                "--default-partitions",
+                raw.default_partitions,
+                1,
+                1,
+                TOPIC_PARTITIONS_MAX,
+            )?,
+            initial_rebalance_delay_ms: rebalance_delay(raw.group_initial_rebalance_delay_ms)?,
+            connections_max: within(
+                "--connections-max",
+                raw.connections_max,
+                CONNECTIONS_MAX_DEFAULT,
+                1,
+                1_000_000,
+            )?,
+            connections_max_idle: max_idle(raw.connections_max_idle_ms)?,
+            metrics: raw.metrics.map(|text| http_address("--metrics", &text, 9644)).transpose()?,
+            page,
+            log_format: raw.log_format.unwrap_or_default(),
+            log_level: raw.log_level.unwrap_or_default(),
+        })
+    }
+
+    /// The segment size of a new data directory.
+    pub fn segment_bytes_of_new_dir(&self) -> u64 {
+        self.segment_bytes.unwrap_or(SEGMENT_BYTES_DEFAULT)
+    }
+
+    /// The level of a new cluster.
+    pub fn level_of_new_dir(&self) -> Level {
+        self.cluster_level.unwrap_or(Level::NEWEST)
+    }
+
+    /// The number of groups of a new data directory.
+    pub fn groups_of_new_dir(&self) -> u32 {
+        let all_shards = self.peers.len().max(1) as u32 * u32::from(self.shards);
+        self.groups.unwrap_or(all_shards.min(GROUPS_MAX))
+    }
+}
+
+/// Returns `value` or the default, if it is within the limits.
+fn within<T: PartialOrd + fmt::Display>(
+    flag: &str,
+    value: Option<T>,
+    default: T,
+    min: T,
+    max: T,
+) -> Result<T, ConfigError> {
+    let value = value.unwrap_or(default);
+    if value < min || value > max {
+        return Err(ConfigError(format!(
+            "{flag} is {value}; it must be from {min} to {max}: choose a number in between."
+        )));
+    }
+    Ok(value)
+}
+
+fn segment_bytes(size: Option<ByteSize>) -> Result<Option<u64>, ConfigError> {
+    let Some(ByteSize(bytes)) = size else { return Ok(None) };
+    if !(SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&bytes)
+        || bytes % ENTRY_ALIGN_BYTES as u64 != 0
+    {
+        return Err(ConfigError(format!(
+            "--segment-bytes is {}; it must be a multiple of 4KiB from {} to {}.",
+            ByteSize(bytes),
+            ByteSize(SEGMENT_BYTES_MIN),
+            ByteSize(SEGMENT_BYTES_MAX)
+        )));
+    }
+    Ok(Some(bytes))
+}
+
+fn journal_cache_bytes(size: Option<ByteSize>) -> Result<usize, ConfigError> {
+    let (default, max) = (JOURNAL_CACHE_BYTES_DEFAULT as u64, u64::from(u32::MAX) * 16);
+    let bytes = size.map(|size| size.0);
+    Ok(within("--journal-cache", bytes, default, JOURNAL_CACHE_BYTES_MIN, max)? as usize)
+}
+
+fn data_dir_default(ephemeral: bool) -> PathBuf {
+    if ephemeral { std::env::temp_dir() } else { PathBuf::from("./hutong-data") }
+}
+
+fn rebalance_delay(ms: Option<u32>) -> Result<u32, ConfigError> {
+    within("--group-initial-rebalance-delay-ms", ms, REBALANCE_DELAY_MS_DEFAULT, 0, i32::MAX as u32)
+}
+
+fn groups(groups: Option<u32>) -> Result<Option<u32>, ConfigError> {
+    groups.map(|groups| within("--groups", Some(groups), 1, 1, GROUPS_MAX)).transpose()
+}
+
+fn cluster_level(level: Option<u16>) -> Result<Option<Level>, ConfigError> {
+    let (first, newest) = (Level::FIRST.0, Level::NEWEST.0);
+    let level = level.map(|level| within("--cluster-level", Some(level), newest, first, newest));
+    Ok(level.transpose()?.map(Level))
+}
+
+/// -1 means for ever, as in Kafka.
+fn max_idle(ms: Option<i64>) -> Result<Option<Duration>, ConfigError> {
+    let ms = ms.unwrap_or(CONNECTIONS_MAX_IDLE_MS_DEFAULT);
+    if ms == -1 {
+        return Ok(None);
+    }
+    let ms = within("--connections-max-idle-ms", Some(ms), 0, 1, i64::MAX)?;
+    Ok(Some(Duration::from_millis(ms as u64)))
+}
+
+/// Whether an empty data directory joins a cluster.
+fn joins(join: Option<bool>, peers: &[Peer]) -> Result<bool, ConfigError> {
+    if join == Some(true) && peers.len() < 2 {
+        return Err(ConfigError(
+            "--join needs --peers with this node and others of the cluster that it joins.".into(),
+        ));
+    }
+    Ok(join == Some(true))
+}
+
+/// Reads the address of an HTTP server. An error shows `port` in its examples.
+fn http_address(flag: &str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
+    let wrong = |why: String| {
+        ConfigError(format!(
+            "{flag} {text} is not an address to listen on: {why}. Write it as 127.0.0.1:{port}, \
+             [::1]:{port} or name:{port}."
+        ))
+    };
+    let mut found = text.to_socket_addrs().map_err(|error| wrong(error.to_string()))?;
+    found.next().ok_or_else(|| wrong("the name has no address".to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sentence(raw: RawConfig, allowed: &[usize]) -> String {
+        Config::new(raw, allowed).expect_err("must be refused").to_string()
+    }
+
+    #[test]
+    fn defaults_are_one_shard_per_cpu_on_loopback() {
+        let config = Config::new(RawConfig::default(), &[2, 5]).unwrap();
+        assert_eq!(config.shards, 2);
+        assert_eq!(config.cpus, CpuPlacement::Pinned(vec![2, 5]));
+        assert_eq!(config.connections_max_idle, Some(Duration::from_secs(600)));
+        assert_eq!(config.groups_of_new_dir(), 2);
+        assert!(config.auto_create_topics);
+    }
+
+    #[test]
+    fn a_cpu_that_is_not_allowed_is_named_with_those_that_are() {
+        let raw = RawConfig { cpus: Some("0-3,8".into()), ..RawConfig::default() };
+        let said = sentence(raw, &[0, 1, 2]);
+        assert!(said.contains("CPU 3") && said.contains("0,1,2"), "{said}");
+    }
+
+    #[test]
+    fn more_shards_than_cpus_need_no_pin() {
+        let raw = RawConfig { shards: Some(4), ..RawConfig::default() };
+        assert!(sentence(raw.clone(), &[0]).contains("--no-pin"));
+        let config = Config::new(RawConfig { no_pin: Some(true), ..raw }, &[0]).unwrap();
+        assert_eq!((config.shards, config.cpus), (4, CpuPlacement::Unpinned));
+    }
+}

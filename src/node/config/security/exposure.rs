@@ -1,0 +1,116 @@
+//! Finds what the settings leave open to other machines, and the two command lines that close it.
+//! The log, the metrics and `hutong doctor` all report these findings.
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::Config;
+use crate::config::listeners::{Listener, protocol_option};
+use hutong_protocol::security::names::{PeerSecurity, Protocol};
+
+/// A protection that a listener beyond loopback lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Risk {
+    /// Clients needn't prove who they are.
+    NoLogin,
+    /// Clients log in, but anybody on the way can listen.
+    LoginWithoutTls,
+    /// A stranger can act as a node.
+    PeerProtocol,
+}
+
+impl Risk {
+    /// All of them.
+    pub const ALL: [Risk; 3] = [Risk::NoLogin, Risk::LoginWithoutTls, Risk::PeerProtocol];
+
+    /// The value of the metric's label.
+    pub fn name(self) -> &'static str {
+        match self {
+            Risk::NoLogin => "no_login",
+            Risk::LoginWithoutTls => "login_without_tls",
+            Risk::PeerProtocol => "peer_protocol",
+        }
+    }
+
+    fn words(self) -> &'static str {
+        match self {
+            Risk::NoLogin => "needs no login",
+            Risk::LoginWithoutTls => "takes logins without TLS",
+            Risk::PeerProtocol => "asks nodes for no certificate",
+        }
+    }
+}
+
+/// The protections that a node lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exposure {
+    /// The name of each listener, with its risks.
+    pub listeners: Vec<(String, Vec<Risk>)>,
+    /// Whether `--insecure` was given.
+    pub is_meant: bool,
+    /// The command lines that make certificates and start a closed node. Empty if nothing is open.
+    pub cure: Vec<String>,
+}
+
+impl Exposure {
+    /// Examines the settings.
+    pub fn of(config: &Config) -> Exposure {
+        let mut listeners = Vec::new();
+        let mut open = Vec::new();
+        for (listener, secured) in config.listeners.iter().zip(&config.security.listeners) {
+            let has = |risk: &Risk| match risk {
+                _ if listener.is_loopback() => false,
+                Risk::NoLogin => !secured.needs_login(),
+                Risk::LoginWithoutTls => listener.protocol == Protocol::SaslPlaintext,
+                Risk::PeerProtocol => {
+                    *listener == config.listeners[0]
+                        && listener.protocol == Protocol::Plaintext
+                        && config.security.peers != PeerSecurity::Required
+                }
+            };
+            let risks: Vec<Risk> = Risk::ALL.into_iter().filter(has).collect();
+            if !risks.is_empty() {
+                open.push(listener);
+            }
+            listeners.push((listener.name.clone(), risks));
+        }
+        let cure = if open.is_empty() { Vec::new() } else { cure(config, &open) };
+        Exposure { listeners, is_meant: config.security.insecure, cure }
+    }
+
+    /// The risks in words. `None` if there are none.
+    pub fn findings(&self) -> Option<String> {
+        let open = self.listeners.iter().filter(|(_, risks)| !risks.is_empty());
+        let findings = open.map(|(name, risks)| {
+            let risks: Vec<&str> = risks.iter().map(|risk| risk.words()).collect();
+            format!("the listener {name} {}", risks.join(" and "))
+        });
+        findings.reduce(|all, next| format!("{all}; {next}"))
+    }
+}
+
+fn cure(config: &Config, open: &[&Listener]) -> Vec<String> {
+    let mut hosts: Vec<&str> = open.iter().map(|it| it.reach.advertise_host.as_str()).collect();
+    hosts.dedup();
+    let make = |dir: &str, hosts: &str| {
+        format!("hutong cert create-ca {dir} && hutong cert create-node {dir} --host {hosts}")
+    };
+    let mut files = make("certs", &hosts.join(" --host "));
+    let protocols = protocol_option(&config.listeners, Protocol::SaslSsl, |it| open.contains(&it));
+    let mut serve = format!(
+        "hutong serve ... {protocols} --ssl-certificate certs/node.crt --ssl-key certs/node.key"
+    );
+    if config.security.bootstrap_user.is_none() {
+        serve += " --bootstrap-user admin --bootstrap-password-file FILE";
+    }
+    let carries_nodes = config.peers.len() > 1 && open.contains(&&config.listeners[0]);
+    if carries_nodes && config.security.peers == PeerSecurity::Off {
+        // One certificate with all hosts serves every node.
+        let mut hosts: Vec<&str> = config.peers.iter().map(|peer| peer.host.as_str()).collect();
+        hosts.dedup();
+        files += &format!(" && {}", make("peers", &hosts.join(" --host ")));
+        serve += " --peer-certificate peers/node.crt --peer-key peers/node.key";
+        serve += " --peer-ca peers/ca.crt";
+    }
+    vec![files, serve]
+}

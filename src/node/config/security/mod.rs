@@ -1,0 +1,217 @@
+//! The validated settings about TLS, logins and the audit log.
+//!
+//! Half a configuration is refused. So is an option that would protect nothing, because its author
+//! believes that the node is protected. Certificates and key sets aren't opened here: they change
+//! while the node runs, so the runtime reads them.
+
+use std::path::PathBuf;
+
+use crate::config::listeners::Listener;
+use crate::config::{ConfigError, within};
+use hutong_protocol::limits::USER_NAME_BYTES_MAX;
+use hutong_protocol::security::names::{
+    ANONYMOUS, Mechanism, PeerSecurity, Protocol, USER_PREFIX, is_user_name,
+};
+use hutong_protocol::security::secret::Secret;
+use hutong_tls::{secret_file, settings};
+
+pub mod exposure;
+mod listener;
+mod oauth;
+mod options;
+#[cfg(test)]
+mod tests;
+
+pub use listener::ListenerSecurity;
+pub use oauth::{KeySource, Oauth};
+pub use options::{LoginOptions, PASSWORD_VARIABLE, SecurityOptions};
+pub use settings::{ClientAuth, ListenerTls, PeerFiles};
+
+/// The meaning of all options about security. The default is a node that is open to everybody.
+#[derive(Clone, Debug, Default)]
+pub struct Security {
+    /// In the order of `Config::listeners`.
+    pub listeners: Vec<ListenerSecurity>,
+    pub peers: PeerSecurity,
+    /// `None` if `peers` is off.
+    pub peer_files: Option<PeerFiles>,
+    /// `None` if no listener offers OAUTHBEARER.
+    pub oauth: Option<Oauth>,
+    /// Principals, such as `User:admin`.
+    pub super_users: Vec<String>,
+    pub bootstrap_user: Option<BootstrapUser>,
+    /// For each shard.
+    pub connections_per_address_max: Option<u32>,
+    pub insecure: bool,
+    pub audit_log: Option<AuditTarget>,
+}
+
+/// The user to create while the cluster has none.
+#[derive(Clone, Debug)]
+pub struct BootstrapUser {
+    pub name: String,
+    /// Never empty.
+    pub password: Secret,
+}
+
+/// Where the audit log is written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuditTarget {
+    Stderr,
+    File(PathBuf),
+}
+
+impl Security {
+    /// The part that is about TLS.
+    pub fn tls(&self) -> settings::Settings {
+        let listeners = self.listeners.iter().map(|it| settings::Listener {
+            name: it.name.clone(),
+            protocol: it.protocol,
+            tls: it.tls.clone(),
+        });
+        let (peers, peer_files) = (self.peers, self.peer_files.clone());
+        settings::Settings { listeners: listeners.collect(), peers, peer_files }
+    }
+
+    /// Validates the options of a node with these listeners. `is_alone` says that `--peers` names
+    /// no other node.
+    pub(super) fn new(
+        options: &SecurityOptions,
+        listeners: &[Listener],
+        is_alone: bool,
+    ) -> Result<Security, ConfigError> {
+        let secured = listener::secure_all(options, listeners)?;
+        let takes_tokens = secured.iter().any(|it| it.mechanisms.contains(&Mechanism::OauthBearer));
+        let (peers, peer_files) = between_nodes(options)?;
+        let first = &listeners[0];
+        if !is_alone && peers == PeerSecurity::Off && first.protocol != Protocol::Plaintext {
+            return Err(ConfigError(format!(
+                "other nodes connect to the listener {}, which has {}, and nodes prove who they \
+                 are by certificates: add --peer-certificate, --peer-key and --peer-ca ('hutong \
+                 cert' makes the files).",
+                first.name,
+                first.protocol.name()
+            )));
+        }
+        let per_address = |max| within("--max-connections-per-ip", Some(max), 1, 1, u32::MAX);
+        Ok(Security {
+            listeners: secured,
+            peers,
+            peer_files,
+            oauth: Oauth::new(options, takes_tokens)?,
+            super_users: super_users(options.super_users.as_deref().unwrap_or_default())?,
+            bootstrap_user: bootstrap_user(options)?,
+            connections_per_address_max: options
+                .max_connections_per_ip
+                .map(per_address)
+                .transpose()?,
+            insecure: options.insecure == Some(true),
+            audit_log: options.audit_log.clone().map(|path| {
+                match path.as_os_str().eq_ignore_ascii_case("stderr") {
+                    true => AuditTarget::Stderr,
+                    false => AuditTarget::File(path),
+                }
+            }),
+        })
+    }
+}
+
+fn between_nodes(
+    options: &SecurityOptions,
+) -> Result<(PeerSecurity, Option<PeerFiles>), ConfigError> {
+    let SecurityOptions { peer_certificate, peer_key, peer_ca, .. } = options;
+    let has_files = peer_certificate.is_some() || peer_key.is_some() || peer_ca.is_some();
+    let modes = [
+        ("off", PeerSecurity::Off),
+        ("accept", PeerSecurity::Accept),
+        ("required", PeerSecurity::Required),
+    ];
+    let mode = match &options.peer_security {
+        Some(typed) => one_of("--peer-security", typed, modes)?,
+        None if has_files => PeerSecurity::Required,
+        None => PeerSecurity::Off,
+    };
+    if mode == PeerSecurity::Off {
+        return Ok((mode, None));
+    }
+    let needed = |flag: &str, file: &Option<PathBuf>| {
+        file.clone().ok_or_else(|| {
+            ConfigError(format!(
+                "{flag} is missing: TLS between nodes needs --peer-certificate, --peer-key and \
+                 --peer-ca ('hutong cert' makes the files)."
+            ))
+        })
+    };
+    let files = PeerFiles {
+        certificate: needed("--peer-certificate", peer_certificate)?,
+        key: needed("--peer-key", peer_key)?,
+        ca: needed("--peer-ca", peer_ca)?,
+    };
+    Ok((mode, Some(files)))
+}
+
+fn super_users(typed: &str) -> Result<Vec<String>, ConfigError> {
+    let checked = |principal: &str| {
+        // A subject has commas, so a list with commas would pass for a single name.
+        let is_list = principal.split(',').skip(1).any(|it| it.trim().starts_with(USER_PREFIX));
+        let is_user = principal.strip_prefix(USER_PREFIX).is_some_and(is_user_name);
+        if principal == ANONYMOUS || is_user && !is_list {
+            return Ok(principal.to_string());
+        }
+        Err(ConfigError(format!(
+            "--super-users can't be read at {principal:?}: name each user, with semicolons in \
+             between, as in 'User:alice;User:bob'."
+        )))
+    };
+    items(typed, ';').map(checked).collect()
+}
+
+fn bootstrap_user(options: &SecurityOptions) -> Result<Option<BootstrapUser>, ConfigError> {
+    let Some(name) = options.bootstrap_user.clone() else {
+        return match options.bootstrap_password_file {
+            Some(_) => Err(ConfigError(
+                "--bootstrap-password-file has no user: add --bootstrap-user NAME.".into(),
+            )),
+            None => Ok(None),
+        };
+    };
+    // The name goes into `super.users`, which is split at semicolons and trimmed.
+    let fits_list = !name.contains(';') && name.trim() == name;
+    if !is_user_name(&name) || !fits_list || name.starts_with(USER_PREFIX) {
+        return Err(ConfigError(format!(
+            "--bootstrap-user {name:?} can't be a user's name: take one such as admin, of at most \
+             {USER_NAME_BYTES_MAX} bytes, without '{USER_PREFIX}' and without semicolons."
+        )));
+    }
+    let password = match (&options.bootstrap_password_file, &options.bootstrap_password) {
+        (Some(file), _) => secret_file::read_password(file)
+            .map_err(|why| ConfigError(format!("--bootstrap-password-file: {why}.")))?,
+        (None, Some(given)) => secret_file::password(given.expose())
+            .map_err(|why| ConfigError(format!("{PASSWORD_VARIABLE} {why}.")))?,
+        (None, None) => {
+            return Err(ConfigError(format!(
+                "--bootstrap-user {name} has no password: add --bootstrap-password-file FILE, or \
+                 set {PASSWORD_VARIABLE}."
+            )));
+        }
+    };
+    Ok(Some(BootstrapUser { name, password }))
+}
+
+/// The items of a list, without the spaces around them.
+fn items(list: &str, divider: char) -> impl Iterator<Item = &str> {
+    list.split(divider).map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// The choice with this name, in any letter case.
+fn one_of<T: Copy, const N: usize>(
+    flag: &str,
+    typed: &str,
+    choices: [(&str, T); N],
+) -> Result<T, ConfigError> {
+    let found = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(typed.trim()));
+    found.map(|(_, choice)| *choice).ok_or_else(|| {
+        let names = choices.map(|(name, _)| name).join(", ");
+        ConfigError(format!("{flag} {typed:?} isn't offered: choose from {names}."))
+    })
+}

@@ -1,0 +1,47 @@
+//! The settings for records that stay: when they leave the journals, and the memory of compaction.
+
+use super::{ByteSize, ConfigError, RawConfig, within};
+use hutong_protocol::limits::{
+    COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, JOURNAL_BYTES_DEFAULT,
+};
+
+/// With less memory, compaction would rewrite a partition for every few of its keys.
+const COMPACTION_MEMORY_MIN: ByteSize = ByteSize(64 << 10);
+const COMPACTION_MEMORY_MAX: ByteSize = ByteSize(16 << 30);
+
+/// How a node settles and compacts.
+#[derive(Clone, Copy, Debug)]
+pub struct Settling {
+    /// How many bytes the journals of all shards keep together.
+    pub journal_bytes: u64,
+    /// How many keys one round of compaction can know. A node does one round at a time.
+    pub compaction_keys: usize,
+}
+
+impl Settling {
+    pub(super) fn new(raw: &RawConfig) -> Result<Settling, ConfigError> {
+        let default = ByteSize((COMPACTION_KEYS_DEFAULT * COMPACTION_KEY_BYTES) as u64);
+        let (min, max) = (COMPACTION_MEMORY_MIN, COMPACTION_MEMORY_MAX);
+        let memory = within("--compaction-memory", raw.compaction_memory, default, min, max)?;
+        Ok(Settling {
+            journal_bytes: raw.journal_bytes.map_or(JOURNAL_BYTES_DEFAULT, |size| size.0),
+            compaction_keys: memory.0 as usize / COMPACTION_KEY_BYTES,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_sizes_have_defaults_and_may_come_from_the_file() {
+        let read = |text| {
+            let raw = RawConfig::default().over(RawConfig::from_text(text).unwrap());
+            Settling::new(&raw).map(|it| (it.journal_bytes, it.compaction_keys)).unwrap()
+        };
+        assert_eq!(read(""), (1 << 30, COMPACTION_KEYS_DEFAULT));
+        let keys = (1 << 20) / COMPACTION_KEY_BYTES;
+        assert_eq!(read("journal-bytes = 0\ncompaction.memory = '1MiB'"), (0, keys));
+    }
+}

@@ -1,0 +1,115 @@
+//! The counters of a shard's runtime: plain integers and histograms that only the shard's thread
+//! changes. Other threads get a copy.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+
+use hutong_core::shard::counters::{durations, sizes};
+
+/// A single counter.
+#[derive(Clone, Debug, Default)]
+pub struct Counter(Cell<u64>);
+
+impl Counter {
+    /// Adds one.
+    pub fn up(&self) {
+        self.add(1);
+    }
+
+    /// Adds `more`.
+    pub fn add(&self, more: u64) {
+        self.0.set(self.0.get().wrapping_add(more));
+    }
+
+    /// The count so far.
+    pub fn get(&self) -> u64 {
+        self.0.get()
+    }
+}
+
+/// A histogram of durations.
+#[derive(Clone, Debug)]
+pub struct Durations(RefCell<Histogram<u64>>);
+
+impl Default for Durations {
+    fn default() -> Self {
+        Durations(RefCell::new(durations()))
+    }
+}
+
+impl Durations {
+    /// Records a duration `count` times.
+    pub fn record(&self, took: Duration, count: u64) {
+        if count > 0 {
+            self.0.borrow_mut().saturating_record_n(took.as_nanos() as u64, count);
+        }
+    }
+
+    /// The histogram so far, in nanoseconds.
+    pub fn get(&self) -> Ref<'_, Histogram<u64>> {
+        self.0.borrow()
+    }
+}
+
+/// A histogram of sizes.
+#[derive(Clone, Debug)]
+pub struct Sizes(RefCell<Histogram<u64>>);
+
+impl Default for Sizes {
+    fn default() -> Self {
+        Sizes(RefCell::new(sizes()))
+    }
+}
+
+impl Sizes {
+    /// Records a size in bytes.
+    pub fn record(&self, bytes: usize) {
+        self.0.borrow_mut().saturating_record(bytes as u64);
+    }
+
+    /// The histogram so far, in bytes.
+    pub fn get(&self) -> Ref<'_, Histogram<u64>> {
+        self.0.borrow()
+    }
+}
+
+/// All counters of one shard.
+#[derive(Clone, Debug, Default)]
+pub struct Counters {
+    pub connections_opened: Counter,
+    pub connections_closed: Counter,
+    /// Refused because `--connections-max` was reached.
+    pub connections_refused: Counter,
+    /// Closed because the client sent only part of a frame, or didn't read its responses.
+    pub connections_timed_out: Counter,
+    /// Closed because a frame began with an impossible length.
+    pub frames_bad: Counter,
+    /// Closed because too many connections were in their handshake or their first login.
+    pub strangers_dropped: Counter,
+    /// The successful handshakes of accepted connections, including the resumed ones.
+    pub tls_handshakes: Counter,
+    pub tls_handshakes_resumed: Counter,
+    pub tls_handshakes_failed: Counter,
+    pub received_bytes: Counter,
+    pub reads: Counter,
+    pub sent_bytes: Counter,
+    pub writes: Counter,
+    pub journal_writes: Counter,
+    pub journal_written_bytes: Counter,
+    pub journal_syncs: Counter,
+    pub journal_reads: Counter,
+    pub turns: Counter,
+    /// The duration of whole turns, from the beginning to the last output.
+    pub turn: Durations,
+    /// For produce responses, from the turn that reached their level until they are given to their
+    /// connections.
+    pub release: Durations,
+    /// For responses, from the end of their turn until the socket has taken everything that was
+    /// ready.
+    pub socket: Durations,
+    /// The duration of journal writes, including their sync.
+    pub journal_write: Durations,
+    pub journal_write_sizes: Sizes,
+}

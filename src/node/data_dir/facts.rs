@@ -1,0 +1,240 @@
+//! Reads and writes `hutong.json`: the settings that were fixed when a data directory was created.
+
+use std::fs;
+use std::num::NonZero;
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow, bail};
+use serde::{Deserialize, Serialize};
+
+use super::{names_in, random, replace_file};
+use crate::config::Config;
+use crate::disk::disk_room;
+use crate::os::program;
+use hutong_core::metadata::placement::replicas;
+use hutong_core::shard::NodeAddress;
+use hutong_core::shard::peers::visit::Formation;
+use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::release::Level;
+
+/// The directory format of releases without levels. They open no other format.
+const FORMAT_WITHOUT_LEVELS: u32 = 2;
+/// The same format with a mark for a level. Releases with levels check whether they support it.
+const FORMAT_WITH_LEVELS: u32 = 3;
+
+/// The settings that were fixed when the directory was created.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct DirFacts {
+    pub format_version: u32,
+    pub cluster_id: String,
+    pub node_id: u32,
+    /// A random number. It tells this directory from others that belonged to a node with the same
+    /// id.
+    #[serde(with = "directory_text")]
+    pub directory: u128,
+    /// The nodes that formed the cluster, in ascending order. A node that has joined later isn't
+    /// among them.
+    pub nodes: Vec<u32>,
+    /// The number of groups that the cluster was formed with.
+    pub groups: u32,
+    pub segment_bytes: u64,
+    /// The default number of shards, if the limits of a container have decided it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards: Option<NonZero<u16>>,
+    /// The levels. They are missing in a directory that releases without levels can open.
+    #[serde(flatten, default, skip_serializing_if = "Option::is_none")]
+    pub levels: Option<DirLevels>,
+}
+
+/// The cluster levels that a data directory stores.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct DirLevels {
+    /// The level that the directory is marked for. Its data may only be readable by releases that
+    /// support this level.
+    level: u16,
+    /// The level that the cluster was formed at.
+    formed_level: u16,
+    /// The release that has marked it. Releases that don't support the level show it to users.
+    marked_by: String,
+}
+
+/// The text form of a data directory's random number, which is a UUID.
+pub mod directory_text {
+    use serde::{Deserialize, Deserializer, Serializer, de};
+
+    pub fn serialize<S: Serializer>(number: &u128, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&uuid::Uuid::from_u128(*number))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u128, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        text.parse::<uuid::Uuid>().map(|uuid| uuid.as_u128()).map_err(de::Error::custom)
+    }
+}
+
+impl DirFacts {
+    /// The level that the directory is marked for.
+    pub fn level(&self) -> Level {
+        self.levels.as_ref().map_or(Level::FIRST, |levels| Level(levels.level))
+    }
+
+    /// The level that the cluster was formed at.
+    pub fn formed_level(&self) -> Level {
+        self.levels.as_ref().map_or(Level::FIRST, |levels| Level(levels.formed_level))
+    }
+
+    /// Returns the settings with a mark for this level.
+    fn marked_for(self, level: Level) -> DirFacts {
+        let levels = DirLevels {
+            level: level.0,
+            formed_level: self.formed_level().0,
+            marked_by: program::name().to_owned(),
+        };
+        DirFacts { format_version: FORMAT_WITH_LEVELS, levels: Some(levels), ..self }
+    }
+
+    /// The nodes that formed the cluster, in ascending order.
+    pub fn formed(&self) -> Vec<NodeId> {
+        self.nodes.iter().copied().map(NodeId).collect()
+    }
+
+    /// Whether the node has no others, by the nodes that it last knew.
+    pub fn is_alone(&self, known: Option<&[NodeAddress]>) -> bool {
+        match known {
+            Some(known) => known.iter().all(|address| address.node.0 == self.node_id),
+            None => self.nodes == [self.node_id],
+        }
+    }
+
+    /// The groups that this node starts with, in ascending order. Group 0 is on every node.
+    pub fn first_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        let nodes = self.formed();
+        let node = NodeId(self.node_id);
+        let holds = move |group: &GroupId| group.0 == 0 || replicas(*group, &nodes).contains(&node);
+        (0..self.groups).map(GroupId).filter(holds)
+    }
+}
+
+/// Reads the settings that were fixed when a directory was created. `None` if it is no data
+/// directory.
+///
+/// # Errors
+/// If the file is damaged, if its version is unknown, or if it can't be read.
+pub fn read_facts(path: &Path) -> Result<Option<DirFacts>> {
+    let file = path.join("hutong.json");
+    let bytes = match fs::read(&file) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => bail!("can't read {}: {error}", file.display()),
+    };
+    /// The fields that every release can read.
+    #[derive(Deserialize)]
+    struct Version {
+        format_version: u32,
+        #[serde(default)]
+        level: u16,
+        marked_by: Option<String>,
+    }
+    let wrong = |error| anyhow!("{} is damaged ({error}): restore it", file.display());
+    let version: Version = serde_json::from_slice(&bytes).map_err(wrong)?;
+    let Version { format_version, level, marked_by } = version;
+    let is_known = (FORMAT_WITHOUT_LEVELS..=FORMAT_WITH_LEVELS).contains(&format_version);
+    if !is_known || Level(level) > Level::NEWEST {
+        let what = if is_known {
+            format!("is at level {level}")
+        } else {
+            format!("has format {format_version}")
+        };
+        let by = marked_by.map_or("the release that made it".into(), |by| format!("release {by}"));
+        bail!(
+            "the data directory {} {what}, which release {} can't read: start it with {by}, or \
+             with a later one",
+            path.display(),
+            program::name()
+        );
+    }
+    let facts: DirFacts = serde_json::from_slice(&bytes).map_err(wrong)?;
+    if facts.nodes.is_empty() || facts.groups == 0 {
+        bail!("{} is damaged (it names no nodes or no groups): restore it", file.display());
+    }
+    Ok(Some(facts))
+}
+
+/// Fixes the settings of a new directory.
+pub(super) fn make_facts(
+    path: &Path,
+    config: &Config,
+    joins: Option<Formation>,
+) -> Result<DirFacts> {
+    // A directory with groups but without this file isn't new. With made-up settings, its journals
+    // would be read with the wrong segment size.
+    if names_in(path)?.iter().any(|name| name.starts_with("group-")) {
+        bail!(
+            "{} holds groups but no hutong.json: restore that file, or choose another directory \
+             with --data-dir",
+            path.display()
+        );
+    }
+    let drawn = || random().map(|bytes| uuid::Builder::from_random_bytes(bytes).into_uuid());
+    let cluster_id = match &config.cluster_id {
+        Some(id) => id.clone(),
+        None => drawn()?.to_string(),
+    };
+    let formation = joins.unwrap_or_else(|| Formation {
+        nodes: named(config).into_iter().map(NodeId).collect(),
+        groups: config.groups_of_new_dir(),
+        segment_bytes: config.segment_bytes_of_new_dir(),
+        level: config.level_of_new_dir(),
+    });
+    let levels = (formation.level > Level::FIRST).then(|| DirLevels {
+        level: formation.level.0,
+        formed_level: formation.level.0,
+        marked_by: program::name().to_owned(),
+    });
+    let facts = DirFacts {
+        format_version: match levels {
+            Some(_) => FORMAT_WITH_LEVELS,
+            None => FORMAT_WITHOUT_LEVELS,
+        },
+        cluster_id,
+        node_id: config.node_id.0,
+        directory: drawn()?.as_u128(),
+        nodes: formation.nodes.iter().map(|node| node.0).collect(),
+        groups: formation.groups,
+        segment_bytes: formation.segment_bytes,
+        shards: config.shards_of_new_dir(formation.level),
+        levels,
+    };
+    // This check comes first, because the segment size can't be reduced later.
+    disk_room::check_first(path, &facts, !config.join)?;
+    write_facts(path, &facts)
+        .with_context(|| format!("can't write {}/hutong.json", path.display()))?;
+    Ok(facts)
+}
+
+fn write_facts(path: &Path, facts: &DirFacts) -> std::io::Result<()> {
+    replace_file(path, "hutong.json", &serde_json::to_vec_pretty(facts)?)
+}
+
+/// Marks a data directory for a level, unless it is already marked for this or a later one. When
+/// this returns, the mark is on disk, and releases that don't support the level refuse the
+/// directory.
+///
+/// # Errors
+/// If a system call fails, or if the directory has no `hutong.json`.
+pub fn mark(path: &Path, level: Level) -> std::io::Result<()> {
+    let facts = read_facts(path).map_err(std::io::Error::other)?;
+    let facts = facts.ok_or(std::io::ErrorKind::NotFound)?;
+    match facts.level() >= level {
+        true => Ok(()),
+        false => write_facts(path, &facts.marked_for(level)),
+    }
+}
+
+/// The nodes in --peers, or only this one if there are none.
+pub(super) fn named(config: &Config) -> Vec<u32> {
+    match config.peers.as_slice() {
+        [] => vec![config.node_id.0],
+        peers => peers.iter().map(|peer| peer.node.0).collect(),
+    }
+}

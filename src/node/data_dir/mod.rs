@@ -1,0 +1,453 @@
+//! The data directory: its files, who owns it, and what a start finds in it.
+//!
+//! ```text
+//! DIR/lock                       flock, so that only one process uses the directory
+//! DIR/hutong.json                the settings that were fixed when the directory was created
+//! DIR/nodes.json                 the nodes of the cluster. It exists if this node has joined the
+//!                                cluster, or once the nodes have changed
+//! DIR/exposure.json              what the last start left open to other machines, if anything
+//! DIR/acls-on                    exists while this node's cluster has several nodes and ACLs
+//! DIR/votes                      a copy of each group's vote, which tells of lost folders
+//! DIR/group-N/                   for each group that this node has a replica of
+//! DIR/group-N/segment-%020d.journal   a segment, created in its full length
+//! DIR/group-N/spare-%020d.journal     a removed segment in full size, already written, for reuse
+//! DIR/group-N/dense-%020d.records     records that have left the journal; it never changes
+//! DIR/group-N/vote               term and vote: 8192 bytes
+//! DIR/group-N/checkpoint         always replaced as a whole
+//! DIR/group-N/gone               other nodes hold this group now, and only its vote is left
+//! DIR/group-N/removed-*.tmp      a removed file, whose space is being freed
+//! other *.tmp                    incomplete files, which are deleted at start
+//! ```
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail};
+use nix::fcntl::{FallocateFlags, Flock, FlockArg, fallocate};
+
+use self::check::check;
+use self::facts::make_facts;
+use self::vote_copies::VoteCopies;
+use crate::config::Config;
+use crate::disk::disk_room;
+use crate::os::aligned::{open_direct, sync_dir};
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::replica::vote::VOTE_FILE_BYTES;
+use hutong_core::shard::NodeAddress;
+use hutong_core::shard::peers::visit::Formation;
+use hutong_protocol::limits::{
+    ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX, SEGMENT_BYTES_MIN,
+    SEGMENTS_AHEAD,
+};
+use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, GroupId, SegmentId};
+
+mod check;
+pub mod ephemeral;
+mod facts;
+mod folders;
+pub mod group_dirs;
+pub mod known_nodes;
+pub mod vote_copies;
+
+pub use facts::{DirFacts, DirLevels, directory_text, mark, read_facts};
+pub use folders::Missing;
+
+/// The number of last segments that may have unfinished writes after a process has ended. It
+/// includes the segments that were created ahead.
+const LAST_SEGMENTS: usize = (JOURNAL_WRITES_IN_FLIGHT_MAX * ENTRY_BYTES_MAX)
+    .div_ceil(SEGMENT_BYTES_MIN as usize)
+    + SEGMENTS_AHEAD as usize
+    + 1;
+/// io_uring releases the files of a killed process a moment after the process has ended.
+const LOCK_TRIES: u32 = 12;
+const LOCK_PAUSE: Duration = Duration::from_millis(100);
+/// The mode of a directory that only its owner may enter.
+const MODE_PRIVATE: u32 = 0o700;
+/// The mode that leaves the decision to the umask.
+const MODE_USUAL: u32 = 0o777;
+
+/// An open data directory. It is locked against other processes until it is dropped.
+pub struct DataDir {
+    /// The absolute path, because the runtime accesses files by path.
+    path: PathBuf,
+    facts: DirFacts,
+    /// The nodes of the cluster, as this node last knew them.
+    known: Option<Vec<NodeAddress>>,
+    _lock: Flock<File>,
+}
+
+impl DataDir {
+    /// Opens the directory, and creates it if it doesn't exist. If a new node should join a
+    /// cluster, `join` asks for the settings that the cluster was formed with, and for its current
+    /// nodes.
+    ///
+    /// # Errors
+    /// If another process uses the directory, if it belongs to another node, if its version is
+    /// unknown, or if a system call fails.
+    pub fn open(
+        config: &Config,
+        join: impl FnOnce(&Config) -> Result<(Formation, Vec<NodeAddress>)>,
+    ) -> Result<DataDir> {
+        let shown = config.data_dir.display();
+        create_private_dir(&config.data_dir)
+            .with_context(|| format!("can't make the data directory {shown}"))?;
+        let path = fs::canonicalize(&config.data_dir)
+            .with_context(|| format!("can't resolve the data directory {shown}"))?;
+        let lock = lock(&path, "stop that one, or choose another directory with --data-dir")?;
+        let facts = match read_facts(&path)? {
+            Some(facts) => {
+                disk_room::check_first(&path, &facts, false)?;
+                facts
+            }
+            None if config.join => {
+                let (formation, nodes) = join(config)?;
+                // This file comes first, because `join` isn't called again once the settings are
+                // stored.
+                known_nodes::write(&path, &nodes)
+                    .with_context(|| format!("can't write {shown}/nodes.json"))?;
+                make_facts(&path, config, Some(formation))?
+            }
+            None => make_facts(&path, config, None)?,
+        };
+        let known = known_nodes::read(&path)?;
+        check(&facts, known.as_deref(), config, &path)?;
+        let dir = DataDir { path, facts, known, _lock: lock };
+        dir.check_folders()?;
+        dir.prepare_groups(Missing::Make)?;
+        Ok(dir)
+    }
+
+    /// Opens the directory of a stopped node for reading. It doesn't create or change any data.
+    ///
+    /// # Errors
+    /// If it is no data directory, if a running node uses it, if its version is unknown, or if a
+    /// system call fails.
+    pub fn open_stopped(path: &Path) -> Result<DataDir> {
+        let shown = path.display();
+        let path = fs::canonicalize(path).with_context(|| format!("can't open {shown}"))?;
+        let no_facts = || anyhow!("{shown} is no data directory: it has no hutong.json");
+        // The first check is done without the lock. Locking creates a file, which must not happen
+        // in a directory that isn't a data directory.
+        read_facts(&path)?.ok_or_else(no_facts)?;
+        let lock = lock(&path, "stop that node first")?;
+        let facts = read_facts(&path)?.ok_or_else(no_facts)?;
+        let known = known_nodes::read(&path)?;
+        Ok(DataDir { path, facts, known, _lock: lock })
+    }
+
+    /// The groups that this node has a replica of, or had one of that is lost, in ascending order.
+    ///
+    /// # Errors
+    /// If the directory can't be listed.
+    pub fn groups_here(&self) -> Result<Vec<GroupId>> {
+        let mut groups: BTreeSet<GroupId> = self.facts.first_groups().collect();
+        groups.extend(VoteCopies::read(&self.path)?.groups());
+        for name in names_in(&self.path)? {
+            let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
+            groups.extend(number.map(GroupId));
+        }
+        groups.retain(|group| !group_dir(&self.path, *group).join(GONE).exists());
+        Ok(groups.into_iter().collect())
+    }
+
+    /// The nodes of the cluster, as this node last knew them. `None` if they have never changed.
+    pub fn known_nodes(&self) -> Option<&[NodeAddress]> {
+        self.known.as_deref()
+    }
+
+    /// The settings that were fixed when the directory was created.
+    pub fn facts(&self) -> &DirFacts {
+        &self.facts
+    }
+
+    /// Its absolute path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The files of one group.
+    pub fn group_files(&self, group: GroupId) -> Result<GroupFiles> {
+        group_files(&self.path, group)
+    }
+}
+
+/// The files of one group.
+///
+/// # Errors
+/// If a system call fails.
+pub fn group_files(data_dir: &Path, group: GroupId) -> Result<GroupFiles> {
+    let dir = group_dir(data_dir, group);
+    let copies = VoteCopies::read(data_dir)?;
+    let new = GroupFiles { vote_copy: copies.bytes(group).to_vec(), ..GroupFiles::new(group) };
+    if copies.of(group).is_some() && !dir.exists() {
+        return Ok(new);
+    }
+    let (mut segments, mut dense) = (Vec::new(), Vec::new());
+    for name in names_in(&dir)? {
+        if let Some(segment) = segment_of_name(&name, "segment-") {
+            segments.push(segment);
+        } else if let Some(file) = dense_of_name(&name) {
+            match fs::metadata(dir.join(&name)) {
+                Ok(told) => dense.push((file, told.len())),
+                // A backup lists the files of a node that runs.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => bail!("can't read {}: {error}", dir.join(name).display()),
+            }
+        }
+    }
+    dense.sort_unstable();
+    segments.sort_unstable();
+    let vote_path = dir.join("vote");
+    let mut vote =
+        fs::read(&vote_path).with_context(|| format!("can't read {}", vote_path.display()))?;
+    if vote.iter().all(|byte| *byte == 0) {
+        vote.clear();
+    }
+    let checkpoint = match fs::read(dir.join("checkpoint")) {
+        Ok(bytes) => Some(bytes),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        Err(error) => bail!("can't read {}: {error}", dir.join("checkpoint").display()),
+    };
+    let last = segments.last().map(|last| segment_path(data_dir, group, *last));
+    let last_segment_bytes = last.and_then(|path| disk_room::allocated(&path));
+    Ok(GroupFiles { segments, last_segment_bytes, dense, vote, checkpoint, ..new })
+}
+
+/// Prepares a group's directory at start. It creates missing files, and deletes incomplete ones
+/// that a crash has left. It also makes sure that all earlier writes are on disk, because the node
+/// relies on the data that it finds, and tells other nodes about it.
+///
+/// # Errors
+/// If a system call fails.
+pub fn prepare_group(data_dir: &Path, group: GroupId) -> Result<()> {
+    let dir = group_dir(data_dir, group);
+    let shown = dir.display();
+    if !dir.exists() {
+        // The catalog has the users' keys, and the operator may have made the directory above.
+        let mode = if group == CATALOG_GROUP { MODE_PRIVATE } else { MODE_USUAL };
+        let made = fs::DirBuilder::new().mode(mode).create(&dir);
+        made.with_context(|| format!("can't make {shown}"))?;
+        sync_dir(data_dir).with_context(|| format!("can't sync {}", data_dir.display()))?;
+    }
+    let names = names_in(&dir)?;
+    for name in &names {
+        if name.ends_with(".tmp") && !is_removed(name) {
+            fs::remove_file(dir.join(name))
+                .with_context(|| format!("can't remove {shown}/{name}"))?;
+        } else if name == "vote" || segment_of_name(name, "segment-").is_some() {
+            wait_for_writes(&dir.join(name));
+        }
+    }
+    if names.iter().any(|name| dense_of_name(name).is_some()) {
+        // The process may have ended right after it gave a dense file its name.
+        sync_dir(&dir).with_context(|| format!("can't sync {shown}"))?;
+    }
+    // An earlier release takes a young journal's segment for a whole one, and makes the next.
+    if segment_path(data_dir, group, SegmentId(1)).exists()
+        && let Err(error) = disk_room::fill_holes(&segment_path(data_dir, group, SegmentId(0)))
+    {
+        tracing::warn!("can't reserve the space of the first segment in {shown}: {error}");
+    }
+    for name in unsynced(names) {
+        let synced = File::open(dir.join(&name)).and_then(|file| file.sync_data());
+        synced.with_context(|| format!("can't sync {shown}/{name}"))?;
+    }
+    // A vote must not have to wait for disk space.
+    let mut vote = match fs::read(dir.join("vote")) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        read => read.with_context(|| format!("can't read {shown}/vote"))?,
+    };
+    if vote.len() < VOTE_FILE_BYTES {
+        vote.resize(VOTE_FILE_BYTES, 0);
+        replace_file(&dir, "vote", &vote).with_context(|| format!("can't make {shown}/vote"))?;
+    }
+    Ok(())
+}
+
+/// Selects the files of a group that may contain unsynced data. With fdatasync, a write completes
+/// before the data is durable.
+fn unsynced(mut names: Vec<String>) -> Vec<String> {
+    names.retain(|name| name == "vote" || segment_of_name(name, "segment-").is_some());
+    // `vote` comes after all segments in this order.
+    names.sort_unstable();
+    names.split_off(names.len().saturating_sub(LAST_SEGMENTS + 1))
+}
+
+/// Creates a directory that only its owner may enter, and its missing parents. An existing
+/// directory stays as it is.
+///
+/// # Errors
+/// The system's error.
+pub fn create_private_dir(path: &Path) -> std::io::Result<()> {
+    make_dirs(path, MODE_PRIVATE)
+}
+
+/// Creates a directory and its missing parents, so that they still exist after a crash.
+fn make_dirs(path: &Path, mode: u32) -> std::io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let above = path.parent().filter(|above| !above.as_os_str().is_empty());
+    let above = above.unwrap_or(Path::new("."));
+    make_dirs(above, MODE_USUAL)?;
+    match fs::DirBuilder::new().mode(mode).create(path) {
+        Err(_) if path.is_dir() => {}
+        made => made?,
+    }
+    match sync_dir(above) {
+        // We may have the right to write to it, but not to read it.
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Waits until the writes of a killed process have reached the disk. They can continue after the
+/// process has ended (`kernel-notes/009-*`), and would then overwrite newer data.
+fn wait_for_writes(path: &Path) {
+    let keep = FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    // This range is already allocated, so nothing changes. But the call first waits for all direct
+    // I/O.
+    let waited = open_direct(path, false, 0)
+        .and_then(|file| Ok(fallocate(&file, keep, 0, ENTRY_ALIGN_BYTES as i64)?));
+    if let Err(error) = waited {
+        tracing::debug!("can't wait for writes to {}: {error}", path.display());
+    }
+}
+
+/// This file marks the directory of a group that other nodes hold now.
+pub const GONE: &str = "gone";
+
+/// The directory of a group.
+pub fn group_dir(data_dir: &Path, group: GroupId) -> PathBuf {
+    data_dir.join(format!("group-{group}"))
+}
+
+/// The file of a segment.
+pub fn segment_path(data_dir: &Path, group: GroupId, segment: SegmentId) -> PathBuf {
+    group_dir(data_dir, group).join(format!("segment-{:020}.journal", segment.0))
+}
+
+/// The segment that belongs to a file name with this prefix.
+pub fn segment_of_name(name: &str, prefix: &str) -> Option<SegmentId> {
+    let digits = name.strip_prefix(prefix)?.strip_suffix(".journal")?;
+    (digits.len() == 20).then(|| digits.parse().ok().map(SegmentId)).flatten()
+}
+
+/// The path of a finished dense file.
+pub fn dense_path(data_dir: &Path, group: GroupId, file: DenseId) -> PathBuf {
+    group_dir(data_dir, group).join(format!("dense-{:020}.records", file.0))
+}
+
+/// The dense file that has this name.
+pub fn dense_of_name(name: &str) -> Option<DenseId> {
+    let digits = name.strip_prefix("dense-")?.strip_suffix(".records")?;
+    (digits.len() == 20).then(|| digits.parse().ok().map(DenseId)).flatten()
+}
+
+/// The name of a removed file while its space is freed. Earlier releases delete it at their start.
+pub fn removed_path(path: &Path) -> PathBuf {
+    path.with_file_name(format!("removed-{}.tmp", path.file_stem().unwrap_or_default().display()))
+}
+
+/// Whether this is the name of a removed file.
+pub fn is_removed(name: &str) -> bool {
+    name.starts_with("removed-") && name.ends_with(".tmp")
+}
+
+/// Removes a file that another thread may remove as well.
+pub fn remove_if_there(path: &Path) -> std::io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// The names of all files in a directory, without those that aren't valid UTF-8.
+pub fn names_in(dir: &Path) -> Result<Vec<String>> {
+    let shown = dir.display();
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir).with_context(|| format!("can't list {shown}"))? {
+        let entry = entry.with_context(|| format!("can't list {shown}"))?;
+        names.extend(entry.file_name().into_string());
+    }
+    Ok(names)
+}
+
+/// Replaces the file `name`. After a crash, it has either the old or the new content, but no
+/// mixture.
+pub fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+    let half_made = dir.join(format!("{name}.tmp"));
+    let written = File::create(&half_made).and_then(|mut file| {
+        file.write_all(bytes)?;
+        file.sync_all()
+    });
+    if written.is_err() {
+        // On a full disk, the incomplete file would take up space that is needed.
+        let _ = fs::remove_file(&half_made);
+    }
+    written?;
+    fs::rename(&half_made, dir.join(name))?;
+    sync_dir(dir)
+}
+
+fn lock(path: &Path, advice: &str) -> Result<Flock<File>> {
+    let lock_path = path.join("lock");
+    let mut file = File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(&lock_path)
+        .with_context(|| format!("can't open {}", lock_path.display()))?;
+    for _ in 0..LOCK_TRIES {
+        match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+            Ok(lock) => return Ok(lock),
+            Err((back, nix::errno::Errno::EWOULDBLOCK)) => file = back,
+            Err((_, error)) => bail!("can't lock {}: {error}", lock_path.display()),
+        }
+        std::thread::sleep(LOCK_PAUSE);
+    }
+    bail!("the data directory {} is in use by another hutong process: {advice}", path.display())
+}
+
+/// Random bytes from the system.
+pub fn random<const N: usize>() -> Result<[u8; N]> {
+    let mut bytes = [0; N];
+    File::open("/dev/urandom")
+        .and_then(|mut file| file.read_exact(&mut bytes))
+        .context("can't read random bytes from /dev/urandom")?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_killed_process_may_have_left_unsynced_is_the_vote_and_the_last_segments() {
+        let segment = |number| format!("segment-{number:020}.journal");
+        let mut names: Vec<String> = (0..40).rev().map(segment).collect();
+        names.extend(["vote", "checkpoint", "gone"].map(str::to_string));
+        names.push(format!("spare-{:020}.journal", 50));
+        let mut last: Vec<String> = (40 - LAST_SEGMENTS..40).map(segment).collect();
+        last.push("vote".to_string());
+        assert_eq!(unsynced(names), last);
+        assert!(LAST_SEGMENTS as u64 > SEGMENTS_AHEAD);
+        assert_eq!(unsynced(vec!["vote".into(), segment(0)]), [segment(0), "vote".into()]);
+    }
+
+    #[test]
+    fn missing_directories_are_made_one_below_the_other() {
+        let top = std::env::temp_dir().join(format!("hutong-make-dirs-{}", std::process::id()));
+        let dir = top.join("a/b");
+        create_private_dir(&dir).unwrap();
+        create_private_dir(&dir).unwrap();
+        assert!(dir.is_dir());
+        fs::write(dir.join("file"), b"").unwrap();
+        assert!(create_private_dir(&dir.join("file/c")).is_err());
+        fs::remove_dir_all(&top).unwrap();
+    }
+}

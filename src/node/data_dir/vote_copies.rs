@@ -1,0 +1,97 @@
+//! Reads and writes the file `votes`: a copy of each group's last vote, outside the group's folder.
+//! By it a node knows which groups it had, and notices a folder that is missing or older than the
+//! rest (`shard/start/loss`).
+//!
+//! A copy is written after its vote is on disk, and may lag behind. So only a group's first copy is
+//! synced at once, and no vote waits for its copy.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use super::group_dir;
+use crate::os::aligned::sync_dir;
+use hutong_core::replica::vote::{VOTE_COPY_BYTES, VoteFile};
+use hutong_protocol::limits::GROUPS_MAX;
+use hutong_protocol::model::ids::GroupId;
+
+/// The file's name in the data directory.
+pub const NAME: &str = "votes";
+
+/// The copies of a data directory, each at the place of its group's number.
+pub struct VoteCopies(Vec<u8>);
+
+impl VoteCopies {
+    /// Reads the copies. Without the file there are none.
+    ///
+    /// # Errors
+    /// If the file can't be read.
+    pub fn read(data_dir: &Path) -> Result<VoteCopies> {
+        let (path, mut bytes) = (data_dir.join(NAME), Vec::new());
+        let most = place(GroupId(GROUPS_MAX));
+        match File::open(&path).and_then(|file| file.take(most).read_to_end(&mut bytes)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(error).with_context(|| format!("can't read {}", path.display()))
+            }
+            _ => Ok(VoteCopies(bytes)),
+        }
+    }
+
+    /// The bytes of a group's copy. They are empty if it has none.
+    pub fn bytes(&self, group: GroupId) -> &[u8] {
+        self.0.chunks_exact(VOTE_COPY_BYTES).nth(group.0 as usize).unwrap_or_default()
+    }
+
+    /// The copy of a group's vote, if it has a whole one.
+    pub fn of(&self, group: GroupId) -> Option<VoteFile> {
+        VoteFile::of_copy(self.bytes(group))
+    }
+
+    /// The groups that have a copy.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+        (0..GROUPS_MAX).map(GroupId).filter(|group| self.of(*group).is_some())
+    }
+}
+
+fn place(group: GroupId) -> u64 {
+    u64::from(group.0) * VOTE_COPY_BYTES as u64
+}
+
+/// The vote in a group's own file, if the node has ever written one and it can be read.
+pub fn own_vote(data_dir: &Path, group: GroupId) -> Option<VoteFile> {
+    let bytes = std::fs::read(group_dir(data_dir, group).join("vote")).ok()?;
+    VoteFile::decode(&bytes).ok().filter(|vote| *vote != VoteFile::default())
+}
+
+/// Saves copies of votes that are on disk.
+///
+/// # Errors
+/// The system's error.
+pub fn write(data_dir: &Path, votes: &[(GroupId, VoteFile)]) -> io::Result<()> {
+    let mut options = File::options();
+    let file = options.read(true).write(true).create(true).open(data_dir.join(NAME))?;
+    let mut has_first = false;
+    for (group, vote) in votes {
+        let mut before = [0; VOTE_COPY_BYTES];
+        let was_there = file.read_exact_at(&mut before, place(*group)).is_ok();
+        has_first |= !was_there || VoteFile::of_copy(&before).is_none();
+        file.write_all_at(&vote.copy(), place(*group))?;
+    }
+    if has_first {
+        file.sync_data()?;
+        sync_dir(data_dir)?;
+    }
+    Ok(())
+}
+
+/// Copies the votes of these groups, whatever their copies say now.
+///
+/// # Errors
+/// The system's error.
+pub fn renew(data_dir: &Path, groups: impl Iterator<Item = GroupId>) -> io::Result<()> {
+    let votes = groups.filter_map(|group| Some((group, own_vote(data_dir, group)?)));
+    write(data_dir, &votes.collect::<Vec<_>>())
+}

@@ -1,0 +1,454 @@
+//! The real files behind [`Storage`], for the thread that runs jobs.
+//!
+//! A dense file grows by direct writes and is synced once (`kernel-notes/011-*`). No segment stays
+//! open from one job to the next. So a segment that was recycled is never taken for the old one.
+
+mod read_ahead;
+mod write_behind;
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use nix::libc;
+use rustc_hash::FxHashMap;
+
+use super::disk_room;
+use super::failure::failure;
+use super::removed::{Removed, remove_later};
+use super::segment_source::read_all;
+use super::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
+use super::spares::{Erasing, Ring, take_surplus};
+use crate::data_dir::{dense_path, group_dir, remove_if_there, segment_path};
+use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
+use hutong_core::dense::Storage;
+use hutong_protocol::model::failure::IoFailure;
+use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+use read_ahead::ReadAhead;
+use write_behind::{BEHIND_BYTES, WriteBehind};
+
+/// In the time of one write, a disk reads this many times its bytes, and frees that many.
+const READ_TIMES: usize = 4;
+const FREE_TIMES: usize = 8;
+/// A step frees this many pieces, which is more than a step of a job writes.
+const FREED_PIECES: usize = 4;
+/// A disk has ample room if this many segments fit besides another ring.
+const AMPLE_SEGMENTS: u64 = 8;
+
+/// The segments and dense files of a data directory.
+pub struct DenseFiles {
+    data_dir: PathBuf,
+    ring: Ring,
+    /// The files that are being written, at most one for each lane.
+    begun: FxHashMap<(GroupId, DenseId), Begun>,
+    /// Direct reads and writes need aligned memory.
+    piece: AlignedMemory,
+    /// Set during a step that gives way to journals.
+    pace: Option<Pace>,
+    removed: Removed,
+    pub erasing: Erasing,
+    /// For segments and for dense files, which jobs of different lanes read in turn.
+    ahead: [ReadAhead; 2],
+    sort_memory: Vec<u8>,
+}
+
+struct Begun {
+    file: File,
+    bytes: u64,
+    frees_space: bool,
+    /// How much of the disk it must leave to others.
+    leaves: u64,
+    behind: Option<WriteBehind>,
+}
+
+impl Begun {
+    fn await_writes(&mut self) -> io::Result<()> {
+        self.behind.take().map_or(Ok(()), WriteBehind::finish)
+    }
+}
+
+impl DenseFiles {
+    /// Uses the directories of the groups in `data_dir`, which must exist.
+    pub fn new(data_dir: &Path, ring: Ring) -> DenseFiles {
+        DenseFiles {
+            data_dir: data_dir.to_path_buf(),
+            ring,
+            begun: FxHashMap::default(),
+            piece: AlignedMemory::huge(PIECE_BYTES),
+            pace: None,
+            removed: Removed::new(data_dir, ring.segment_bytes),
+            erasing: Erasing::default(),
+            ahead: Default::default(),
+            sort_memory: Vec::new(),
+        }
+    }
+
+    /// Forgets what was read ahead for a job that is over.
+    pub fn end_job(&mut self) {
+        self.ahead = Default::default();
+    }
+
+    /// Frees the memory that was kept for the next job.
+    pub fn free_memory(&mut self) {
+        self.sort_memory = Vec::new();
+    }
+
+    /// Does a step of work, which gives way to journals if it has a pace. Returns the rest that is
+    /// due after it.
+    pub fn at_pace(&mut self, pace: Option<Pace>, step: impl FnOnce(&mut Self)) -> Duration {
+        self.pace = pace;
+        step(self);
+        self.pace.take().map_or(Duration::ZERO, |mut pace| pace.owed())
+    }
+
+    /// Removes the name of a finished file. A backup that has it open can read on. Its space comes
+    /// back with [`DenseFiles::free_removed`].
+    pub fn remove(&mut self, group: GroupId, file: DenseId) {
+        remove_or_warn(&dense_path(&self.data_dir, group, file), remove_later);
+        self.erasing.erase(&self.data_dir, group);
+        self.note_removed();
+    }
+
+    /// Notes that a file may have been removed, also by another thread.
+    pub fn note_removed(&mut self) {
+        self.removed.note_more();
+    }
+
+    /// Whether removed files still take space.
+    pub fn has_removed(&self) -> bool {
+        !self.removed.is_empty()
+    }
+
+    /// Frees some of the space of removed files, or all of it if the disk is short of room.
+    pub fn free_removed(&mut self) {
+        if !self.has_removed() {
+            return;
+        }
+        self.free_if_short_of(0);
+        for _ in 0..FREED_PIECES {
+            self.removed.free((FREE_TIMES * self.piece_bytes()) as u64);
+            self.give_way();
+        }
+    }
+
+    /// No file must be refused for want of space that removed ones still hold.
+    fn free_if_short_of(&mut self, bytes: u64) {
+        let ample = AMPLE_SEGMENTS * self.ring.segment_bytes;
+        let wanted = self.ring.journal_bytes.saturating_add(bytes + ample);
+        if disk_room::free_bytes(&self.data_dir) < wanted {
+            self.removed.free_all();
+        }
+    }
+
+    fn piece_bytes(&self) -> usize {
+        self.pace.as_ref().map_or(PIECE_BYTES, Pace::piece_bytes)
+    }
+
+    fn half_made(&self, group: GroupId, file: DenseId) -> PathBuf {
+        dense_path(&self.data_dir, group, file).with_extension("tmp")
+    }
+
+    fn read_file(&mut self, path: &Path, at: u64, into: &mut [u8]) -> Result<(), IoFailure> {
+        let is_segment = path.extension().is_some_and(|it| it == "journal");
+        if self.pace.is_none() && self.ahead[usize::from(is_segment)].read(path, at, into) {
+            return Ok(());
+        }
+        let piece_bytes = (READ_TIMES * self.piece_bytes()).min(PIECE_BYTES);
+        let fail = |error| failure("read", path, &error);
+        let file = open_direct(path, false, 0).map_err(fail)?;
+        for (at, into) in (at..).step_by(piece_bytes).zip(into.chunks_mut(piece_bytes)) {
+            let piece = &mut self.piece.bytes_mut()[..into.len()];
+            read_all(&file, at, piece).map_err(fail)?;
+            into.copy_from_slice(piece);
+            self.give_way();
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {
+        let piece_bytes = self.piece_bytes();
+        let begun = self.begun.get_mut(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
+        let (dir, more) = (&self.data_dir, bytes.len() as u64);
+        let has_room = |bytes| disk_room::free_bytes(dir) >= begun.leaves + bytes;
+        // A small file isn't worth a thread.
+        if self.pace.is_none() && begun.bytes >= PIECE_BYTES as u64 && has_room(more + BEHIND_BYTES)
+        {
+            let start = || WriteBehind::start(&begun.file, begun.bytes).ok();
+            if let Some(behind) = begun.behind.take().or_else(start) {
+                begun.behind = Some(behind.append(bytes)?);
+                begun.bytes += more;
+                return Ok(());
+            }
+        }
+        begun.await_writes()?;
+        // Journals may have taken the room since the file was begun.
+        if disk_room::free_bytes(dir) < begun.leaves + more {
+            disk_room::make_for_dense(dir, self.ring.segment_bytes, more, begun.frees_space)?;
+        }
+        for bytes in bytes.chunks(piece_bytes) {
+            let piece = &mut self.piece.bytes_mut()[..bytes.len()];
+            piece.copy_from_slice(bytes);
+            begun.file.write_all_at(piece, begun.bytes)?;
+            begun.bytes += bytes.len() as u64;
+            self.pace.iter_mut().for_each(Pace::give_way);
+        }
+        Ok(())
+    }
+
+    fn name(&mut self, group: GroupId, file: DenseId) -> io::Result<()> {
+        let mut begun = self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
+        begun.await_writes()?;
+        // A spare is longer than what was written over it.
+        begun.file.set_len(begun.bytes)?;
+        begun.file.sync_data()?;
+        fs::rename(self.half_made(group, file), dense_path(&self.data_dir, group, file))?;
+        // After a failure the shard doesn't know of the file, and would never remove it.
+        sync_dir(&group_dir(&self.data_dir, group)).inspect_err(|_| self.remove(group, file))
+    }
+
+    /// A segment's length tells that it was kept, so that it never becomes a spare by itself.
+    fn link(
+        &mut self,
+        path: &Path,
+        (group, file): (GroupId, DenseId),
+        end: &[u8],
+    ) -> io::Result<()> {
+        let (segment, length) = (open_direct(path, false, 0)?, self.ring.segment_bytes);
+        let found = segment.metadata()?;
+        // After a crash it may be another dense file already, whose end must stay as it is.
+        if found.len() != length || found.nlink() != 1 {
+            return Err(io::Error::other("it was kept before, or has a second name"));
+        }
+        disk_room::make_for_dense(&self.data_dir, length, end.len() as u64, true)?;
+        let mut pieces = (length..).step_by(PIECE_BYTES).zip(end.chunks(PIECE_BYTES));
+        let written = pieces.try_for_each(|(at, bytes)| {
+            let piece = &mut self.piece.bytes_mut()[..bytes.len()];
+            piece.copy_from_slice(bytes);
+            segment.write_all_at(piece, at)
+        });
+        let name = dense_path(&self.data_dir, group, file);
+        let linked = written.and_then(|()| segment.sync_data());
+        if let Err(error) = linked.and_then(|()| fs::hard_link(path, name)) {
+            return segment.set_len(length).and(Err(error));
+        }
+        // The count of its names is a part of the file, and the name a part of the directory.
+        let synced = segment.sync_all().and_then(|()| sync_dir(&group_dir(&self.data_dir, group)));
+        synced.inspect_err(|_| self.remove(group, file))
+    }
+}
+
+impl Storage for DenseFiles {
+    fn read_journal(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        self.read_file(&segment_path(&self.data_dir, group, segment), at, into)
+    }
+
+    fn read(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        self.read_file(&dense_path(&self.data_dir, group, file), at, into)
+    }
+
+    fn create(
+        &mut self,
+        group: GroupId,
+        file: DenseId,
+        bytes: u64,
+        frees_space: bool,
+    ) -> Result<(), IoFailure> {
+        let path = self.half_made(group, file);
+        let fail = |error| failure("make", &path, &error);
+        self.free_if_short_of(bytes);
+        let room =
+            disk_room::make_for_dense(&self.data_dir, self.ring.segment_bytes, bytes, frees_space);
+        let leaves = room.map_err(fail)?;
+        // On a disk that is nearly full, spares must stay room that others can claim.
+        let is_spare = bytes >= self.ring.segment_bytes / 2
+            && disk_room::free_bytes(&self.data_dir) > 2 * self.ring.segment_bytes
+            && take_surplus(&self.data_dir, self.ring, group, &path);
+        let opened =
+            open_direct(&path, true, if is_spare { 0 } else { libc::O_TRUNC }).map_err(fail)?;
+        let begun = Begun { file: opened, bytes: 0, frees_space, leaves, behind: None };
+        self.begun.insert((group, file), begun);
+        Ok(())
+    }
+
+    fn append(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+        let written = self.write(group, file, bytes);
+        written.map_err(|error| failure("write", &self.half_made(group, file), &error))
+    }
+
+    fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure> {
+        let named = self.name(group, file);
+        named.map_err(|error| failure("finish", &self.half_made(group, file), &error))
+    }
+
+    fn keep(
+        &mut self,
+        group: GroupId,
+        segment: SegmentId,
+        file: DenseId,
+        end: &[u8],
+    ) -> Result<(), IoFailure> {
+        let path = segment_path(&self.data_dir, group, segment);
+        self.link(&path, (group, file), end).map_err(|error| failure("keep", &path, &error))
+    }
+
+    fn discard(&mut self, group: GroupId, file: DenseId) {
+        self.begun.remove(&(group, file));
+        remove_or_warn(&self.half_made(group, file), remove_if_there);
+    }
+
+    fn give_way(&mut self) {
+        self.pace.iter_mut().for_each(Pace::give_way);
+    }
+
+    fn swap_memory(&mut self, memory: &mut Vec<u8>) {
+        std::mem::swap(&mut self.sort_memory, memory);
+    }
+}
+
+fn remove_or_warn(path: &Path, remove: fn(&Path) -> io::Result<()>) {
+    if let Err(error) = remove(path) {
+        tracing::warn!("can't remove {}: {error}", path.display());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_dir::{group_files, names_in, prepare_group};
+    use crate::disk::segment_source::DirSource;
+    use crate::disk::spare_time::SpareTime;
+    use crate::disk::spares::remove_segment;
+    use hutong_core::journal::format::SegmentHeader;
+    use hutong_core::journal::source::SegmentSource;
+    use hutong_protocol::model::ids::NodeId;
+
+    const GROUP: GroupId = GroupId(2);
+    const FILE: DenseId = DenseId(7);
+
+    fn new_files(name: &str) -> (PathBuf, DenseFiles) {
+        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        prepare_group(&dir, GROUP).unwrap();
+        (dir.clone(), DenseFiles::new(&dir, Ring { segment_bytes: 1 << 20, journal_bytes: 0 }))
+    }
+
+    fn pace() -> Pace {
+        let spare = SpareTime::new();
+        spare.note_write(4096);
+        Pace::begin(&spare, std::sync::Arc::new(true.into()))
+    }
+
+    #[test]
+    fn a_kept_segment_is_only_used_again_when_it_has_no_name_and_no_reader() {
+        for is_read in [false, true] {
+            let (dir, mut files) = new_files("dense-kept");
+            let (segment, segment_bytes, ring) = (SegmentId(5), 1 << 20, files.ring);
+            let header = SegmentHeader { group: GROUP, segment, segment_bytes, node: NodeId(0) };
+            let mut content = header.encode().to_vec();
+            content.resize(1 << 20, 1);
+            fs::write(segment_path(&dir, GROUP, segment), &content).unwrap();
+            files.keep(GROUP, segment, FILE, &[2; 8192]).unwrap();
+            assert!(files.keep(GROUP, segment, DenseId(8), &[3; 4096]).is_err());
+            remove_segment(&dir, ring, GROUP, segment).unwrap();
+            let mut names_left = |remove: bool| {
+                remove.then(|| files.remove(GROUP, FILE));
+                files.note_removed();
+                while files.has_removed() {
+                    files.free_removed();
+                }
+                let mut names = names_in(&group_dir(&dir, GROUP)).unwrap();
+                names.retain(|name| name != "vote");
+                names
+            };
+            assert_eq!(names_left(false), [format!("dense-{:020}.records", 7)]);
+            let path = dense_path(&dir, GROUP, FILE);
+            assert!(fs::read(&path).unwrap() == [&content[..], &[2; 8192]].concat());
+            let reader = is_read.then(|| File::open(&path).unwrap());
+            let spare = (!is_read).then(|| format!("spare-{:020}.journal", 5));
+            assert_eq!(names_left(true), Vec::from_iter(spare.clone()));
+            assert!(spare.is_none_or(|it| fs::read(path.with_file_name(it)).unwrap() == content));
+            assert!(reader.is_none_or(|it| it.metadata().unwrap().len() == segment_bytes + 8192));
+            fs::remove_dir_all(&dir).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_large_file_takes_a_spare_that_the_ring_does_not_need_and_keeps_nothing_of_it() {
+        for (segments, spares, kib, left) in
+            [(9, 2, 900, 1), (9, 2, 1100, 1), (9, 2, 100, 2), (9, 1, 900, 1), (3, 2, 900, 2)]
+        {
+            let (dir, mut files) = new_files("dense-over-spare");
+            let group = group_dir(&dir, GROUP);
+            for number in 0..spares + segments {
+                let kind = if number < spares { "spare" } else { "segment" };
+                fs::write(group.join(format!("{kind}-{number:020}.journal")), vec![1; 1 << 20])
+                    .unwrap();
+            }
+            let bytes = vec![2; kib << 10];
+            files.create(GROUP, FILE, bytes.len() as u64, true).unwrap();
+            files.append(GROUP, FILE, &bytes).unwrap();
+            files.finish(GROUP, FILE).unwrap();
+            assert!(fs::read(dense_path(&dir, GROUP, FILE)).unwrap() == bytes);
+            assert_eq!(disk_room::count(&names_in(&group).unwrap(), "spare-"), left);
+            fs::remove_dir_all(&dir).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_file_counts_from_when_it_is_finished_until_it_is_removed() {
+        let (dir, mut files) = new_files("dense-finished");
+        let listed = || group_files(&dir, GROUP).unwrap().dense;
+        let bytes: Vec<u8> = (0..24 * PIECE_BYTES + 8192).map(|at| (at % 251) as u8).collect();
+        files.create(GROUP, FILE, 100, false).unwrap();
+        for (number, part) in bytes.chunks(3 * PIECE_BYTES - 4096).enumerate() {
+            files.pace = (number == 5).then(pace);
+            files.append(GROUP, FILE, part).unwrap();
+        }
+        assert_eq!(listed(), []);
+        files.finish(GROUP, FILE).unwrap();
+        assert_eq!(listed(), [(FILE, bytes.len() as u64)]);
+        let expected = [&bytes[4096..], &[0; 4096]].concat();
+        let (mut by_job, mut by_start) = (vec![1; bytes.len()], vec![1; bytes.len()]);
+        files.pace = Some(pace());
+        files.read(GROUP, FILE, 4096, &mut by_job).unwrap();
+        DirSource::new(&dir).read_dense(GROUP, FILE, 4096, &mut by_start).unwrap();
+        assert!(by_job == expected && by_start == expected);
+        files.remove(GROUP, FILE);
+        assert!(files.read(GROUP, FILE, 0, &mut by_job).is_err());
+        files.at_pace(Some(pace()), DenseFiles::free_removed);
+        assert!(files.has_removed());
+        files.at_pace(None, DenseFiles::free_removed);
+        assert!(!files.has_removed());
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn nothing_stays_of_a_file_that_is_refused_discarded_or_interrupted() {
+        let (dir, mut files) = new_files("dense-unfinished");
+        let names = || names_in(&group_dir(&dir, GROUP)).unwrap();
+        assert_eq!(files.create(GROUP, FILE, 1 << 60, true), Err(IoFailure::NoSpace));
+        assert_eq!(names(), ["vote"]);
+        files.create(GROUP, FILE, 100, true).unwrap();
+        files.discard(GROUP, FILE);
+        assert_eq!(names(), ["vote"]);
+        files.create(GROUP, FILE, 100, true).unwrap();
+        assert_eq!(names().len(), 2);
+        prepare_group(&dir, GROUP).unwrap();
+        assert_eq!(names(), ["vote"]);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+}

@@ -1,0 +1,374 @@
+//! Decides whether the disk has room for another file, and makes room when there is none.
+//!
+//! A segment is only made if there is still room for a checkpoint besides it. Without new
+//! checkpoints, no journal could ever be trimmed. A group also has to wait while another group has
+//! no segment at all. Files that one group keeps for reuse count as room for all others.
+//!
+//! The rest of a young journal's first segment is promised to it, and counts as taken. Otherwise a
+//! busy group could leave the others only the little that they began with.
+//!
+//! Segments also leave a reserve for settling, which must write before it can free a segment. Other
+//! dense files leave that reserve and room for a segment.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::sys::statvfs::statvfs;
+use nix::unistd::Uid;
+
+use crate::config::ByteSize;
+use crate::data_dir::{
+    DirFacts, GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name, segment_path,
+};
+use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
+use hutong_protocol::model::ids::{GroupId, SegmentId};
+
+/// How much to keep free besides a copy of the largest checkpoint, since the next one may be
+/// larger.
+const CHECKPOINT_GROWTH_BYTES: u64 = 8 << 20;
+
+/// How much even the smallest part of a segment leaves free. A group must write a marker before a
+/// snapshot can free its space.
+const MARKER_ROOM_BYTES: u64 = 64 << 10;
+
+/// ext4 counts a fiftieth of its blocks as free, up to this many, and gives them not even to root.
+const WITHHELD_BLOCKS_MAX: u64 = 4096;
+
+/// The unit in which the system counts a file's blocks.
+const BLOCK_UNIT: u64 = 512;
+/// How many of these bytes may be the file system's own metadata.
+const MAP_BYTES_MAX: u64 = 64 << 10;
+
+/// How many bytes this process can still use on a directory's disk, as far as the system tells.
+pub fn free_bytes(dir: &Path) -> u64 {
+    let Some(told) = statvfs(dir).ok().filter(|told| told.blocks() > 0) else { return u64::MAX };
+    let blocks = match Uid::effective().is_root() {
+        true => {
+            let withheld = WITHHELD_BLOCKS_MAX.min(told.blocks() / 50);
+            told.blocks_free().saturating_sub(withheld).max(told.blocks_available())
+        }
+        false => told.blocks_available(),
+    };
+    blocks * told.fragment_size()
+}
+
+/// A group with the names of its files.
+pub type Listed = (GroupId, Vec<String>);
+
+/// The groups that have a directory here.
+pub fn groups(data_dir: &Path) -> Vec<Listed> {
+    let names = names_in(data_dir).unwrap_or_default();
+    let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
+    let groups = groups.map(GroupId);
+    groups.filter_map(|group| Some((group, names_in(&group_dir(data_dir, group)).ok()?))).collect()
+}
+
+/// How many of these files are segments, or spares, as the prefix says.
+pub fn count(names: &[String], prefix: &str) -> u64 {
+    names.iter().filter(|name| segment_of_name(name, prefix).is_some()).count() as u64
+}
+
+fn file_bytes(data_dir: &Path, group: GroupId, name: &str) -> u64 {
+    fs::metadata(group_dir(data_dir, group).join(name)).map_or(0, |told| told.len())
+}
+
+/// The space on a disk, and the claims on it, in bytes.
+#[derive(Clone, Copy, Debug)]
+struct Room {
+    /// What is free, and not promised to a young journal.
+    free: u64,
+    spares: u64,
+    segment: u64,
+    checkpoint: u64,
+    /// The reserve for settling. It is a segment, but no more than the node has beyond the first
+    /// segments of each group. So a disk that only holds those can use all of them.
+    reserve: u64,
+}
+
+impl Room {
+    fn of(data_dir: &Path, groups: &[Listed], segment: u64) -> Room {
+        let (mut spares, mut checkpoint, mut beyond) = (0, 0, 0);
+        for (group, names) in groups {
+            spares += count(names, "spare-") * segment;
+            checkpoint = file_bytes(data_dir, *group, "checkpoint").max(checkpoint);
+            beyond += count(names, "segment-").saturating_sub(SEGMENTS_AHEAD + 1) * segment;
+            for name in names {
+                if beyond < segment && dense_of_name(name).is_some() {
+                    beyond += file_bytes(data_dir, *group, name);
+                }
+            }
+        }
+        let (checkpoint, reserve) = (checkpoint + CHECKPOINT_GROWTH_BYTES, beyond.min(segment));
+        let free = free_bytes(data_dir).saturating_sub(promised(data_dir, groups, segment));
+        Room { free, spares, segment, checkpoint, reserve }
+    }
+
+    fn with_spares(&self) -> u64 {
+        self.free.saturating_add(self.spares)
+    }
+
+    /// How much a dense file must leave.
+    fn left_by_dense(&self, frees_space: bool) -> u64 {
+        match frees_space {
+            // The file may be a little larger than the segment whose records it takes.
+            true => self.checkpoint - CHECKPOINT_GROWTH_BYTES / 2,
+            false => self.checkpoint + self.reserve + self.segment,
+        }
+    }
+}
+
+/// How much the young journals lack of their first segments.
+fn promised(data_dir: &Path, groups: &[Listed], segment_bytes: u64) -> u64 {
+    let young = groups.iter().filter(|(_, names)| count(names, "segment-") == 1);
+    young
+        .filter_map(|(group, _)| allocated(&segment_path(data_dir, *group, SegmentId(0))))
+        .map(|bytes| segment_bytes.saturating_sub(bytes))
+        .sum()
+}
+
+fn require(room: u64, needed: u64) -> io::Result<()> {
+    if room < needed { Err(Errno::ENOSPC.into()) } else { Ok(()) }
+}
+
+/// Makes room for `bytes` bytes of a dense file. Returns how much the file must leave to others.
+///
+/// # Errors
+/// The system's error for a full disk.
+pub fn make_for_dense(
+    data_dir: &Path,
+    segment_bytes: u64,
+    bytes: u64,
+    frees_space: bool,
+) -> io::Result<u64> {
+    let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
+    let leaves = room.left_by_dense(frees_space);
+    require(room.with_spares(), bytes + leaves)?;
+    if room.free < bytes + room.checkpoint {
+        remove_spares(data_dir);
+    }
+    Ok(leaves)
+}
+
+/// Whether a spare may become a segment. If settling has used the reserve, it must replace that.
+pub fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
+    let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
+    room.free / 2 >= segment_bytes
+        || room.reserve == 0
+        || room.with_spares() >= segment_bytes + room.reserve + room.checkpoint
+}
+
+/// Checks whether a group may have a new file for a segment.
+///
+/// # Errors
+/// The system's error for a full disk, if it may not.
+pub fn check(data_dir: &Path, group: GroupId, segment_bytes: u64) -> io::Result<()> {
+    let groups = groups(data_dir);
+    let lacks_all = |names: &[String]| count(names, "segment-") == 0;
+    let is_first = groups.iter().any(|(of, names)| *of == group && lacks_all(names));
+    let others = groups.iter().filter(|(of, names)| {
+        *of != group && lacks_all(names) && !names.iter().any(|name| name == GONE)
+    });
+    let room = Room::of(data_dir, &groups, segment_bytes);
+    let kept = if is_first { 0 } else { others.count() as u64 * segment_bytes + room.reserve };
+    require(room.free, segment_bytes + kept + room.checkpoint)
+}
+
+/// Checks whether a segment may grow by this many bytes. Only the small part that a journal
+/// can't continue without may take the room of a checkpoint.
+///
+/// # Errors
+/// The system's error for a full disk, if it may not.
+pub fn check_part(data_dir: &Path, bytes: u64) -> io::Result<()> {
+    let kept =
+        if bytes > SEGMENT_PART_BYTES_MAX { CHECKPOINT_GROWTH_BYTES } else { MARKER_ROOM_BYTES };
+    require(free_bytes(data_dir), bytes + kept)
+}
+
+/// How much of a file has space on disk, if not all of it.
+pub fn allocated(path: &Path) -> Option<u64> {
+    let told = fs::metadata(path).ok()?;
+    let bytes = told.blocks() * BLOCK_UNIT;
+    (bytes < told.len()).then(|| bytes.saturating_sub(MAP_BYTES_MAX))
+}
+
+/// Reserves disk space for the first `bytes` bytes of a file, and keeps its content. The caller
+/// must sync the file.
+///
+/// # Errors
+/// The system's error. If there isn't enough space, nothing is reserved, and the rest is left to
+/// others.
+pub fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
+    let missing = bytes.saturating_sub(allocated(path).unwrap_or(bytes));
+    require(free_bytes(path), missing)?;
+    Ok(fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, bytes as i64)?)
+}
+
+/// Reserves disk space for all of a file that lacks some.
+///
+/// # Errors
+/// The system's error.
+pub fn fill_holes(path: &Path) -> io::Result<()> {
+    if allocated(path).is_none() {
+        return Ok(());
+    }
+    let file = File::options().write(true).open(path)?;
+    allocate(path, &file, file.metadata()?.len())?;
+    file.sync_data()
+}
+
+/// Deletes the files that all groups keep for reuse, and those whose space is still to be freed.
+/// Returns whether there were any.
+pub fn remove_spares(data_dir: &Path) -> bool {
+    remove_where(data_dir, is_unused)
+}
+
+/// Whether this is the name of a spare, or of a file whose space is still to be freed.
+pub fn is_unused(name: &str) -> bool {
+    is_removed(name) || segment_of_name(name, "spare-").is_some()
+}
+
+/// Deletes the files of all groups whose names are `chosen`. Returns whether there were any.
+pub fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
+    groups(data_dir).iter().filter(|group| remove_listed(data_dir, group, chosen)).count() > 0
+}
+
+/// Does the same for one group.
+pub fn remove_listed(data_dir: &Path, (group, names): &Listed, chosen: fn(&str) -> bool) -> bool {
+    let mut any = false;
+    for name in names.iter().filter(|name| chosen(name)) {
+        let path = group_dir(data_dir, *group).join(name);
+        match fs::remove_file(&path) {
+            Ok(()) => any = true,
+            // Another thread was quicker.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!("can't remove {}: {error}", path.display()),
+        }
+    }
+    any
+}
+
+/// Checks that a new data directory has room for one segment of each group.
+///
+/// # Errors
+/// A message that says how much space there is, how much is needed, and what to do.
+pub fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Result<()> {
+    let is_new = |names: &[String]| names.iter().all(|it| it == "vote" || it.ends_with(".tmp"));
+    if !groups(data_dir).iter().all(|(_, names)| is_new(names)) {
+        return Ok(());
+    }
+    let (count, free) = (facts.first_groups().count() as u64, free_bytes(data_dir));
+    let needed = count * facts.segment_bytes + CHECKPOINT_GROWTH_BYTES;
+    if free >= needed {
+        return Ok(());
+    }
+    let otherwise = match can_choose {
+        true => "take a smaller --segment-bytes or fewer --groups, ",
+        false => "",
+    };
+    bail!(
+        "the disk of {} has {} left, and a new data directory there takes {}, with a segment of {} \
+         for each of {count} groups: free some space, {otherwise}or choose another disk with \
+         --data-dir",
+        data_dir.display(),
+        ByteSize(free >> 20 << 20),
+        ByteSize(needed),
+        ByteSize(facts.segment_bytes)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_dir::dense_path;
+    use hutong_protocol::model::ids::DenseId;
+
+    const BYTES: u64 = 3 << 20;
+
+    fn new_dir(name: &str, groups: u32) -> std::path::PathBuf {
+        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
+        for group in 0..groups {
+            fs::create_dir_all(group_dir(&dir, GroupId(group))).unwrap();
+        }
+        dir
+    }
+
+    #[test]
+    fn a_segment_leaves_room_for_a_checkpoint_and_for_groups_that_have_none() {
+        let dir = new_dir("disk-room", 2);
+        let segment = |group, number| segment_path(&dir, GroupId(group), SegmentId(number));
+        // One segment of this size fits on the disk, but not two.
+        let large = free_bytes(&dir) / 8 * 5;
+        assert!(check(&dir, GroupId(0), BYTES).is_ok());
+        assert!(check(&dir, GroupId(0), large).is_ok(), "its first comes first");
+        fs::write(segment(0, 0), []).unwrap();
+        assert!(check(&dir, GroupId(0), large).is_err(), "the other group has none");
+        assert!(check(&dir, GroupId(1), large).is_ok());
+        File::create(segment(1, 0)).unwrap().set_len(large).unwrap();
+        assert!(check(&dir, GroupId(0), large).is_err(), "the other group is young");
+        fs::write(segment(1, 0), []).unwrap();
+        assert!(check(&dir, GroupId(0), large).is_ok());
+        let checkpoint = File::create(group_dir(&dir, GroupId(1)).join("checkpoint")).unwrap();
+        checkpoint.set_len(large).unwrap();
+        let full = check(&dir, GroupId(0), large).unwrap_err();
+        assert_eq!(full.raw_os_error(), Some(Errno::ENOSPC as i32));
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn only_a_file_that_frees_space_gets_the_reserve_and_spares_count_as_room() {
+        let dir = new_dir("reserve", 1);
+        let (group, large) = (GroupId(0), free_bytes(&dir) / 3 * 2);
+        fs::write(segment_path(&dir, group, SegmentId(1)), []).unwrap();
+        let dense = File::create(dense_path(&dir, group, DenseId(1))).unwrap();
+        assert!(check(&dir, group, large).is_ok(), "a small disk needs no reserve");
+        assert!(make_for_dense(&dir, large, BYTES, false).is_ok());
+        dense.set_len(large).unwrap();
+        assert!(check(&dir, group, large).is_err());
+        assert!(make_for_dense(&dir, large, BYTES, false).is_err());
+        assert!(make_for_dense(&dir, large, large, true).is_ok());
+        assert!(make_for_dense(&dir, large, 2 * large, true).is_err());
+        let spare = group_dir(&dir, group).join(format!("spare-{:020}.journal", 0));
+        fs::write(&spare, []).unwrap();
+        assert!(make_for_dense(&dir, large, BYTES, false).is_ok() && spare.exists());
+        dense.set_len(2 * large).unwrap();
+        assert!(may_reuse(&dir, large) && !may_reuse(&dir, 2 * large));
+        assert!(make_for_dense(&dir, large, 2 * large, true).is_ok() && !spare.exists());
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn what_is_kept_for_reuse_goes_when_others_need_the_room() {
+        let dir = new_dir("spares-go", 2);
+        assert!(!remove_spares(&dir));
+        for group in 0..2 {
+            let dir = group_dir(&dir, GroupId(group));
+            fs::write(dir.join(format!("spare-{:020}.journal", 3)), []).unwrap();
+            fs::write(dir.join("vote"), []).unwrap();
+        }
+        assert!(remove_spares(&dir));
+        for (_, names) in groups(&dir) {
+            assert_eq!(names, ["vote"]);
+        }
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_file_with_holes_is_told_from_one_that_has_its_space() {
+        let dir = new_dir("allocated", 1);
+        let path = dir.join("segment");
+        let file = File::create(&path).unwrap();
+        file.set_len(BYTES).unwrap();
+        assert_eq!(allocated(&path), Some(0));
+        allocate(&path, &file, BYTES / 2).unwrap();
+        let half = allocated(&path).unwrap();
+        assert!(half <= BYTES / 2 && half + MAP_BYTES_MAX >= BYTES / 2, "{half}");
+        allocate(&path, &file, BYTES).unwrap();
+        assert_eq!(allocated(&path), None);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+}

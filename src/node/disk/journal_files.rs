@@ -1,0 +1,179 @@
+//! The open segments, votes and dense files of a shard.
+//!
+//! A file is opened when it is first needed, and stays open. When there are too many, the unused
+//! ones are closed. Dense files have a smaller limit of their own, so that a consumer that goes
+//! through thousands of them doesn't close the segments that are being written.
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use nix::libc;
+use rustc_hash::FxHashMap;
+
+use super::failure::failure;
+use crate::data_dir::{dense_path, group_dir, segment_path};
+use crate::os::direct_file::DirectFile;
+use hutong_core::shard::input::IoFailure;
+use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+
+/// How many files may be open before the unused ones are closed.
+const OPEN_FILES_MAX: usize = 256;
+/// How many of them may be dense files.
+const OPEN_DENSE_MAX: usize = 64;
+
+/// One file of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FileKey {
+    Segment(GroupId, SegmentId),
+    Vote(GroupId),
+    Dense(GroupId, DenseId),
+}
+
+/// How a journal write is made durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// The file has O_DSYNC, so each write is durable when it returns.
+    Dsync,
+    /// By an fdatasync after the write.
+    Fdatasync,
+}
+
+enum Slot {
+    /// The channel is disconnected when the task that opens the file is done.
+    Opening(flume::Receiver<Infallible>),
+    Open(Rc<DirectFile>),
+}
+
+/// The open files of one shard.
+pub struct JournalFiles {
+    data_dir: PathBuf,
+    durability: Durability,
+    slots: RefCell<FxHashMap<FileKey, Slot>>,
+}
+
+impl JournalFiles {
+    /// Starts without open files. The path must be absolute.
+    pub fn new(data_dir: &Path, durability: Durability) -> JournalFiles {
+        JournalFiles { data_dir: data_dir.to_path_buf(), durability, slots: RefCell::default() }
+    }
+
+    /// How writes to segments are made durable.
+    pub fn durability(&self) -> Durability {
+        self.durability
+    }
+
+    /// Returns the file, and opens it first if necessary.
+    pub async fn get(&self, key: FileKey) -> Result<Rc<DirectFile>, IoFailure> {
+        loop {
+            let opening = match self.slots.borrow().get(&key) {
+                Some(Slot::Open(file)) => return Ok(file.clone()),
+                Some(Slot::Opening(opening)) => opening.clone(),
+                None => break,
+            };
+            let _ = opening.recv_async().await;
+            // The file may be about to be removed, and must not be opened and kept once more.
+            if !self.slots.borrow().contains_key(&key) {
+                return self.open(key).await;
+            }
+        }
+        self.make_room();
+        let (_until_done, opening) = flume::bounded(0);
+        self.slots.borrow_mut().insert(key, Slot::Opening(opening.clone()));
+        let opened = self.open(key).await;
+        let mut slots = self.slots.borrow_mut();
+        // A file that was forgotten meanwhile isn't kept. It would hold on to its disk space, and
+        // be taken for a later one with its name.
+        if matches!(slots.get(&key), Some(Slot::Opening(it)) if it.same_channel(&opening)) {
+            match &opened {
+                Ok(file) => slots.insert(key, Slot::Open(file.clone())),
+                Err(_) => slots.remove(&key),
+            };
+        }
+        opened
+    }
+
+    /// Closes a file once its reads are done, because it will be renamed or deleted.
+    pub fn forget(&self, key: FileKey) {
+        self.slots.borrow_mut().remove(&key);
+    }
+
+    /// Closes all files of a group, because they will be deleted.
+    pub fn forget_group(&self, group: GroupId) {
+        self.slots.borrow_mut().retain(|key, _| match key {
+            FileKey::Segment(of, _) | FileKey::Vote(of) | FileKey::Dense(of, _) => *of != group,
+        });
+    }
+
+    fn make_room(&self) {
+        let mut slots = self.slots.borrow_mut();
+        let is_dense = |key: &FileKey| matches!(key, FileKey::Dense(..));
+        if slots.keys().filter(|key| is_dense(key)).count() >= OPEN_DENSE_MAX {
+            slots.retain(|key, slot| !(is_dense(key) && is_unused(slot)));
+        }
+        if slots.len() >= OPEN_FILES_MAX {
+            slots.retain(|_, slot| !is_unused(slot));
+        }
+    }
+
+    async fn open(&self, key: FileKey) -> Result<Rc<DirectFile>, IoFailure> {
+        let (path, flags) = match (key, self.durability) {
+            (FileKey::Dense(group, file), _) => (dense_path(&self.data_dir, group, file), 0),
+            (FileKey::Vote(group), _) => {
+                (group_dir(&self.data_dir, group).join("vote"), libc::O_DSYNC)
+            }
+            (FileKey::Segment(group, segment), Durability::Dsync) => {
+                (segment_path(&self.data_dir, group, segment), libc::O_DSYNC)
+            }
+            (FileKey::Segment(group, segment), Durability::Fdatasync) => {
+                (segment_path(&self.data_dir, group, segment), 0)
+            }
+        };
+        let mut opened = DirectFile::open(&path, flags).await;
+        if opened.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EMFILE)) {
+            // The process has too many open files, and some of these aren't in use.
+            self.slots.borrow_mut().retain(|_, slot| !is_unused(slot));
+            opened = DirectFile::open(&path, flags).await;
+        }
+        opened.map_err(|error| failure("open", &path, &error))
+    }
+}
+
+fn is_unused(slot: &Slot) -> bool {
+    matches!(slot, Slot::Open(open) if Rc::strong_count(open) == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use futures_lite::future::zip;
+
+    use super::*;
+    use crate::os::executor::start_executor;
+
+    #[test]
+    fn few_dense_files_stay_open_and_none_that_was_forgotten_while_it_was_opened() {
+        let test = || async {
+            let dir = std::env::temp_dir().join(format!("hutong-open-{}", std::process::id()));
+            let (group, files) = (GroupId(1), JournalFiles::new(&dir, Durability::Dsync));
+            let is_open = |key| files.slots.borrow().contains_key(&key);
+            fs::create_dir_all(group_dir(&dir, group)).unwrap();
+            fs::write(group_dir(&dir, group).join("vote"), []).unwrap();
+            files.get(FileKey::Vote(group)).await.unwrap();
+            for file in (0..=OPEN_FILES_MAX as u32).map(DenseId) {
+                fs::write(dense_path(&dir, group, file), []).unwrap();
+                files.get(FileKey::Dense(group, file)).await.unwrap();
+                assert!(files.slots.borrow().len() <= OPEN_DENSE_MAX + 1);
+            }
+            assert!(is_open(FileKey::Vote(group)));
+            let key = FileKey::Dense(group, DenseId(0));
+            let readers = zip(files.get(key), files.get(key));
+            let ((first, second), ()) = zip(readers, async { files.forget(key) }).await;
+            assert!(first.is_ok() && second.is_ok() && !is_open(key));
+            fs::remove_dir_all(&dir).unwrap();
+        };
+        start_executor("open", None, test).unwrap().join().unwrap();
+    }
+}

@@ -1,0 +1,29 @@
+//! Makes, reads and removes segments and dense files.
+//!
+//! - `segment_files`: makes, recycles and replaces segments and other files in helper threads
+//! - `journal_files`, `journal_page`: the open files of a shard, and the pages that are written to
+//!   them
+//! - `segment_source`: reads segments for recovery and the offline tools
+//! - `dense_worker`, `dense_files/`: the thread that does the jobs on dense files, and its access
+//!   to the disk
+//! - `spares`: keeps the files of removed segments, for new segments and for dense files
+//! - `removed`: frees the space of removed files bit by bit
+//! - `zeros`: fills new segments with zeros while that pays
+//! - `spare_time`: the one rule by which background work gives way to the journals
+//! - `disk_room`: decides whether the disk has room for another segment
+//! - `sync_probe`: measures which way to write is faster on this disk
+//! - `failure`: tells a full disk from other errors
+
+pub mod dense_files;
+pub mod dense_worker;
+pub mod disk_room;
+pub mod failure;
+pub mod journal_files;
+pub mod journal_page;
+pub mod removed;
+pub mod segment_files;
+pub mod segment_source;
+pub mod spare_time;
+pub mod spares;
+pub mod sync_probe;
+pub mod zeros;

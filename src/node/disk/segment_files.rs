@@ -1,0 +1,532 @@
+//! Makes, recycles and replaces files in ordinary threads, so that shards don't have to wait.
+//!
+//! A segment gets its name once all its space is allocated and synced. `zeros` decides how much of
+//! it is written before. A young journal gets its segment 0 in parts.
+
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use bytes::Bytes;
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
+
+use super::dense_files::DenseFiles;
+use super::dense_worker::DenseWorker;
+use super::disk_room;
+use super::failure::{failure, is_full};
+use super::spare_time::SpareTime;
+use super::spares::{Erasing, Ring, remove_segment, take_spare};
+use super::zeros::{Filling, Zeros, passes_mark};
+use crate::data_dir::{
+    self, group_dir, group_dirs, known_nodes, replace_file, segment_path, vote_copies,
+};
+use crate::mail::{Mailbox, ShardMail};
+use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
+use crate::os::channel;
+use crate::os::process::disk;
+use hutong_core::journal::page::align_up;
+use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::NodeAddress;
+use hutong_core::shard::input::{DiskSpace, IoFailure};
+use hutong_core::shard::log::marker::is_marker;
+use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
+
+/// A job for a helper thread. The answer goes to the mailbox that was sent with it.
+#[derive(Debug)]
+pub enum FileJob {
+    /// Make a segment's file.
+    Create { group: GroupId, segment: SegmentId, header: Bytes },
+    /// Give these bytes of a segment disk space. If they begin at 0, make its file.
+    Grow { group: GroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
+    /// Keep a segment's file for reuse, or delete it. Has no answer.
+    Remove { group: GroupId, segment: SegmentId },
+    /// Say whether a group's removed files must go at once. Has no answer.
+    SetErasing { group: GroupId, is_on: bool },
+    /// Replace a group's checkpoint.
+    Checkpoint { group: GroupId, position: Position, bytes: Bytes },
+    /// Make a group's directory.
+    CreateGroup { group: GroupId, checkpoint: Bytes },
+    /// Delete everything of a group except its vote. `checkpoint` replaces its checkpoint. Has no
+    /// answer.
+    RemoveGroup { group: GroupId, checkpoint: Bytes },
+    /// Save the nodes of the cluster. Has no answer.
+    RememberNodes { nodes: Vec<NodeAddress> },
+    /// Save the copy of a vote that is on disk. Has no answer.
+    CopyVote { group: GroupId, vote: VoteFile },
+    /// Mark the data directory for a level.
+    Mark { level: Level },
+    /// Report the size of the disk and its free space.
+    MeasureDisk,
+}
+
+/// Sends jobs to the helper threads of a node. They end when the last copy of this is dropped.
+#[derive(Clone)]
+pub struct FileHelper {
+    segments: channel::Sender<(FileJob, Mailbox)>,
+    // This has its own thread, so that a checkpoint needn't wait until a segment is filled with
+    // zeros.
+    checkpoints: channel::Sender<(FileJob, Mailbox)>,
+    // So has the growth of young journals, which have little space ahead.
+    parts: channel::Sender<(FileJob, Mailbox)>,
+    filling: mpsc::Sender<Filling>,
+    segment_bytes: u64,
+    spare: Arc<SpareTime>,
+    pub dense: DenseWorker,
+}
+
+impl FileHelper {
+    /// Starts the threads. This must be called before the calling thread is pinned, so that they
+    /// can run on any CPU.
+    ///
+    /// # Errors
+    /// If the system refuses a thread.
+    pub fn start(
+        data_dir: &Path,
+        segment_bytes: u64,
+        journal_bytes: u64,
+    ) -> io::Result<FileHelper> {
+        let ((filling, heard), spare) = (mpsc::channel(), SpareTime::new());
+        let ring = Ring { segment_bytes, journal_bytes };
+        let files = DenseFiles::new(data_dir, ring);
+        let erasing = files.erasing.clone();
+        let dense = DenseWorker::start(files, spare.clone())?;
+        let start = |name, heard| {
+            let zeros = Zeros::new(data_dir, spare.clone(), heard);
+            start_thread(name, data_dir, ring, zeros, erasing.clone(), dense.clone())
+        };
+        Ok(FileHelper {
+            segments: start("segment-files", heard)?,
+            checkpoints: start("checkpoints", mpsc::channel().1)?,
+            parts: start("segment-parts", mpsc::channel().1)?,
+            filling,
+            segment_bytes,
+            spare,
+            dense,
+        })
+    }
+
+    /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
+    /// pace of the helpers.
+    pub fn note_write(&self, group: GroupId, segment: SegmentId, at: u64, bytes: usize) {
+        self.spare.note_write(bytes);
+        if passes_mark(segment, self.segment_bytes, at..at + bytes as u64) {
+            // This can't fail, since the thread only ends when all senders are gone.
+            let _ = self.filling.send((group, segment));
+        }
+    }
+
+    /// Notes that a journal write has taken this long.
+    pub fn note_written(&self, took: Duration) {
+        self.spare.note_written(took);
+    }
+
+    /// Sends a job to its thread.
+    pub fn send(&self, job: FileJob, answer_to: Mailbox) {
+        let thread = match &job {
+            FileJob::Checkpoint { .. }
+            | FileJob::CopyVote { .. }
+            | FileJob::Mark { .. }
+            | FileJob::MeasureDisk => &self.checkpoints,
+            // The file exists, and isn't removed before the answer has come.
+            FileJob::Grow { bytes, .. } if bytes.start > 0 => &self.parts,
+            // These jobs must stay in order, since a group may be deleted and made again.
+            FileJob::Create { .. }
+            | FileJob::Grow { .. }
+            | FileJob::Remove { .. }
+            | FileJob::SetErasing { .. }
+            | FileJob::CreateGroup { .. }
+            | FileJob::RemoveGroup { .. }
+            | FileJob::RememberNodes { .. } => &self.segments,
+        };
+        // This can't fail, since the thread only ends when all senders are gone.
+        let _ = thread.unbounded_send((job, answer_to));
+    }
+}
+
+fn start_thread(
+    name: &str,
+    data_dir: &Path,
+    ring: Ring,
+    mut zeros: Zeros,
+    erasing: Erasing,
+    dense: DenseWorker,
+) -> io::Result<channel::Sender<(FileJob, Mailbox)>> {
+    let (sender, mut jobs) = channel::blocking::<(FileJob, Mailbox)>()?;
+    let data_dir = data_dir.to_path_buf();
+    std::thread::Builder::new().name(name.to_string()).spawn(move || {
+        while let Ok((job, answer_to)) = jobs.wait(None) {
+            let may_remove_spare = matches!(job, FileJob::Remove { .. });
+            if let Some(answer) = run(&data_dir, ring, &mut zeros, &erasing, job) {
+                // A shard that has stopped needs no answers.
+                let _ = answer_to.unbounded_send(answer);
+            }
+            if may_remove_spare {
+                dense.note_removed_spare();
+            }
+        }
+    })?;
+    Ok(sender)
+}
+
+fn run(
+    data_dir: &Path,
+    ring: Ring,
+    zeros: &mut Zeros,
+    erasing: &Erasing,
+    job: FileJob,
+) -> Option<ShardMail> {
+    let segment_bytes = ring.segment_bytes;
+    match job {
+        FileJob::Create { group, segment, header } => {
+            zeros.listen();
+            make_segment(data_dir, group, segment, |path| {
+                create_segment(path, segment_bytes, &header, group, zeros)
+            })
+        }
+        FileJob::Grow { group, segment, bytes, header } => {
+            make_segment(data_dir, group, segment, |path| {
+                disk_room::check_part(data_dir, bytes.end - bytes.start)?;
+                let zeros = (segment == SegmentId(0)).then_some(&mut *zeros);
+                grow_segment(path, segment_bytes, &bytes, &header, zeros)
+            })
+        }
+        FileJob::Remove { group, segment } => {
+            let path = segment_path(data_dir, group, segment);
+            let removed = remove_segment(data_dir, ring, group, segment);
+            erasing.erase(data_dir, group);
+            warn_if_failed(format_args!("remove {}", path.display()), removed)
+        }
+        FileJob::SetErasing { group, is_on } => {
+            erasing.set(group, is_on);
+            erasing.erase(data_dir, group);
+            None
+        }
+        FileJob::Checkpoint { group, position, bytes } => {
+            let result = write_checkpoint(data_dir, group, &bytes);
+            Some(ShardMail::CheckpointWritten { group, position, result })
+        }
+        FileJob::CreateGroup { group, checkpoint } => {
+            let result = group_dirs::create(data_dir, group, &checkpoint);
+            Some(ShardMail::GroupCreated { group, result })
+        }
+        FileJob::RemoveGroup { group, checkpoint } => {
+            erasing.set(group, false);
+            let removed = group_dirs::remove(data_dir, group, &checkpoint);
+            warn_if_failed(format_args!("delete group {group}"), removed)
+        }
+        FileJob::RememberNodes { nodes } => {
+            warn_if_failed("keep the nodes of the cluster", known_nodes::write(data_dir, &nodes))
+        }
+        FileJob::CopyVote { group, vote } => {
+            // An older copy does no harm, and a full disk is reported elsewhere.
+            if let Err(error) = vote_copies::write(data_dir, &[(group, vote)]) {
+                tracing::debug!("can't copy the vote of group {group}: {error}");
+            }
+            None
+        }
+        FileJob::Mark { level } => {
+            let result = data_dir::mark(data_dir, level)
+                .map_err(|error| failure("write", &data_dir.join("hutong.json"), &error));
+            Some(ShardMail::DirectoryMarked { level, result })
+        }
+        FileJob::MeasureDisk => {
+            let space = disk(data_dir).map(|(free, total)| DiskSpace { total, free });
+            Some(ShardMail::DiskMeasured { space })
+        }
+    }
+}
+
+/// Makes a segment or a part of it. Returns the answer for its shard.
+fn make_segment(
+    data_dir: &Path,
+    group: GroupId,
+    segment: SegmentId,
+    mut make: impl FnMut(&Path) -> io::Result<()>,
+) -> Option<ShardMail> {
+    let path = segment_path(data_dir, group, segment);
+    let made = before_spares(data_dir, || make(&path));
+    let result = made.map_err(|error| failure("make", &path, &error));
+    Some(ShardMail::SegmentCreated { group, segment, result })
+}
+
+/// The end of a job for which no shard waits.
+fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option<ShardMail> {
+    if let Err(error) = result {
+        tracing::warn!("can't {job}: {error:#}");
+    }
+    None
+}
+
+/// Calls `make`. If the disk is full, the spares give way, and it is called once more.
+fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+    match make() {
+        Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => make(),
+        made => made,
+    }
+}
+
+fn write_checkpoint(data_dir: &Path, group: GroupId, bytes: &[u8]) -> Result<(), IoFailure> {
+    let dir = group_dir(data_dir, group);
+    let path = dir.join("checkpoint");
+    let written = match before_spares(data_dir, || replace_file(&dir, "checkpoint", bytes)) {
+        Err(full) if is_full(&full) && is_marker(bytes) => overwrite(&path, bytes).or(Err(full)),
+        written => written,
+    };
+    written.map_err(|error| failure("write", &path, &error))
+}
+
+/// Writes a marker over a checkpoint, which needs no disk space. The marker lies in one sector, so
+/// a crash leaves either of the two. A file with another name may be a backup's, and isn't changed.
+fn overwrite(path: &Path, marker: &[u8]) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    if file.metadata()?.nlink() > 1 {
+        return Err(Errno::EMLINK.into());
+    }
+    file.write_all_at(marker, 0)?;
+    file.sync_data()?;
+    file.set_len(marker.len() as u64)
+}
+
+/// Makes a file of the full size at `path`. It has the header, and then zeros or the old content of
+/// a spare file.
+fn create_segment(
+    path: &Path,
+    segment_bytes: u64,
+    header: &[u8],
+    group: GroupId,
+    zeros: &mut Zeros,
+) -> io::Result<()> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let half_made = path.with_extension("tmp");
+    let data_dir = dir.parent().unwrap_or(dir);
+    let spare = match disk_room::may_reuse(data_dir, segment_bytes) {
+        true => take_spare(path, &half_made, segment_bytes)?,
+        false => None,
+    };
+    let made = match spare {
+        Some(file) => Ok(file),
+        None => disk_room::check(data_dir, group, segment_bytes)
+            .and_then(|()| zeroed_file(&half_made, segment_bytes, zeros)),
+    };
+    finish(made, header, &half_made, path)
+}
+
+/// Writes the header to a half-made file, and gives the file its name.
+fn finish(made: io::Result<File>, header: &[u8], half_made: &Path, path: &Path) -> io::Result<()> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let made = made.and_then(|file| write_header(&file, header));
+    let named = made.and_then(|()| fs::rename(half_made, path)).and_then(|()| sync_dir(dir));
+    if named.is_err() {
+        let _ = fs::remove_file(half_made);
+    }
+    named
+}
+
+/// Reserves disk space for a part of a segment, which has no entries. A new file still gets its
+/// full length, so that it can be read like any other.
+fn grow_segment(
+    path: &Path,
+    segment_bytes: u64,
+    part: &Range<u64>,
+    header: &[u8],
+    mut zeros: Option<&mut Zeros>,
+) -> io::Result<()> {
+    let mut grow = |path: &Path, file: &File| {
+        disk_room::allocate(path, file, part.end)?;
+        if let Some(zeros) = &mut zeros {
+            zeros.write(file, part.clone(), true)?;
+        }
+        file.sync_data()
+    };
+    if part.start > 0 {
+        return grow(path, &open_direct(path, false, 0)?);
+    }
+    let half_made = path.with_extension("tmp");
+    let made = open_direct(&half_made, true, 0).and_then(|file| {
+        file.set_len(segment_bytes)?;
+        grow(&half_made, &file).map(|()| file)
+    });
+    finish(made, header, &half_made, path)
+}
+
+/// Makes a file with all its space allocated. As much of it as there is time for is filled with
+/// zeros.
+fn zeroed_file(path: &Path, segment_bytes: u64, zeros: &mut Zeros) -> io::Result<File> {
+    let file = open_direct(path, true, 0)?;
+    // Allocate everything now, so that it has few extents. A full disk is noticed before anything
+    // is written.
+    fallocate(&file, FallocateFlags::empty(), 0, segment_bytes as i64)?;
+    let written = zeros.write(&file, 0..segment_bytes, false)?;
+    if written < segment_bytes {
+        tracing::debug!("{} is handed over with {written} bytes written", path.display());
+    }
+    file.sync_data()?;
+    Ok(file)
+}
+
+fn write_header(file: &File, header: &[u8]) -> io::Result<()> {
+    let mut block = AlignedMemory::zeroed(align_up(header.len()));
+    block.bytes_mut()[..header.len()].copy_from_slice(header);
+    file.write_all_at(block.bytes(), 0)?;
+    file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::data_dir::names_in;
+    use crate::disk::spares::{SPARES_MIN, spares};
+
+    const GROUP: GroupId = GroupId(0);
+    const BYTES: u64 = 3 << 20;
+
+    fn new_dir(name: &str) -> PathBuf {
+        let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
+        fs::create_dir_all(group_dir(&dir, GROUP)).unwrap();
+        dir
+    }
+
+    fn create(dir: &Path, number: u64, header: &[u8], zeros: &mut Zeros) {
+        let path = segment_path(dir, GROUP, SegmentId(number));
+        create_segment(&path, BYTES, header, GROUP, zeros).unwrap();
+    }
+
+    fn remove(dir: &Path, number: u64) {
+        let ring = Ring { segment_bytes: BYTES, journal_bytes: 0 };
+        remove_segment(dir, ring, GROUP, SegmentId(number)).unwrap();
+    }
+
+    #[test]
+    fn a_marker_takes_the_place_of_a_checkpoint_unless_that_has_another_name() {
+        let dir = new_dir("marker");
+        let (path, link) = (dir.join("checkpoint"), dir.join("backup"));
+        let marker = hutong_core::shard::log::marker::marker(GROUP, None);
+        fs::write(&path, [7; 9000]).unwrap();
+        fs::hard_link(&path, &link).unwrap();
+        assert!(overwrite(&path, &marker).is_err());
+        assert_eq!(fs::read(&link).unwrap(), [7; 9000]);
+        fs::remove_file(&link).unwrap();
+        overwrite(&path, &marker).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), marker);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    fn calm() -> Zeros {
+        Zeros::new(Path::new(""), SpareTime::new(), mpsc::channel().1)
+    }
+
+    #[test]
+    fn segments_are_made_recycled_and_bounded() {
+        let dir = new_dir("segments");
+        let path = |n| segment_path(&dir, GROUP, SegmentId(n));
+        for n in 0..6 {
+            create(&dir, n, b"header", &mut calm());
+        }
+        let content = fs::read(path(2)).unwrap();
+        assert_eq!(content.len() as u64, BYTES);
+        assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
+        for n in 0..3 {
+            remove(&dir, n);
+        }
+        // Spare files with the same or a higher number may hold entries with the same positions.
+        create(&dir, 0, b"first", &mut calm());
+        assert!(fs::read(path(0)).unwrap()[5..].iter().all(|b| *b == 0));
+        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len() as u64, SPARES_MIN);
+        create(&dir, 9, b"again", &mut calm());
+        assert!(fs::read(path(9)).unwrap().starts_with(b"again"));
+        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 1);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn zeros_go_into_the_new_part_only_and_a_young_segment_becomes_no_spare() {
+        let dir = new_dir("parts");
+        let (path, third) = (segment_path(&dir, GROUP, SegmentId(0)), BYTES / 3);
+        grow_segment(&path, BYTES, &(0..third), b"header", Some(&mut calm())).unwrap();
+        let file = File::options().write(true).open(&path).unwrap();
+        file.write_all_at(b"keptgone", third - 4).unwrap();
+        grow_segment(&path, BYTES, &(third..2 * third), b"header", Some(&mut calm())).unwrap();
+        let content = fs::read(&path).unwrap();
+        assert!(content.starts_with(b"header") && content.len() as u64 == BYTES);
+        assert!(content[third as usize - 4..].starts_with(b"kept\0\0\0\0"));
+        remove(&dir, 0);
+        assert!(names_in(&group_dir(&dir, GROUP)).unwrap().is_empty());
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_long_journal_keeps_more_spares() {
+        let dir = new_dir("spares");
+        for n in 0..32 {
+            let path = segment_path(&dir, GROUP, SegmentId(n));
+            fs::write(path, []).unwrap();
+        }
+        for n in 0..5 {
+            remove(&dir, n);
+        }
+        // There are 27 segments left.
+        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 3);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_journal_that_is_trimmed_all_at_once_gets_all_its_files_again() {
+        let dir = new_dir("ring");
+        let ring = Ring { segment_bytes: BYTES, journal_bytes: 4 * BYTES };
+        let fill_and_trim = |group, segments: u64| {
+            fs::create_dir_all(group_dir(&dir, group)).unwrap();
+            for n in (0..segments).map(SegmentId) {
+                let file = File::create(segment_path(&dir, group, n)).unwrap();
+                file.write_all_at(b"old", BYTES - 3).unwrap();
+            }
+            disk_room::fill_holes(&segment_path(&dir, group, SegmentId(0))).unwrap();
+            for n in (0..segments - 3).map(SegmentId) {
+                remove_segment(&dir, ring, group, n).unwrap();
+            }
+        };
+        let kept = |group| spares(&group_dir(&dir, group)).unwrap().len();
+        fill_and_trim(GroupId(1), 12);
+        assert_eq!(kept(GroupId(1)), 6);
+        fill_and_trim(GROUP, 9);
+        assert_eq!((kept(GroupId(1)), kept(GROUP)), (2, 6));
+        for n in 9..15 {
+            create(&dir, n, b"header", &mut calm());
+            assert!(fs::read(segment_path(&dir, GROUP, SegmentId(n))).unwrap().ends_with(b"old"));
+            assert_eq!(disk_room::allocated(&segment_path(&dir, GROUP, SegmentId(n))), None);
+        }
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_segment_that_is_needed_is_handed_over_as_it_is() {
+        let dir = new_dir("needed");
+        let (writer, heard) = mpsc::channel();
+        let mut zeros = Zeros::new(&dir, SpareTime::new(), heard);
+        create(&dir, 4, b"header", &mut zeros);
+        assert!(passes_mark(SegmentId(4), BYTES, 0..BYTES / 2));
+        writer.send((GROUP, SegmentId(4))).unwrap();
+        create(&dir, 5, b"header", &mut zeros);
+        let content = fs::read(segment_path(&dir, GROUP, SegmentId(5))).unwrap();
+        assert_eq!(content.len() as u64, BYTES);
+        assert!(content.starts_with(b"header") && content[6..].iter().all(|b| *b == 0));
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_full_disk_is_told_from_a_broken_one() {
+        let full = io::Error::from_raw_os_error(nix::libc::ENOSPC);
+        assert_eq!(failure("make", Path::new("x"), &full), IoFailure::NoSpace);
+        let broken = io::Error::from_raw_os_error(nix::libc::EIO);
+        assert!(matches!(failure("make", Path::new("x"), &broken), IoFailure::Failed(_)));
+    }
+}

@@ -1,0 +1,167 @@
+//! The ring of a node's segments. The files of removed segments become *spares* and are used again,
+//! so that a steady load needs no zeros and frees no blocks.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::disk_room::{self, Listed, count};
+use super::removed::remove_later;
+use crate::data_dir::{group_dir, names_in, segment_of_name, segment_path};
+use crate::os::aligned::{open_direct, sync_dir};
+use hutong_core::journal::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
+use hutong_protocol::limits::SEGMENTS_AHEAD;
+use hutong_protocol::model::ids::{GroupId, SegmentId};
+
+/// At least this many files of removed segments are kept for reuse in each group.
+pub const SPARES_MIN: u64 = 2;
+/// One file is kept for this many segments of the group's journal, if that is more. Retention frees
+/// many segments at once, which are then needed again one by one.
+const SEGMENTS_PER_SPARE: u64 = 8;
+
+/// The size of a node's ring of segments.
+#[derive(Clone, Copy)]
+pub struct Ring {
+    pub segment_bytes: u64,
+    /// How much the journals keep together, besides the segments that each one needs to go on.
+    pub journal_bytes: u64,
+}
+
+impl Ring {
+    /// Whether these groups have more segments and spares than belong to the ring.
+    fn is_exceeded(self, groups: &[Listed]) -> bool {
+        let files = groups.iter().map(|(_, it)| count(it, "segment-") + count(it, "spare-"));
+        let shared = files.map(|files| files.saturating_sub(1 + SEGMENTS_AHEAD + SPARES_MIN));
+        shared.sum::<u64>() * self.segment_bytes > self.journal_bytes
+    }
+}
+
+/// The groups whose old bytes must leave the disk. Only helper threads use this.
+#[derive(Clone, Default)]
+pub struct Erasing(Arc<Mutex<BTreeSet<GroupId>>>);
+
+impl Erasing {
+    fn groups(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a group, or takes it out.
+    pub fn set(&self, group: GroupId, is_on: bool) {
+        let _ = if is_on { self.groups().insert(group) } else { self.groups().remove(&group) };
+    }
+
+    /// Deletes the spares and the removed files of a group, if it is one of them.
+    pub fn erase(&self, data_dir: &Path, group: GroupId) {
+        if self.groups().contains(&group) {
+            let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
+            disk_room::remove_listed(data_dir, &(group, names), disk_room::is_unused);
+        }
+    }
+}
+
+/// Finds the file of a removed segment for reuse, and renames it to `half_made`. Its old bytes
+/// remain. An entry states its position, so an old one can't be taken for a new one.
+///
+/// A spare file with the new segment's number, or a higher one, isn't used. Such files exist after
+/// a journal was given up for a snapshot, and their entries may have the same positions as new
+/// ones.
+pub fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Result<Option<File>> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let number = |path: &Path, prefix: &str| {
+        path.file_name()
+            .and_then(|name| name.to_str())
+            .and_then(|name| segment_of_name(name, prefix))
+    };
+    let new = number(path, "segment-");
+    for spare in spares(dir)? {
+        if number(&spare, "spare-") >= new {
+            continue;
+        }
+        match fs::rename(&spare, half_made) {
+            // A dense file has needed its room.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            renamed => renamed?,
+        }
+        if fs::metadata(half_made)?.len() == segment_bytes {
+            let file = open_direct(half_made, false, 0)?;
+            // A segment that was restored from a backup, or never became whole, has holes.
+            if disk_room::fill_holes(half_made).is_ok() {
+                return Ok(Some(file));
+            }
+        }
+        fs::remove_file(half_made)?;
+    }
+    Ok(None)
+}
+
+/// Renames a spare to `to`, if the group has more files than it will need again. That is so after a
+/// burst. To write over it is faster than to free its blocks and take new ones.
+pub fn take_surplus(data_dir: &Path, ring: Ring, group: GroupId, to: &Path) -> bool {
+    let spares = spares(&group_dir(data_dir, group)).unwrap_or_default();
+    // A journal that still grows has fewer spares, and needs them itself.
+    spares.len() as u64 >= SPARES_MIN
+        && ring.is_exceeded(&disk_room::groups(data_dir))
+        && spares.iter().max().is_some_and(|spare| fs::rename(spare, to).is_ok())
+}
+
+/// Makes a segment a spare. While the ring is too large then, the group with the most spares beyond
+/// its own share loses one. So the ring moves from groups that were busy to those that are.
+pub fn remove_segment(
+    data_dir: &Path,
+    ring: Ring,
+    group: GroupId,
+    segment: SegmentId,
+) -> io::Result<()> {
+    let dir = group_dir(data_dir, group);
+    let (path, spare) = (segment_path(data_dir, group, segment), spare_path(&dir, segment));
+    if let Some(kept) = fs::metadata(&path).ok().filter(|it| it.len() > ring.segment_bytes) {
+        // It is a dense file under another name, or it was one and may still be read.
+        let removed = if kept.nlink() > 1 { fs::remove_file(&path) } else { remove_later(&path) };
+        return removed.and_then(|()| sync_dir(&dir));
+    }
+    if segment == SegmentId(0) && disk_room::allocated(&path).is_some() {
+        // A spare counts as the room for a whole segment, which a young journal doesn't have.
+        return fs::remove_file(&path).and_then(|()| sync_dir(&dir));
+    }
+    // On a full disk there may be no room for another name.
+    fs::rename(&path, spare).or_else(|_| fs::remove_file(&path))?;
+    let surplus = |names: &[String]| {
+        let share = SPARES_MIN.max(count(names, "segment-") / SEGMENTS_PER_SPARE);
+        count(names, "spare-").saturating_sub(share)
+    };
+    sync_dir(&dir)?;
+    let mut groups = disk_room::groups(data_dir);
+    while ring.is_exceeded(&groups) {
+        let richest = groups.iter_mut().max_by_key(|(_, names)| surplus(names));
+        let Some((group, names)) = richest.filter(|(_, names)| surplus(names) > 0) else { break };
+        // The highest number is the last that can be used again.
+        let last = (0..names.len()).max_by_key(|at| segment_of_name(&names[*at], "spare-"));
+        let name = names.swap_remove(last.expect("it has a spare"));
+        remove_later(&group_dir(data_dir, *group).join(name))?;
+    }
+    Ok(())
+}
+
+/// Makes a spare of a removed file, if it was a kept segment. Nobody else may have it.
+pub fn revive(path: &Path, file: &File, segment_bytes: u64) -> bool {
+    let (dir, mut block) = (path.parent().unwrap_or(path), [0; SEGMENT_HEADER_BYTES as usize]);
+    let is_whole = file.metadata().is_ok_and(|it| it.len() > segment_bytes)
+        && file.read_exact_at(&mut block, 0).is_ok();
+    SegmentHeader::decode(&block).is_ok_and(|header| {
+        let spare = spare_path(dir, header.segment);
+        is_whole && file.set_len(segment_bytes).and_then(|()| fs::rename(path, spare)).is_ok()
+    })
+}
+
+fn spare_path(dir: &Path, segment: SegmentId) -> PathBuf {
+    dir.join(format!("spare-{:020}.journal", segment.0))
+}
+
+pub fn spares(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let names = names_in(dir).map_err(io::Error::other)?;
+    let spares = names.iter().filter(|name| segment_of_name(name, "spare-").is_some());
+    Ok(spares.map(|name| dir.join(name)).collect())
+}

@@ -1,0 +1,177 @@
+//! Writes journals and votes, with a short task for each write and several at the same time.
+//!
+//! A write that has begun is never cancelled, and its task is never dropped. Otherwise it would be
+//! unknown whether it has reached the disk. A failed write is reported and not tried again.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::rc::Rc;
+
+use rustc_hash::FxHashMap;
+
+use super::shard_io::ShardIo;
+use crate::disk::failure::failure;
+use crate::disk::journal_files::{Durability, FileKey};
+use crate::disk::journal_page::JournalPage;
+use crate::disk::segment_files::FileJob;
+use crate::os::direct_file::DirectFile;
+use crate::os::executor::spawn_local;
+use hutong_core::journal::page::Page;
+use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::input::{Input, IoFailure};
+use hutong_protocol::model::ids::{GroupId, SegmentId, WriteId};
+use hutong_protocol::model::time::Time;
+
+/// How many fdatasync calls of a group may be under way. With only one, a write that has just
+/// missed it would wait for two, and the disk would be idle in between.
+const SYNCS_MAX: usize = 2;
+
+/// Writes that wait for an fdatasync, by group.
+#[derive(Default)]
+pub struct SyncQueue {
+    groups: RefCell<FxHashMap<GroupId, GroupSync>>,
+}
+
+#[derive(Default)]
+struct GroupSync {
+    waiting: Vec<Written>,
+    running: usize,
+}
+
+/// A write that is done, but not yet known to be durable.
+struct Written {
+    write: WriteId,
+    file: Rc<DirectFile>,
+    began: Time,
+}
+
+/// Begins a journal write. `Input::JournalWritten` follows.
+pub fn write_journal(
+    io: &Rc<ShardIo>,
+    group: GroupId,
+    write: WriteId,
+    segment: SegmentId,
+    at: u64,
+    page: JournalPage,
+) {
+    let io = io.clone();
+    spawn_local(async move {
+        let began = io.clock.time();
+        io.counters.journal_write_sizes.record(page.bytes().len());
+        match write_page(&io, FileKey::Segment(group, segment), at, page).await {
+            Ok(file) if io.files.durability() == Durability::Fdatasync => {
+                sync_and_report(&io, group, Written { write, file, began }).await;
+            }
+            Ok(_) => report(&io, group, write, began, Ok(())),
+            Err(failure) => report(&io, group, write, began, Err(failure)),
+        }
+    })
+    .detach();
+}
+
+/// Begins a vote write. `Input::VoteWritten` follows.
+pub fn write_vote(io: &Rc<ShardIo>, group: GroupId, at: u64, page: JournalPage) {
+    let io = io.clone();
+    spawn_local(async move {
+        let vote = VoteFile::of_copy(page.bytes());
+        let written = write_page(&io, FileKey::Vote(group), at, page).await;
+        let result = written.map(|_| ());
+        if let Some(vote) = vote.filter(|_| result.is_ok()) {
+            io.helper.send(FileJob::CopyVote { group, vote }, io.mailbox());
+        }
+        io.inbox.push(Input::VoteWritten { group, result });
+    })
+    .detach();
+}
+
+async fn write_page(
+    io: &ShardIo,
+    key: FileKey,
+    at: u64,
+    page: JournalPage,
+) -> Result<Rc<DirectFile>, IoFailure> {
+    let file = io.files.get(key).await?;
+    let bytes = page.bytes().len();
+    io.counters.journal_writes.up();
+    io.counters.journal_written_bytes.add(bytes as u64);
+    match file.write_at(page.0, at).await {
+        Ok(written) if written == bytes => Ok(file),
+        Ok(written) => Err(IoFailure::Failed(format!(
+            "the disk took {written} of {bytes} bytes at byte {at} of {key:?}"
+        ))),
+        Err(error) => Err(failed("write", key, error)),
+    }
+}
+
+/// Adds a write to those of its group that wait for an fdatasync. If fewer than `SYNCS_MAX` are
+/// under way, this task does one, and continues as long as more writes arrive. A sync covers
+/// everything that was written before it began.
+async fn sync_and_report(io: &ShardIo, group: GroupId, written: Written) {
+    {
+        let mut groups = io.syncs.groups.borrow_mut();
+        let sync = groups.entry(group).or_default();
+        sync.waiting.push(written);
+        if sync.running == SYNCS_MAX {
+            return;
+        }
+        sync.running += 1;
+    }
+    loop {
+        let covered = {
+            let mut groups = io.syncs.groups.borrow_mut();
+            let sync = groups.entry(group).or_default();
+            if sync.waiting.is_empty() {
+                sync.running -= 1;
+                return;
+            }
+            std::mem::take(&mut sync.waiting)
+        };
+        let result = sync_files(io, group, &covered).await;
+        for written in covered {
+            report(io, group, written.write, written.began, result.clone());
+        }
+    }
+}
+
+/// Syncs each file once. At the end of a segment there are two.
+async fn sync_files(io: &ShardIo, group: GroupId, writes: &[Written]) -> Result<(), IoFailure> {
+    for (nth, Written { file, .. }) in writes.iter().enumerate() {
+        if writes[..nth].iter().any(|before| Rc::ptr_eq(&before.file, file)) {
+            continue;
+        }
+        io.counters.journal_syncs.up();
+        if let Err(error) = file.fdatasync().await {
+            return Err(IoFailure::Failed(format!(
+                "can't sync a segment of group {group}: {error}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn report(
+    io: &ShardIo,
+    group: GroupId,
+    write: WriteId,
+    began: Time,
+    result: Result<(), IoFailure>,
+) {
+    let took = io.clock.time().since(began);
+    io.counters.journal_write.record(took, 1);
+    io.helper.note_written(took);
+    if let Err(failure) = &result {
+        let number = write.number;
+        tracing::error!(shard = io.shard.0, "journal write {number} of group {group}: {failure:?}");
+    }
+    io.inbox.push(Input::JournalWritten { group, write, result });
+}
+
+/// Describes a failure, with the file's name as the core knows it.
+pub fn failed(did: &str, key: FileKey, error: std::io::Error) -> IoFailure {
+    let name = match key {
+        FileKey::Segment(group, segment) => format!("segment {segment} of group {group}"),
+        FileKey::Dense(group, file) => format!("dense file {file} of group {group}"),
+        FileKey::Vote(group) => format!("the vote of group {group}"),
+    };
+    failure(did, Path::new(&name), &error)
+}

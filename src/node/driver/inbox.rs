@@ -1,0 +1,112 @@
+//! The inbox holds everything that happens to a shard until its next turn.
+//!
+//! A reader that has put frames in waits for the turn that takes them. So there is never more than
+//! one read of a connection in the inbox. All of them together have no more than
+//! [`INBOX_FRAME_BYTES_MAX`] and one more read.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::task::{Context, Poll, Waker};
+
+use crate::disk::journal_page::JournalPage;
+use hutong_core::shard::input::Input;
+
+/// How many bytes of frames may wait for a turn. Beyond that, connections wait before they read.
+pub const INBOX_FRAME_BYTES_MAX: usize = 1 << 20;
+
+/// The inputs of one shard, and the tasks that wait until these are handled.
+#[derive(Default)]
+pub struct Inbox {
+    inputs: RefCell<VecDeque<Input<JournalPage>>>,
+    frame_bytes: Cell<usize>,
+    driver: RefCell<Option<Waker>>,
+    /// Whether there is an input that needs a turn.
+    ready: Cell<bool>,
+    /// How many turns have begun, and in `done` how many have ended.
+    begun: Cell<u64>,
+    done: Cell<u64>,
+    turn_waiters: RefCell<Vec<Waker>>,
+    /// Whether a connection has filled its buffer and can read more at once.
+    more_to_read: Cell<bool>,
+}
+
+impl Inbox {
+    /// Adds an input and wakes the driver.
+    pub fn push(&self, input: Input<JournalPage>) {
+        if let Input::Frames { frames, .. } = &input {
+            self.frame_bytes.set(self.frame_bytes.get() + frames.len());
+        }
+        self.inputs.borrow_mut().push_back(input);
+        self.wake_driver();
+    }
+
+    /// Adds an input that can wait for the next turn, whenever that is.
+    pub fn push_quietly(&self, input: Input<JournalPage>) {
+        self.inputs.borrow_mut().push_back(input);
+    }
+
+    /// Requests a turn, even if there is no input.
+    pub fn wake_driver(&self) {
+        self.ready.set(true);
+        let driver = self.driver.borrow_mut().take();
+        if let Some(driver) = driver {
+            driver.wake();
+        }
+    }
+
+    /// Begins a turn. Moves all inputs to `into`, which must be empty.
+    pub fn begin_turn(&self, into: &mut VecDeque<Input<JournalPage>>) {
+        self.ready.set(false);
+        self.begun.set(self.begun.get() + 1);
+        self.frame_bytes.set(0);
+        std::mem::swap(&mut *self.inputs.borrow_mut(), into);
+    }
+
+    /// Ends the turn, and lets the readers of its inputs continue.
+    pub fn end_turn(&self) {
+        self.done.set(self.begun.get());
+        let waiters = std::mem::take(&mut *self.turn_waiters.borrow_mut());
+        for waiter in waiters {
+            waiter.wake();
+        }
+    }
+
+    /// Whether [`Inbox::has_more_to_read`] was called since the last call of this.
+    pub fn take_more_to_read(&self) -> bool {
+        self.more_to_read.take()
+    }
+
+    /// The current reader has filled its buffer, so its next read won't have to wait for the
+    /// kernel.
+    pub fn has_more_to_read(&self) {
+        self.more_to_read.set(true);
+    }
+
+    /// Whether more frames may be added now.
+    pub fn has_room(&self) -> bool {
+        self.frame_bytes.get() < INBOX_FRAME_BYTES_MAX
+    }
+
+    /// Waits until everything that is in the inbox now was handled.
+    pub async fn turn_done(&self) {
+        let target = self.begun.get() + 1;
+        poll_fn(|context| {
+            if self.done.get() >= target {
+                return Poll::Ready(());
+            }
+            self.turn_waiters.borrow_mut().push(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Ready when a turn was requested.
+    pub fn poll_ready(&self, context: &mut Context<'_>) -> Poll<()> {
+        if self.ready.get() {
+            return Poll::Ready(());
+        }
+        *self.driver.borrow_mut() = Some(context.waker().clone());
+        Poll::Pending
+    }
+}

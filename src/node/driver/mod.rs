@@ -1,0 +1,235 @@
+//! Drives one shard. It only carries inputs to the core, and outputs away from it.
+//!
+//! Two rules keep it fair:
+//! - A reader waits for the turn that takes its frames. By then it has either emptied its socket,
+//!   so its next read must wait for the kernel. Or it has filled its buffer and could read on at
+//!   once. If there is a reader of the second kind, the driver checks the kernel ([`let_io_in`])
+//!   before it lets the readers continue. So completed disk writes and other sockets are noticed
+//!   once in each turn, and a turn takes no more than the inbox holds.
+//! - When the driver is woken, it runs after all readers that are already runnable. So a turn takes
+//!   everything that they have read, and batches grow with the load by themselves.
+//!
+//! Its parts:
+//! - `inbox`: the events that wait for the next turn
+//! - `alarm`: the driver's timer
+//! - `shard_io`: what all tasks of a shard share: inbox, connections, files and counters
+//! - `flush_task`, `read_task`: write and read journals, with a short task for each write or read.
+//!   Under a memory limit, reads for consumers wait for the sockets
+//! - `mesh`: sends and receives the shard's mail
+//! - `solo`: runs a core without files, for tools
+
+pub mod alarm;
+pub mod flush_task;
+pub mod inbox;
+#[cfg(test)]
+mod measure;
+pub mod mesh;
+pub mod read_task;
+pub mod shard_io;
+pub mod solo;
+#[cfg(test)]
+mod test_core;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::Poll;
+
+use crate::disk::journal_files::FileKey;
+use crate::disk::journal_page::JournalPage;
+use crate::disk::segment_files::FileJob;
+use crate::net::connection::Connection;
+use crate::net::dial::dial;
+use crate::os::executor::{let_io_in, spawn_local};
+use crate::os::logging::core_line;
+use alarm::Alarm;
+use flush_task::{write_journal, write_vote};
+use hutong_core::journal::page::Page;
+use hutong_core::shard::Shard;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::output::Output;
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::time::{Now, Time};
+use mesh::send_mail;
+use read_task::{read_dense, read_journal};
+use shard_io::ShardIo;
+
+/// The events of a shard that the rest of the node must know.
+#[derive(Debug)]
+pub enum Milestone {
+    /// The shard serves clients.
+    Ready,
+    /// Everything is on disk, and nothing more will happen.
+    Stopped,
+    /// The shard can't continue.
+    Fatal(String),
+}
+
+/// The calls that a driver makes to the core, and what it asks. Tests of the runtime use their own
+/// implementation.
+pub trait Core {
+    /// See [`Shard::handle`].
+    fn handle(&mut self, now: Now, input: Input<JournalPage>);
+    /// See [`Shard::advance`].
+    fn advance(&mut self, now: Now);
+    /// See [`Shard::poll_output`].
+    fn poll_output(&mut self) -> Option<Output<JournalPage>>;
+    /// See [`Shard::next_deadline`].
+    fn next_deadline(&self) -> Option<Time>;
+    /// See [`Shard::released`].
+    fn released(&self) -> u64 {
+        0
+    }
+    /// The shard, for answering questions about its state.
+    fn shard(&self) -> Option<&Shard<JournalPage>> {
+        None
+    }
+}
+
+impl Core for Shard<JournalPage> {
+    fn handle(&mut self, now: Now, input: Input<JournalPage>) {
+        Shard::handle(self, now, input);
+    }
+    fn advance(&mut self, now: Now) {
+        Shard::advance(self, now);
+    }
+    fn poll_output(&mut self) -> Option<Output<JournalPage>> {
+        Shard::poll_output(self)
+    }
+    fn next_deadline(&self) -> Option<Time> {
+        Shard::next_deadline(self)
+    }
+    fn released(&self) -> u64 {
+        Shard::released(self)
+    }
+    fn shard(&self) -> Option<&Shard<JournalPage>> {
+        Some(self)
+    }
+}
+
+/// Runs the core until it has stopped or can't continue.
+pub async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Milestone)) {
+    spawn_local(io.clone().tick()).detach();
+    let mut inputs = VecDeque::new();
+    let mut alarm = Alarm::default();
+    loop {
+        let now = io.clock.now();
+        io.inbox.begin_turn(&mut inputs);
+        io.counters.turns.up();
+        for input in inputs.drain(..) {
+            core.handle(now, input);
+        }
+        let released = core.released();
+        core.advance(now);
+        while let Some(output) = core.poll_output() {
+            match output {
+                Output::Ready => tell(Milestone::Ready),
+                Output::Stopped => return tell(Milestone::Stopped),
+                Output::Fatal { reason } => return tell(Milestone::Fatal(reason)),
+                Output::SendShard { to, message } => {
+                    if let Err(reason) = send_mail(&io, to, message) {
+                        return tell(Milestone::Fatal(reason));
+                    }
+                }
+                output => perform(&io, now.time, output),
+            }
+        }
+        // This happens before the turn ends, so that the cost of answering appears in the next
+        // report.
+        if let Some(shard) = core.shard() {
+            io.answer(shard);
+            io.access.borrow_mut().follow(shard);
+        }
+        io.end_outputs(now.time, core.released() - released);
+        if io.inbox.take_more_to_read() {
+            let_io_in().await;
+        }
+        io.inbox.end_turn();
+        let deadline = core.next_deadline().unwrap_or(Time::NEVER);
+        poll_fn(|context| {
+            if io.inbox.poll_ready(context).is_ready() {
+                return Poll::Ready(());
+            }
+            alarm.poll(context, io.clock.time(), deadline)
+        })
+        .await;
+    }
+}
+
+/// Acts on a connection, unless it has ended.
+fn with(io: &ShardIo, id: ConnectionId, act: impl FnOnce(&Connection)) {
+    if let Some(connection) = io.connection(id) {
+        act(&connection);
+    }
+}
+
+/// Does one thing that the core has requested, or begins it.
+fn perform(io: &Rc<ShardIo>, now: Time, output: Output<JournalPage>) {
+    match output {
+        Output::Respond { connection, parts } => with(io, connection, |it| it.respond(now, parts)),
+        Output::CloseConnection { connection } => with(io, connection, |it| it.close(now)),
+        Output::PauseReading { connection } => with(io, connection, Connection::pause),
+        Output::ResumeReading { connection } => with(io, connection, Connection::resume),
+        Output::Admit { connection } => with(io, connection, |it| it.admit(io)),
+        Output::CheckLogin { connection, check } => {
+            io.access.borrow().check_login(connection, check, io.mailbox());
+        }
+        Output::Audit(event) => io.access.borrow().audit(event),
+        Output::Dial { connection, host, port } => dial(io, connection, host, port),
+        Output::WriteJournal { group, write, segment, at, page } => {
+            io.helper.note_write(group, segment, at, page.bytes().len());
+            write_journal(io, group, write, segment, at, page);
+        }
+        Output::ReadJournal { group, read, segment, at, bytes } => {
+            read_journal(io, group, read, segment, at, bytes);
+        }
+        Output::ReadDense { group, file, read, at, bytes } => {
+            read_dense(io, group, file, read, at, bytes);
+        }
+        Output::RemoveDense { group, file } => {
+            io.files.forget(FileKey::Dense(group, file));
+            io.helper.dense.remove(group, file);
+        }
+        Output::RunJob(job) => io.helper.dense.run(job, io.mailbox()),
+        Output::HurryJob { group, lane } => io.helper.dense.hurry(group, lane),
+        Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
+        Output::CreateSegment { group, segment, header } => {
+            // After a truncation, an older file with this name may still be open.
+            io.files.forget(FileKey::Segment(group, segment));
+            io.helper.send(FileJob::Create { group, segment, header }, io.mailbox());
+        }
+        Output::GrowSegment { group, segment, bytes, header } => {
+            // If the file exists, it is being written to and stays open.
+            if bytes.start == 0 {
+                io.files.forget(FileKey::Segment(group, segment));
+            }
+            io.helper.send(FileJob::Grow { group, segment, bytes, header }, io.mailbox());
+        }
+        Output::RemoveSegment { group, segment } => {
+            io.files.forget(FileKey::Segment(group, segment));
+            io.helper.send(FileJob::Remove { group, segment }, io.mailbox());
+        }
+        Output::SetErasing { group, is_on } => {
+            io.helper.send(FileJob::SetErasing { group, is_on }, io.mailbox());
+        }
+        Output::WriteCheckpoint { group, position, bytes } => {
+            io.helper.send(FileJob::Checkpoint { group, position, bytes }, io.mailbox());
+        }
+        Output::CreateGroup { group, checkpoint } => {
+            io.helper.send(FileJob::CreateGroup { group, checkpoint }, io.mailbox());
+        }
+        Output::RemoveGroup { group, checkpoint } => {
+            io.files.forget_group(group);
+            io.helper.send(FileJob::RemoveGroup { group, checkpoint }, io.mailbox());
+        }
+        Output::RememberNodes { nodes } => {
+            io.helper.send(FileJob::RememberNodes { nodes }, io.mailbox());
+        }
+        Output::MarkDirectory { level } => io.helper.send(FileJob::Mark { level }, io.mailbox()),
+        Output::MeasureDisk => io.helper.send(FileJob::MeasureDisk, io.mailbox()),
+        Output::Log { level, line } => core_line(io.shard, level, &line),
+        Output::Ready | Output::Stopped | Output::Fatal { .. } | Output::SendShard { .. } => {}
+    }
+}

@@ -1,0 +1,119 @@
+//! Reads journals and dense files, with a short task for each read. The reads bypass the page
+//! cache, so they don't displace anything there.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use rustc_hash::FxHashMap;
+
+use super::flush_task::failed;
+use super::shard_io::ShardIo;
+use crate::disk::journal_files::FileKey;
+use crate::disk::journal_page::JournalPage;
+use crate::net::frames::{Budget, Reservation};
+use crate::os::executor::{sleep, spawn_local};
+use hutong_core::shard::input::{Input, IoFailure};
+use hutong_protocol::limits::MemorySizes;
+use hutong_protocol::model::ids::{DenseId, GroupId, ReadFor, ReadId, SegmentId};
+
+/// How often a read looks whether clients have read their responses, and how many times. After that
+/// it goes on, so that clients that never read can't stop the others.
+const UNREAD_PAUSE: Duration = Duration::from_millis(10);
+const UNREAD_PAUSES_MAX: u32 = 100;
+
+/// Keeps the reads for consumers from getting ahead of the sockets. Otherwise each consumer that
+/// lags would hold megabytes. To the core, this looks like a slow disk.
+pub struct ReadGate {
+    under_way: Rc<Budget>,
+    unread_bytes_max: usize,
+}
+
+impl ReadGate {
+    /// The gate of a shard with these sizes, if it needs one.
+    pub fn of(memory: &MemorySizes) -> Option<ReadGate> {
+        let under_way = Budget::new(memory.consumer_reads?);
+        Some(ReadGate { under_way, unread_bytes_max: memory.unsent })
+    }
+
+    async fn pass(&self, io: &ShardIo, bytes: usize) -> Reservation {
+        let reservation = self.under_way.reserve(bytes).await;
+        for _ in 0..UNREAD_PAUSES_MAX {
+            if unread_bytes(io) <= self.unread_bytes_max || io.stopping.get() {
+                break;
+            }
+            sleep(UNREAD_PAUSE).await;
+        }
+        reservation
+    }
+}
+
+/// The memory that unread responses hold. A few bytes of a page keep all of it.
+fn unread_bytes(io: &ShardIo) -> usize {
+    let mut pages = FxHashMap::default();
+    for connection in io.connections.borrow().values() {
+        connection.unread_pages(|page| {
+            pages.insert(Rc::as_ptr(&page.0), page.0.bytes().len());
+        });
+    }
+    pages.values().sum()
+}
+
+/// Begins a read. `Input::JournalRead` follows.
+pub fn read_journal(
+    io: &Rc<ShardIo>,
+    group: GroupId,
+    read: ReadId,
+    segment: SegmentId,
+    at: u64,
+    bytes: usize,
+) {
+    io.counters.journal_reads.up();
+    let io = io.clone();
+    spawn_local(async move {
+        let gate = io.read_gate.as_ref().filter(|_| read.purpose == ReadFor::Fetch);
+        let result = read_page(&io, gate, FileKey::Segment(group, segment), at, bytes).await;
+        io.inbox.push(Input::JournalRead { group, read, result });
+    })
+    .detach();
+}
+
+/// Begins a read. `Input::DenseRead` follows.
+pub fn read_dense(
+    io: &Rc<ShardIo>,
+    group: GroupId,
+    file: DenseId,
+    read: u64,
+    at: u64,
+    bytes: usize,
+) {
+    let io = io.clone();
+    spawn_local(async move {
+        let result =
+            read_page(&io, io.read_gate.as_ref(), FileKey::Dense(group, file), at, bytes).await;
+        io.inbox.push(Input::DenseRead { read, result });
+    })
+    .detach();
+}
+
+async fn read_page(
+    io: &ShardIo,
+    gate: Option<&ReadGate>,
+    key: FileKey,
+    at: u64,
+    bytes: usize,
+) -> Result<JournalPage, IoFailure> {
+    // The file is opened first, since it may be removed during the wait.
+    let file = io.files.get(key).await?;
+    let _reservation = match gate {
+        Some(gate) => Some(gate.pass(io, bytes).await),
+        None => None,
+    };
+    match file.read_at(at, bytes).await {
+        Ok(read) if read.bytes().len() == bytes => Ok(JournalPage(Rc::new(read))),
+        Ok(read) => Err(IoFailure::Failed(format!(
+            "the disk gave {} of {bytes} bytes at byte {at} of {key:?}",
+            read.bytes().len()
+        ))),
+        Err(error) => Err(failed("read", key, error)),
+    }
+}

@@ -1,0 +1,214 @@
+//! The mailbox of a shard, through which other threads reach it: other shards, helper threads, and
+//! the node.
+//!
+//! A sender never waits, so two shards with full mailboxes can't block each other. Instead, each
+//! shard counts its own unread bytes in each mailbox ([`Post`]). All other mail needs no count: it
+//! completes work that the shard has begun itself, or comes from the metrics, which don't ask a
+//! shard that has much mail.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use crate::counters::Counters;
+use crate::os::channel;
+use hutong_core::dense::Report;
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::shard::boundary::ends::EndsPart;
+use hutong_core::shard::input::{DiskSpace, IoFailure};
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::peers::pulse::Pulse;
+use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
+use hutong_core::shard::report::numbers::{ShardNumbers, TransactionNumbers};
+use hutong_core::shard::report::pulse::Surroundings;
+use hutong_core::shard::report::readiness::Readiness;
+use hutong_core::shard::report::topics::{TopicsFrom, TopicsPart};
+use hutong_protocol::limits::{SHARD_MAIL_BYTES_FULL, SHARD_MAIL_BYTES_MAX};
+use hutong_protocol::model::ids::{ConnectionId, GroupId, SegmentId, ShardId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::release::Level;
+use hutong_protocol::security::check::Verdict;
+
+/// The way to a shard from another thread.
+pub type Mailbox = channel::Sender<ShardMail>;
+
+/// A message to a shard from another thread.
+#[derive(Debug)]
+pub enum ShardMail {
+    FromShard {
+        from: ShardId,
+        message: ShardMessage,
+        postage: Postage,
+    },
+    SegmentCreated {
+        group: GroupId,
+        segment: SegmentId,
+        result: Result<(), IoFailure>,
+    },
+    CheckpointWritten {
+        group: GroupId,
+        position: Position,
+        result: Result<(), IoFailure>,
+    },
+    GroupCreated {
+        group: GroupId,
+        result: Result<GroupFiles, IoFailure>,
+    },
+    DirectoryMarked {
+        level: Level,
+        result: Result<(), IoFailure>,
+    },
+    DiskMeasured {
+        space: Option<DiskSpace>,
+    },
+    LoginChecked {
+        connection: ConnectionId,
+        verdict: Verdict,
+    },
+    JobDone(Box<Report>),
+    /// Answer a question between two turns.
+    Ask(Question),
+    /// Stop: accept no more clients, and finish what is under way.
+    Shutdown,
+}
+
+/// The report of a shard's thread.
+#[derive(Debug)]
+pub struct ShardReport {
+    pub core: ShardNumbers,
+    pub transactions: Vec<(GroupId, TransactionNumbers)>,
+    pub counters: Counters,
+    /// The CPU time that the thread has used.
+    pub cpu: Duration,
+}
+
+/// A question to a shard.
+#[derive(Debug)]
+pub enum Question {
+    /// Ask for the shard's counters.
+    Report(flume::Sender<Box<ShardReport>>),
+    /// See [`Shard::committed_offsets`](hutong_core::shard::Shard::committed_offsets).
+    Offsets(OffsetsFrom, flume::Sender<OffsetsPart>),
+    /// See [`Shard::ends`](hutong_core::shard::Shard::ends).
+    Ends(GroupId, u32, flume::Sender<EndsAnswer>),
+    /// See [`Shard::topic_sizes`](hutong_core::shard::Shard::topic_sizes).
+    Topics(TopicsFrom, flume::Sender<TopicsPart>),
+    /// See [`Shard::readiness`](hutong_core::shard::Shard::readiness).
+    Readiness(flume::Sender<Readiness>),
+    /// See [`Shard::pulse`](hutong_core::shard::Shard::pulse).
+    Pulse(flume::Sender<Pulse>),
+    /// See [`Shard::surroundings`](hutong_core::shard::Shard::surroundings).
+    Surroundings(flume::Sender<Option<Surroundings>>),
+}
+
+/// The ends of a group's partitions. Or the address of the group's leader, if it has one.
+type EndsAnswer = std::result::Result<EndsPart, Option<(String, u16)>>;
+
+/// The bytes of a message. They count as unread until this is dropped.
+#[derive(Debug)]
+pub struct Postage {
+    pub bytes: usize,
+    unread: Arc<AtomicUsize>,
+}
+
+impl Drop for Postage {
+    fn drop(&mut self) {
+        self.unread.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// Why a message wasn't sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsent {
+    /// The mailbox is full, and the message may be lost.
+    Dropped,
+    /// The message must not be lost, and even the room for such messages is used up.
+    Overflow,
+}
+
+/// The way from one shard to the mailboxes of all shards of the node, including its own.
+pub struct Post {
+    from: ShardId,
+    /// Each mailbox, with the bytes from this shard that wait in it.
+    mailboxes: Vec<(Mailbox, Arc<AtomicUsize>)>,
+}
+
+impl Post {
+    /// Nothing is sent yet.
+    pub fn new(from: ShardId, mailboxes: Vec<Mailbox>) -> Post {
+        Post { from, mailboxes: mailboxes.into_iter().map(|it| (it, Arc::default())).collect() }
+    }
+
+    /// The mailbox of this shard.
+    pub fn own(&self) -> Mailbox {
+        self.mailboxes[usize::from(self.from.0)].0.clone()
+    }
+
+    /// Sends a message, and never waits.
+    ///
+    /// # Errors
+    /// If the receiver has left too much unread.
+    pub fn send(&self, to: ShardId, message: ShardMessage) -> Result<(), Unsent> {
+        let Some((mailbox, unread)) = self.mailboxes.get(usize::from(to.0)) else { return Ok(()) };
+        match unread.load(Ordering::Relaxed) {
+            SHARD_MAIL_BYTES_FULL.. if message.may_be_dropped() => return Err(Unsent::Dropped),
+            SHARD_MAIL_BYTES_MAX.. => return Err(Unsent::Overflow),
+            _ => {}
+        }
+        let bytes = message.bytes();
+        unread.fetch_add(bytes, Ordering::Relaxed);
+        let postage = Postage { bytes, unread: unread.clone() };
+        // A shard that no longer receives messages has stopped, or the process is about to end.
+        let _ = mailbox.unbounded_send(ShardMail::FromShard { from: self.from, message, postage });
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const MEBIBYTE: usize = 1 << 20;
+
+    fn transactions() -> ShardMessage {
+        ShardMessage::Transactions { group: GroupId(1), messages: Bytes::from(vec![0; MEBIBYTE]) }
+    }
+
+    #[test]
+    fn two_full_shards_drop_only_what_is_repeated_and_go_on_when_they_read() {
+        let (mailboxes, mut mails): (Vec<_>, Vec<_>) = (0..2).map(|_| channel::unbounded()).unzip();
+        let posts = [0, 1].map(|shard| Post::new(ShardId(shard), mailboxes.clone()));
+        let ways = [(&posts[0], ShardId(1)), (&posts[1], ShardId(0))];
+        let fitting = SHARD_MAIL_BYTES_FULL / MEBIBYTE;
+        for (post, to) in ways {
+            (0..fitting).for_each(|_| assert_eq!(post.send(to, transactions()), Ok(())));
+            for version in 0..100 {
+                assert_eq!(post.send(to, transactions()), Err(Unsent::Dropped));
+                assert_eq!(post.send(to, ShardMessage::Acknowledged { version }), Ok(()));
+            }
+        }
+        for (post, to) in ways {
+            let mail = std::iter::from_fn(|| mails[usize::from(to.0)].try_recv().ok());
+            let versions = mail.skip(fitting).map(|mail| match mail {
+                ShardMail::FromShard {
+                    message: ShardMessage::Acknowledged { version }, ..
+                } => version,
+                _ => panic!("it was dropped"),
+            });
+            assert!(versions.eq(0..100));
+            (0..fitting).for_each(|_| assert_eq!(post.send(to, transactions()), Ok(())));
+        }
+    }
+
+    #[test]
+    fn messages_that_must_not_be_lost_have_a_bound_too() {
+        let (mailbox, _mail) = channel::unbounded();
+        let post = Post::new(ShardId(0), vec![mailbox]);
+        // Zeros that nobody touches take no memory.
+        let catalog = || ShardMessage::Catalog { snapshot: vec![0; SHARD_MAIL_BYTES_MAX / 4] };
+        (0..4).for_each(|_| assert_eq!(post.send(ShardId(0), catalog()), Ok(())));
+        assert_eq!(post.send(ShardId(0), ShardMessage::HasTransactions), Err(Unsent::Overflow));
+    }
+}

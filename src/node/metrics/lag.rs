@@ -1,0 +1,295 @@
+//! Finds out how far consumer groups lag behind. The shards that coordinate the groups know the
+//! committed offsets. The leaders of the partitions, here or on other nodes, know where these begin
+//! and end.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::{Duration, Instant};
+
+use anyhow::{Error, Result};
+
+use super::ask;
+use crate::mail::{Mailbox, Question};
+use crate::net::node_connection::NodeConnection;
+use hutong_core::shard::boundary::ends::{EndsPart, PartitionEnds};
+use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
+use hutong_protocol::limits::METRICS_OFFSETS_MAX;
+use hutong_protocol::model::ids::{GroupId, PartitionKey, shard_of_group};
+use hutong_tls::dialer::Dialer;
+
+/// How long a result is reused, since a new one may take many questions.
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
+/// The time limit for all those questions.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limit for the questions to other nodes. As leaders, these should be running.
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// All consumer groups that this node coordinates.
+#[derive(Clone, Debug, Default)]
+pub struct ConsumerGroups {
+    pub groups: Vec<ConsumerGroupLag>,
+    /// How many partitions have no separate lines, because there are too many.
+    pub omitted: usize,
+    /// How many partitions have an unknown end, and so aren't included in any lag.
+    pub unknown: usize,
+}
+
+/// A consumer group.
+#[derive(Clone, Debug, Default)]
+pub struct ConsumerGroupLag {
+    pub id: String,
+    pub members: usize,
+    /// How many partitions it has committed offsets for.
+    pub partitions: usize,
+    /// How many records it lags behind, in all partitions together.
+    pub lag: u64,
+    /// Topic, partition and lag of each partition, unless these are omitted.
+    pub each: Vec<(String, i32, u64)>,
+}
+
+/// The mailbox of a shard, if the shard answers.
+pub(super) type Shard<'a> = Option<&'a Mailbox>;
+
+/// The beginnings and ends of partitions, as far as they are known.
+type Ends = HashMap<PartitionKey, PartitionEnds>;
+
+/// The last result for all consumer groups, and when it was made.
+#[derive(Debug, Default)]
+pub struct LastSeen {
+    dialer: Dialer,
+    groups: ConsumerGroups,
+    at: Option<Instant>,
+}
+
+impl LastSeen {
+    /// Nothing was seen yet. Other nodes will be asked through `dialer`.
+    pub fn new(dialer: Dialer) -> LastSeen {
+        LastSeen { dialer, ..LastSeen::default() }
+    }
+
+    /// The state of the consumer groups now, or a moment ago.
+    pub fn now(&mut self, shards: &[Shard<'_>]) -> &ConsumerGroups {
+        if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
+            let by = Instant::now() + TIMEOUT;
+            let committed = committed(shards, by);
+            let ends = ends(&self.dialer, shards, &committed, by);
+            self.groups = ConsumerGroups::of(&committed, &ends);
+            self.at = Some(Instant::now());
+        }
+        &self.groups
+    }
+}
+
+fn committed(shards: &[Shard<'_>], by: Instant) -> Vec<OffsetsPart> {
+    let mut parts = Vec::new();
+    for shard in shards.iter().flatten() {
+        let mut from = Some(OffsetsFrom::START);
+        while let Some(place) = from.take() {
+            let question = |reply| Question::Offsets(place, reply);
+            let Some(part) = ask(shard, question).and_then(|it| it.recv_deadline(by).ok()) else {
+                break;
+            };
+            from = part.next.clone();
+            parts.push(part);
+        }
+    }
+    parts
+}
+
+/// Asks for the ends of all partitions in groups that have committed partitions.
+fn ends(dialer: &Dialer, shards: &[Shard<'_>], committed: &[OffsetsPart], by: Instant) -> Ends {
+    let consumer_groups = committed.iter().flat_map(|part| &part.consumer_groups);
+    let offsets = consumer_groups.flat_map(|group| &group.offsets);
+    let groups: BTreeSet<GroupId> = offsets.map(|offset| offset.group).collect();
+    let mut ends = Ends::new();
+    let mut elsewhere: BTreeMap<(String, u16), Vec<GroupId>> = BTreeMap::new();
+    for group in groups {
+        let shard = shards[usize::from(shard_of_group(group, shards.len() as u16).0)];
+        let Some(shard) = shard else { continue };
+        let mut from = Some(0);
+        while let Some(slot) = from.take() {
+            let question = |reply| Question::Ends(group, slot, reply);
+            let answer = ask(shard, question).and_then(|it| it.recv_deadline(by).ok());
+            match answer {
+                Some(Ok(part)) => {
+                    ends.extend(part.ends);
+                    from = part.next;
+                }
+                Some(Err(Some(leader))) => elsewhere.entry(leader).or_default().push(group),
+                Some(Err(None)) | None => {}
+            }
+        }
+    }
+    ends.extend(ends_elsewhere(dialer, elsewhere));
+    ends
+}
+
+/// Asks all other nodes at the same time, so that a dead one doesn't delay the rest.
+fn ends_elsewhere(
+    dialer: &Dialer,
+    leaders: BTreeMap<(String, u16), Vec<GroupId>>,
+) -> Vec<(PartitionKey, PartitionEnds)> {
+    let (tell, told) = flume::unbounded();
+    for ((host, port), groups) in leaders {
+        let (dialer, tell) = (dialer.clone(), tell.clone());
+        let ask = move || {
+            if let Err(error) = ask_node(&dialer, &host, port, &groups, &tell) {
+                tracing::debug!("can't say how far consumer groups are behind: {error:#}");
+            }
+        };
+        // If there is no thread, it is as if the node hadn't answered.
+        let _ = std::thread::Builder::new().name("lag".to_owned()).spawn(ask);
+    }
+    drop(tell);
+    let by = Instant::now() + NODE_TIMEOUT;
+    std::iter::from_fn(|| told.recv_deadline(by).ok()).flatten().collect()
+}
+
+/// Asks a shard of another node for the ends of the partitions in these groups.
+fn ask_node(
+    dialer: &Dialer,
+    host: &str,
+    port: u16,
+    groups: &[GroupId],
+    tell: &flume::Sender<Vec<(PartitionKey, PartitionEnds)>>,
+) -> Result<()> {
+    let mut connection = NodeConnection::open_by(dialer, (host, port), "", NODE_TIMEOUT)?;
+    for group in groups {
+        let mut from = Some(0);
+        while let Some(slot) = from {
+            let question = Visit::Ends { group: *group, from: slot };
+            let part = EndsPart::decode(&connection.visit(question)?.map_err(Error::msg)?)?;
+            from = part.next;
+            // The caller may already have given up.
+            tell.send(part.ends)?;
+        }
+    }
+    Ok(())
+}
+
+impl ConsumerGroups {
+    fn of(committed: &[OffsetsPart], ends: &Ends) -> ConsumerGroups {
+        let mut groups: BTreeMap<&str, ConsumerGroupLag> = BTreeMap::new();
+        let mut unknown = 0;
+        let parts = || {
+            let all = committed.iter().map(|part| (&part.topics, &part.consumer_groups));
+            all.flat_map(|(topics, groups)| groups.iter().map(move |group| (topics, group)))
+        };
+        let lag = |key: &PartitionKey, committed: i64| {
+            let ends = ends.get(key)?;
+            // Deleted records don't count, since nobody can read them.
+            let behind = ends.high_watermark.saturating_sub(committed.max(ends.log_start));
+            Some(u64::try_from(behind).unwrap_or(0))
+        };
+        for (_, part) in parts() {
+            let group = groups.entry(&part.id).or_default();
+            (group.id, group.members) = (part.id.clone(), part.members);
+            group.partitions += part.offsets.len();
+            for offset in &part.offsets {
+                match lag(&offset.key, offset.offset) {
+                    Some(lag) => group.lag += lag,
+                    None => unknown += 1,
+                }
+            }
+        }
+        let omitted = omit(&groups);
+        for (topics, part) in parts().filter(|(_, part)| !omitted.contains(&part.id)) {
+            let each = part.offsets.iter().filter_map(|offset| {
+                let lag = lag(&offset.key, offset.offset)?;
+                Some((topics[offset.topic].clone(), offset.partition, lag))
+            });
+            groups.entry(&part.id).or_default().each.extend(each);
+        }
+        let omitted = omitted.iter().map(|id| groups[id.as_str()].partitions).sum();
+        ConsumerGroups { groups: groups.into_values().collect(), omitted, unknown }
+    }
+}
+
+/// The consumer groups whose partitions get no separate lines. These are the groups that don't fit
+/// besides those before them. All other groups are reported completely, so that their sums are
+/// right.
+fn omit(groups: &BTreeMap<&str, ConsumerGroupLag>) -> BTreeSet<String> {
+    let mut room = METRICS_OFFSETS_MAX;
+    let mut omitted = BTreeSet::new();
+    for (id, group) in groups {
+        match room.checked_sub(group.partitions) {
+            Some(left) => room = left,
+            None => {
+                omitted.insert((*id).to_owned());
+            }
+        }
+    }
+    omitted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_core::shard::report::lag::{CommittedAt, ConsumerGroupOffsets};
+
+    /// A group with one member that has read 7 records of each of these partitions.
+    fn reader(id: &str, partitions: std::ops::Range<u32>) -> ConsumerGroupOffsets {
+        let offsets = partitions.map(|number| CommittedAt {
+            key: PartitionKey(number),
+            group: GroupId(0),
+            topic: 0,
+            partition: number as i32,
+            offset: 7,
+        });
+        ConsumerGroupOffsets { id: id.to_owned(), members: 1, offsets: offsets.collect() }
+    }
+
+    fn part(consumer_groups: Vec<ConsumerGroupOffsets>) -> OffsetsPart {
+        OffsetsPart { consumer_groups, topics: vec!["t".to_owned()], next: None }
+    }
+
+    fn ends(log_start: i64, high_watermark: i64) -> PartitionEnds {
+        PartitionEnds { log_start, high_watermark }
+    }
+
+    #[test]
+    fn a_wide_group_hides_neither_itself_nor_others() {
+        let most = METRICS_OFFSETS_MAX as u32;
+        let ends: Ends = (0..=most).map(|key| (PartitionKey(key), ends(0, 10))).collect();
+        let narrow = |id| reader(id, 0..2);
+        let committed = [
+            part(vec![narrow("a"), reader("wide", 0..5)]),
+            part(vec![reader("wide", 5..most + 1), narrow("z")]),
+        ];
+        let told = ConsumerGroups::of(&committed, &ends);
+        let short = |group: &ConsumerGroupLag| {
+            (group.id.clone(), group.members, group.partitions, group.lag, group.each.len())
+        };
+        let wide = METRICS_OFFSETS_MAX + 1;
+        assert_eq!(
+            told.groups.iter().map(short).collect::<Vec<_>>(),
+            [
+                ("a".to_owned(), 1, 2, 6, 2),
+                ("wide".to_owned(), 1, wide, 3 * wide as u64, 0),
+                ("z".to_owned(), 1, 2, 6, 2),
+            ]
+        );
+        assert_eq!((told.omitted, told.unknown), (wide, 0));
+    }
+
+    #[test]
+    fn a_partition_without_an_end_is_counted_and_in_no_sum() {
+        let ends = Ends::from([(PartitionKey(0), ends(0, 10)), (PartitionKey(2), ends(0, 3))]);
+        let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
+        let group = &told.groups[0];
+        assert_eq!((told.unknown, group.partitions, group.lag), (1, 3, 3));
+        // This offset was committed after the end was read, so it isn't behind.
+        assert_eq!(group.each, [("t".to_owned(), 0, 3), ("t".to_owned(), 2, 0)]);
+    }
+
+    #[test]
+    fn nobody_is_behind_by_what_was_deleted() {
+        // Of the unread records, some are left in the first partition, all in the second, and none
+        // in the third.
+        let ends = [(0, ends(9, 10)), (1, ends(5, 10)), (2, ends(10, 10))];
+        let ends: Ends = ends.map(|(key, ends)| (PartitionKey(key), ends)).into();
+        let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
+        let each: Vec<u64> = told.groups[0].each.iter().map(|(_, _, lag)| *lag).collect();
+        assert_eq!((each, told.groups[0].lag), (vec![1, 3, 0], 4));
+    }
+}

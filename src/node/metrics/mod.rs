@@ -1,0 +1,157 @@
+//! Reports the node's metrics over HTTP, for Prometheus, `hutong top` or a load balancer.
+//!
+//! Each request that needs the shards has a thread, so that probes never wait behind a scrape. The
+//! thread asks each shard through its mailbox, and the shard answers between two turns. A shard
+//! that doesn't answer in time is reported as not up. [`families`] is the list of all metrics, and
+//! [`collect`] fills in their values. [`lag`] finds out about consumer groups. [`text`] and
+//! [`json`] are the two output formats, and [`http`] is the server. [`pulses`] collects a few
+//! numbers of all nodes for the page.
+
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow};
+
+use crate::access::NodeSecurity;
+use crate::http::{self, Answer, Request, Response, Site};
+use crate::mail::{Mailbox, Question, ShardMail};
+use collect::Page;
+use lag::LastSeen;
+use topics::Topics;
+
+pub mod collect;
+pub mod families;
+pub mod json;
+pub mod lag;
+pub mod pulses;
+mod ready;
+mod security;
+pub mod text;
+mod topics;
+
+/// How long a shard may take to answer before it counts as stuck.
+const SHARD_TIMEOUT: Duration = Duration::from_secs(1);
+/// A shard with this many unread messages isn't asked. It is stuck, and more messages would only
+/// pile up.
+const SHARD_MAIL_MAX: usize = 256;
+/// The shortest time between two rounds of questions. So a client that asks without pause costs the
+/// shards next to nothing.
+const COLLECT_PAUSE: Duration = Duration::from_millis(10);
+
+const PATHS: &str =
+    "hutong: /metrics for Prometheus, /snapshot.json for `hutong top`, /healthz, /ready\n";
+
+/// What is known about the node besides its shards.
+#[derive(Clone, Debug)]
+pub struct NodeFacts {
+    pub node: u32,
+    pub data_dir: PathBuf,
+    pub shards: Vec<Mailbox>,
+    pub security: NodeSecurity,
+}
+
+/// Binds the address that `--metrics` names. Returns the socket and the address.
+///
+/// # Errors
+/// A message with the address, if it is in use or doesn't belong to this machine.
+pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
+    let listener = TcpListener::bind(address).map_err(|error| {
+        anyhow!("can't serve metrics at {address}: {error}. Choose another address with --metrics")
+    })?;
+    let bound = listener.local_addr().context("the metrics socket has no address")?;
+    Ok((listener, bound))
+}
+
+/// Starts the thread that answers.
+///
+/// # Errors
+/// If the system refuses a thread.
+pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
+    let consumers = LastSeen::new(facts.security.tls.dialer());
+    let scraped = Mutex::new(Scraped { consumers, topics: Topics::default() });
+    let asked = Arc::new(Asked { facts, at: Mutex::default(), scraped });
+    http::start("metrics", listener, asked).context("can't start the metrics thread")
+}
+
+/// The node, and when its shards were last asked.
+struct Asked {
+    facts: NodeFacts,
+    at: Mutex<Option<Instant>>,
+    scraped: Mutex<Scraped>,
+}
+
+/// The results that one scrape keeps for the next.
+struct Scraped {
+    consumers: LastSeen,
+    topics: Topics,
+}
+
+impl Asked {
+    /// Asks all shards at the same time, and waits no longer than one shard may take.
+    fn ask_shards<T>(&self, question: fn(flume::Sender<T>) -> Question) -> Vec<Option<T>> {
+        let mut at = self.at.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(left) = at.map(|at| COLLECT_PAUSE.saturating_sub(at.elapsed())) {
+            std::thread::sleep(left);
+        }
+        *at = Some(Instant::now());
+        drop(at);
+        let by = Instant::now() + SHARD_TIMEOUT;
+        let asked: Vec<_> = self.facts.shards.iter().map(|shard| ask(shard, question)).collect();
+        asked.into_iter().map(|answer| answer?.recv_deadline(by).ok()).collect()
+    }
+
+    fn page(&self) -> Page {
+        let mut scraped = self.scraped.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.ask_shards(Question::Report);
+        // Stuck shards aren't asked, since they would use up the time of the others.
+        let shards = self.facts.shards.iter().zip(&reports);
+        let shards: Vec<_> = shards.map(|(shard, it)| it.as_ref().map(|_| shard)).collect();
+        let mut page = collect::page(&self.facts, &reports, scraped.consumers.now(&shards));
+        scraped.topics.refresh(&shards);
+        scraped.topics.report(&mut page);
+        page
+    }
+}
+
+impl Site for Arc<Asked> {
+    const CLIENTS_MAX: usize = 16;
+    const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+    fn answer(&mut self, request: Request) -> Answer {
+        if request.method != "GET" {
+            return Answer::Now(Response::only_get());
+        }
+        let asked = self.clone();
+        match request.path.as_str() {
+            "/metrics" => Answer::Later(Box::new(move || {
+                Response::ok(text::CONTENT_TYPE, text::render(&asked.page()))
+            })),
+            "/snapshot.json" => Answer::Later(Box::new(move || {
+                Response::ok("application/json", json::render(&asked.page()))
+            })),
+            "/ready" => Answer::Soon(Box::new(move || {
+                ready::answer(&asked.ask_shards(Question::Readiness))
+            })),
+            "/healthz" => Answer::Now(Response::ok("text/plain", "ok\n".to_string())),
+            "/" => Answer::Now(Response::ok("text/plain", PATHS.to_string())),
+            _ => Answer::Now(Response::error(404, "there is /metrics\n")),
+        }
+    }
+}
+
+/// Asks a shard, unless it is stuck.
+fn ask<T>(
+    shard: &Mailbox,
+    question: impl FnOnce(flume::Sender<T>) -> Question,
+) -> Option<flume::Receiver<T>> {
+    if shard.len() >= SHARD_MAIL_MAX {
+        return None;
+    }
+    let (reply, answer) = flume::bounded(1);
+    shard.unbounded_send(ShardMail::Ask(question(reply))).ok().map(|()| answer)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,128 @@
+//! Collects the pulse of every node, for the page. This node's shards are asked through their
+//! mailboxes, and those of other nodes over the peer protocol.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, ensure};
+
+use super::{NodeFacts, ask};
+use crate::mail::Question;
+use crate::net::node_connection::NodeConnection;
+use crate::os::program;
+use hutong_core::shard::NodeAddress;
+use hutong_core::shard::peers::hello::RANGES_FROM;
+pub use hutong_core::shard::peers::pulse::{Pulse, STAGES};
+use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::report::pulse::Surroundings;
+use hutong_tls::dialer::Dialer;
+
+/// How long a result is reused. So many browsers cost the shards no more than two do.
+const PERIOD: Duration = Duration::from_millis(500);
+/// How long a shard may take, here or elsewhere.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The sum of all shards of a node.
+#[derive(Clone, Debug)]
+pub struct NodePulse {
+    pub release: String,
+    pub pulse: Pulse,
+    /// When the node was asked.
+    pub at: Instant,
+}
+
+/// The pulse of each node that runs, or why there is none.
+pub type ByNode = BTreeMap<u32, Result<NodePulse, String>>;
+
+/// The last result, and the connections for the next one.
+#[derive(Default)]
+pub struct Pulses {
+    last: ByNode,
+    /// When the last result was made.
+    pub at: Option<Instant>,
+    /// For each other node, a connection to each of its shards.
+    connections: BTreeMap<u32, Vec<NodeConnection>>,
+}
+
+impl NodeFacts {
+    /// What the first shard knows of the cluster.
+    ///
+    /// # Errors
+    /// If it knows nothing yet, or doesn't answer.
+    pub fn surroundings(&self) -> Result<Surroundings> {
+        ask(&self.shards[0], Question::Surroundings)
+            .and_then(|answer| answer.recv_timeout(TIMEOUT).ok()?)
+            .context("this node is starting, or reaches no majority of its cluster")
+    }
+}
+
+impl Pulses {
+    /// The pulses now, or a moment ago.
+    ///
+    /// # Errors
+    /// If this node doesn't know its cluster.
+    pub fn now(&mut self, facts: &NodeFacts) -> Result<ByNode> {
+        if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
+            self.last = self.of_others(&facts.security.tls.dialer(), &facts.surroundings()?.others);
+            self.last.insert(facts.node, of_this_node(facts).map_err(|why| why.to_string()));
+            self.at = Some(Instant::now());
+        }
+        Ok(self.last.clone())
+    }
+
+    /// Asks all other nodes at the same time, so that a dead one is waited for only once.
+    fn of_others(&mut self, dialer: &Dialer, others: &[NodeAddress]) -> ByNode {
+        let mut before = std::mem::take(&mut self.connections);
+        let (tell, told) = flume::unbounded();
+        std::thread::scope(|scope| {
+            for other in others {
+                let mut shards = before.remove(&other.node.0).unwrap_or_default();
+                let tell = &tell;
+                let ask = move || {
+                    let _ = tell.send((other.node.0, of_node(dialer, other, &mut shards), shards));
+                };
+                // If there is no thread, it is as if the node didn't run.
+                let _ = std::thread::Builder::new().name("pulse".into()).spawn_scoped(scope, ask);
+            }
+        });
+        let mut pulses = ByNode::new();
+        for (node, pulse, shards) in told.drain() {
+            if pulse.is_ok() {
+                self.connections.insert(node, shards);
+            }
+            pulses.insert(node, pulse.map_err(|why| format!("{why:#}")));
+        }
+        pulses
+    }
+}
+
+fn of_this_node(facts: &NodeFacts) -> Result<NodePulse> {
+    let (at, mut pulse) = (Instant::now(), Pulse::ZERO);
+    let asked: Vec<_> = facts.shards.iter().map(|shard| ask(shard, Question::Pulse)).collect();
+    for (shard, answer) in asked.into_iter().enumerate() {
+        let answer = answer.and_then(|it| it.recv_deadline(at + TIMEOUT).ok());
+        pulse.add(answer.with_context(|| format!("its shard {shard} doesn't answer"))?);
+    }
+    Ok(NodePulse { release: program::name().to_owned(), pulse, at })
+}
+
+fn of_node(
+    dialer: &Dialer,
+    node: &NodeAddress,
+    shards: &mut Vec<NodeConnection>,
+) -> Result<NodePulse> {
+    // The first shard tells how many there are.
+    while shards.first().is_none_or(|first| shards.len() < usize::from(first.hello.shards)) {
+        let port = node.port.saturating_add(shards.len() as u16);
+        let shard = NodeConnection::open_by(dialer, (&node.host, port), "", TIMEOUT)?;
+        ensure!(shard.hello.version >= RANGES_FROM, "its release is too old to tell its numbers");
+        shards.push(shard);
+    }
+    let (at, mut pulse) = (Instant::now(), Pulse::ZERO);
+    for shard in shards.iter_mut() {
+        let answer = shard.visit(Visit::Pulse).ok();
+        let answer = answer.with_context(|| format!("{} doesn't answer", shard.address()))?;
+        pulse.add(Pulse::decode(&answer.map_err(Error::msg)?)?);
+    }
+    Ok(NodePulse { release: shards[0].hello.release.clone(), pulse, at })
+}

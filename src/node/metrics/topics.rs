@@ -1,0 +1,85 @@
+//! Adds up what the shards of this node keep of each topic.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use super::collect::Page;
+use super::lag::{PERIOD, Shard, TIMEOUT};
+use super::{ask, families};
+use crate::mail::Question;
+use hutong_core::shard::report::topics::{TopicSize, TopicsFrom};
+use hutong_protocol::limits::METRICS_TOPICS_MAX;
+
+/// The last result, and when it was made.
+#[derive(Debug, Default)]
+pub(super) struct Topics {
+    largest: Vec<(String, TopicSize)>,
+    omitted: usize,
+    at: Option<Instant>,
+}
+
+impl Topics {
+    /// Asks the shards again, unless they were asked a moment ago.
+    pub(super) fn refresh(&mut self, shards: &[Shard<'_>]) {
+        if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
+            // Without one shard, topics would seem to have lost records. A gap is more honest.
+            *self = Topics::of(sizes(shards).unwrap_or_default());
+        }
+    }
+
+    fn of(all: BTreeMap<String, TopicSize>) -> Topics {
+        let omitted = all.len().saturating_sub(METRICS_TOPICS_MAX);
+        let mut largest: Vec<_> = all.into_iter().collect();
+        largest.sort_by_key(|(_, size)| Reverse(size.bytes));
+        largest.truncate(METRICS_TOPICS_MAX);
+        Topics { largest, omitted, at: Some(Instant::now()) }
+    }
+
+    /// Adds the samples to a page.
+    pub(super) fn report(&self, page: &mut Page) {
+        for (topic, size) in &self.largest {
+            page.number(families::TOPIC_BYTES, [topic], size.bytes);
+            page.number(families::TOPIC_SETTLED, [topic], size.settled_bytes);
+            if !size.waiting.is_empty() {
+                let ratio = size.dirty_bytes as f64 / size.settled_bytes.max(1) as f64;
+                page.number(families::TOPIC_DIRTY, [topic], ratio);
+            }
+            for (what, partitions) in &size.waiting {
+                page.number(families::TOPIC_WAITS, [topic, what], *partitions);
+            }
+        }
+        page.number(families::TOPICS_OMITTED, [], self.omitted);
+    }
+}
+
+/// The sizes of all topics. `None` if a shard doesn't answer.
+fn sizes(shards: &[Shard<'_>]) -> Option<BTreeMap<String, TopicSize>> {
+    let by = Instant::now() + TIMEOUT;
+    let mut all: BTreeMap<String, TopicSize> = BTreeMap::new();
+    for &shard in shards {
+        let mut from = Some(TopicsFrom::START);
+        while let Some(place) = from {
+            let answer = ask(shard?, |reply| Question::Topics(place, reply))?;
+            let part = answer.recv_deadline(by).ok()?;
+            for (topic, size) in part.topics {
+                all.entry(topic).or_default().add(&size);
+            }
+            from = part.next;
+        }
+    }
+    Some(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_smallest_topics_are_only_counted() {
+        let topic = |bytes: u64| (bytes.to_string(), TopicSize { bytes, ..TopicSize::default() });
+        let topics = Topics::of((0..METRICS_TOPICS_MAX as u64 + 3).map(topic).collect());
+        assert_eq!((topics.largest.len(), topics.omitted), (METRICS_TOPICS_MAX, 3));
+        assert!(topics.largest.iter().all(|(_, size)| size.bytes >= 3));
+    }
+}

@@ -1,0 +1,469 @@
+//! The connection of a client or another node. It has one task that reads frames, and one that
+//! writes responses.
+//!
+//! An idle connection holds no buffer. A reader has at most one read in the inbox, and waits for
+//! the turn that takes it. All that a turn gives to a connection leaves in one write. Timeouts are
+//! found by a regular check of all connections. Timers would have to be set and cleared for every
+//! frame.
+
+mod entrance;
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::IoSlice;
+use std::net::{IpAddr, Ipv4Addr, Shutdown};
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use super::frames::{Cut, Partial};
+use super::transport::Transport;
+use crate::disk::journal_page::JournalPage;
+use crate::driver::shard_io::{Lack, ShardIo};
+use crate::os::executor::spawn_local;
+use hutong_core::journal::page::Page;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::output::Part;
+use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, ListenerId};
+use hutong_protocol::model::time::Time;
+use hutong_tls::mistakes::is_mistake;
+
+/// A client that has sent part of a frame and makes no progress for this long is considered dead.
+const HALF_FRAME_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 2 } else { 30 });
+/// The same, while other connections wait for memory for their frames.
+const HALF_FRAME_TIMEOUT_CONTENDED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
+/// How long the core may hold a large frame without handling it, while other connections wait for
+/// its memory.
+const HELD_TIMEOUT_CONTENDED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 30 });
+/// A client that reads none of its responses for this long is considered dead.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 3 } else { 300 });
+/// How long the queued responses may take to leave before a connection is closed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many bytes count as progress while other connections wait for memory.
+const PROGRESS_BYTES_CONTENDED: usize = 64 << 10;
+/// How long a connection over the client limit has to prove that it comes from another node.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most pieces of responses in one write.
+const WRITE_PIECES_MAX: usize = 256;
+/// The core is told about smaller writes only at its next turn, if they left nothing in the queue.
+const QUIET_BYTES_MAX: usize = 64 << 10;
+
+/// A connection, which its two tasks and the driver share.
+pub struct Connection {
+    id: ConnectionId,
+    listener: ListenerId,
+    /// The address of the other side.
+    address: IpAddr,
+    /// Whether this node has opened the connection, to another node.
+    dialed: bool,
+    /// Whether it connects to another node. That is so if this node has opened it, or the other
+    /// side has shown a node's certificate. Where none is needed, a hello will do.
+    to_node: Cell<bool>,
+    /// Set for a connection over the client limit. Until this time it must prove that it comes from
+    /// another node. `Lack` is the limit that was reached.
+    on_trial: Cell<Option<(Time, Lack)>>,
+    /// Whether it is in its TLS handshake or its first login.
+    is_stranger: Cell<bool>,
+    handshake_by: Cell<Option<Time>>,
+    transport: RefCell<Transport>,
+    reader: RefCell<Option<Waker>>,
+    writer: RefCell<Option<Waker>>,
+    queue: RefCell<VecDeque<Part<JournalPage>>>,
+    /// How many bytes of the first queued part were sent.
+    sent_of_first: Cell<usize>,
+    paused: Cell<bool>,
+    /// Whether to close the connection once the queue is empty.
+    closing: Cell<bool>,
+    /// Whether the connection has ended, for whatever reason.
+    dead: Cell<bool>,
+    tasks: Cell<u8>,
+    /// Since when nothing has arrived, although a frame is incomplete.
+    half_frame_since: Cell<Option<Time>>,
+    /// Since when a large frame has waited for the core to handle it.
+    held_since: Cell<Option<Time>>,
+    /// Since when nothing was sent, although something is queued.
+    unread_since: Cell<Option<Time>>,
+    /// When the oldest queued part was queued. Set once its writing has begun.
+    handed_at: Cell<Option<Time>>,
+    close_by: Cell<Option<Time>>,
+}
+
+/// The reason why a task ends. Nobody needs to know more.
+struct Ended;
+
+impl Connection {
+    /// Reports a connection to the core and starts its two tasks. If `lack` names a limit that was
+    /// reached, the connection ends soon. It stays if it comes from another node, or if there is
+    /// room when its first frame arrives.
+    pub fn start(
+        io: &Rc<ShardIo>,
+        id: ConnectionId,
+        transport: impl Into<Transport>,
+        listener: ListenerId,
+        lack: Option<Lack>,
+    ) {
+        let dialed = id.0 & DIALED_CONNECTION != 0;
+        let transport: Transport = transport.into();
+        let address = transport.stream.socket().peer_addr().ok().map(|peer| peer.ip());
+        let host = address.map_or(String::new(), |address| address.to_string());
+        let on_trial = lack.map(|lack| (io.clock.time() + TRIAL_TIMEOUT, lack));
+        let connection = Rc::new(Connection {
+            id,
+            listener,
+            address: address.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            dialed,
+            to_node: Cell::new(dialed),
+            on_trial: Cell::new(on_trial),
+            is_stranger: Cell::new(false),
+            handshake_by: Cell::new(None),
+            transport: RefCell::new(transport),
+            reader: RefCell::default(),
+            writer: RefCell::default(),
+            queue: RefCell::default(),
+            sent_of_first: Cell::new(0),
+            paused: Cell::new(false),
+            closing: Cell::new(false),
+            dead: Cell::new(false),
+            tasks: Cell::new(2),
+            half_frame_since: Cell::new(None),
+            held_since: Cell::new(None),
+            unread_since: Cell::new(None),
+            handed_at: Cell::new(None),
+            close_by: Cell::new(None),
+        });
+        if dialed {
+            io.to_nodes.update(|count| count + 1);
+        }
+        io.connections.borrow_mut().insert(id, connection.clone());
+        io.counters.connections_opened.up();
+        io.inbox.push(Input::ConnectionOpened { connection: id, host, listener });
+        // `spawn_local` runs a task up to its first wait before it returns.
+        let (writer, writer_io) = (connection.clone(), io.clone());
+        spawn_local(async move {
+            let _ = writer.write_all(&writer_io).await;
+            writer.end_task(&writer_io);
+        })
+        .detach();
+        let io = io.clone();
+        spawn_local(async move {
+            let _ = connection.read_all(&io).await;
+            connection.end_task(&io);
+        })
+        .detach();
+    }
+
+    /// Queues a response, which leaves when the turn is over.
+    pub fn respond(&self, now: Time, parts: Vec<Part<JournalPage>>) {
+        if self.dead.get() {
+            return;
+        }
+        if self.unread_since.get().is_none() {
+            self.unread_since.set(Some(now));
+        }
+        self.queue.borrow_mut().extend(parts);
+        wake(&self.writer);
+    }
+
+    /// Shows each page that the responses for a client keep alive. Nodes have their own limit.
+    pub fn unread_pages(&self, mut show: impl FnMut(&JournalPage)) {
+        for part in self.queue.borrow().iter().filter(|_| !self.to_node.get()) {
+            if let Part::Page { page, .. } = part {
+                show(page);
+            }
+        }
+    }
+
+    /// Closes the connection once everything that is queued has left.
+    pub fn close(&self, now: Time) {
+        self.closing.set(true);
+        self.close_by.set(Some(now + CLOSE_TIMEOUT));
+        wake(&self.writer);
+    }
+
+    /// Stops reading until `resume` is called.
+    pub fn pause(&self) {
+        self.paused.set(true);
+    }
+
+    /// Reads again.
+    pub fn resume(&self) {
+        self.paused.set(false);
+        wake(&self.reader);
+    }
+
+    /// Ends the connection if it has made no progress for too long. If it is making progress with a
+    /// frame, tells the core so.
+    pub fn sweep(&self, now: Time, io: &ShardIo) {
+        let over =
+            |since: &Cell<Option<Time>>, limit| since.get().is_some_and(|t| now.since(t) >= limit);
+        let half_frame_timeout =
+            if self.is_pressed(io) { HALF_FRAME_TIMEOUT_CONTENDED } else { HALF_FRAME_TIMEOUT };
+        let by = |by: &Cell<Option<Time>>| by.get().is_some_and(|by| now >= by);
+        if !self.dead.get()
+            && let Some((until, lack)) = self.on_trial.get()
+            && now >= until
+        {
+            io.turned_away(lack);
+            return self.kill();
+        }
+        if !self.dead.get()
+            && (by(&self.close_by)
+                || by(&self.handshake_by)
+                || over(&self.half_frame_since, half_frame_timeout)
+                || (self.is_pressed(io) && over(&self.held_since, HELD_TIMEOUT_CONTENDED))
+                || over(&self.unread_since, UNREAD_TIMEOUT))
+        {
+            io.counters.connections_timed_out.up();
+            self.kill();
+        } else if self.half_frame_since.get().is_some() {
+            io.inbox.push_quietly(Input::Receiving { connection: self.id });
+        }
+    }
+
+    /// Whether the connection must hurry because others wait for the memory it holds. This never
+    /// applies to a connection that this node has opened to another node.
+    fn is_pressed(&self, io: &ShardIo) -> bool {
+        !self.dialed && io.budgets.is_contended()
+    }
+
+    /// Makes both tasks end now.
+    fn kill(&self) {
+        self.dead.set(true);
+        // This wakes whatever waits for the socket in the kernel. An error means that the socket is
+        // already closed.
+        let _ = self.transport.borrow().stream.socket().shutdown(Shutdown::Both);
+        wake(&self.reader);
+        wake(&self.writer);
+    }
+
+    /// One of the two tasks has ended, and makes the other one end. The second one tells the core.
+    fn end_task(&self, io: &ShardIo) {
+        self.tasks.set(self.tasks.get() - 1);
+        if self.tasks.get() > 0 {
+            self.transport.borrow_mut().say_goodbye();
+            self.kill();
+            return;
+        }
+        if self.is_stranger.get() {
+            io.strangers.borrow_mut().remove(self.address, self.id);
+        }
+        self.queue.borrow_mut().clear();
+        io.connections.borrow_mut().remove(&self.id);
+        if self.to_node.get() {
+            io.to_nodes.update(|count| count - 1);
+        }
+        io.counters.connections_closed.up();
+        io.inbox.push(Input::ConnectionClosed { connection: self.id });
+    }
+
+    async fn read_all(&self, io: &Rc<ShardIo>) -> Result<(), Ended> {
+        if !self.dialed {
+            self.enter(io).await?;
+        }
+        let mut partial = Partial::default();
+        let mut progress = 0;
+        let mut has_spoken = self.dialed;
+        loop {
+            self.may_read(io).await?;
+            let read = poll_fn(|context| self.poll_read(context, io, &mut partial)).await?;
+            let Some((bytes, cut)) = read else { return Err(Ended) };
+            progress += bytes;
+            if self.half_frame_since.get().is_none()
+                || !self.is_pressed(io)
+                || progress >= PROGRESS_BYTES_CONTENDED
+            {
+                self.half_frame_since.set(Some(io.clock.time()));
+                progress = 0;
+            }
+            let handed_over = cut.frames.is_some();
+            if let Some(frames) = cut.frames {
+                if !has_spoken {
+                    has_spoken = true;
+                    self.speaks_first(io, &frames)?;
+                }
+                io.inbox.push(Input::Frames { connection: self.id, frames });
+            }
+            if !partial.is_begun() {
+                self.half_frame_since.set(None);
+                partial.rest();
+            }
+            if let Some(total) = cut.reserve {
+                // The client isn't to blame for this wait, so it doesn't count.
+                self.half_frame_since.set(None);
+                let reservation = io.budgets.reserve(total, self.to_node.get()).await;
+                partial.grant(total, reservation);
+                self.half_frame_since.set(Some(io.clock.time()));
+            }
+            if handed_over {
+                io.inbox.turn_done().await;
+            }
+            if let Some(_paid) = cut.paid.filter(|_| self.paused.get()) {
+                self.held_since.set(Some(io.clock.time()));
+                self.may_read(io).await?;
+                self.held_since.set(None);
+            }
+        }
+    }
+
+    /// Waits while the core has paused this connection, or while the inbox is full.
+    async fn may_read(&self, io: &ShardIo) -> Result<(), Ended> {
+        loop {
+            if self.paused.get() || self.closing.get() {
+                // The client can't send the rest of its frame while nothing is read.
+                self.half_frame_since.set(None);
+            }
+            poll_fn(|context| {
+                if self.dead.get() {
+                    return Poll::Ready(Err(Ended));
+                }
+                if self.paused.get() || self.closing.get() {
+                    *self.reader.borrow_mut() = Some(context.waker().clone());
+                    return Poll::Pending;
+                }
+                Poll::Ready(Ok(()))
+            })
+            .await?;
+            if io.inbox.has_room() {
+                return Ok(());
+            }
+            io.inbox.turn_done().await;
+        }
+    }
+
+    /// Reads once. `None` means the end of the stream, or bytes that can't be frames.
+    fn poll_read(
+        &self,
+        context: &mut Context<'_>,
+        io: &ShardIo,
+        partial: &mut Partial,
+    ) -> Poll<Result<Option<(usize, Cut)>, Ended>> {
+        if self.dead.get() {
+            return Poll::Ready(Err(Ended));
+        }
+        let mut scratch = io.scratch.borrow_mut();
+        let is_stranger = self.is_stranger.get();
+        let space = partial.space(&mut scratch, is_stranger || io.budgets.is_contended());
+        let asked = space.len();
+        let mut transport = self.transport.borrow_mut();
+        let read = match transport.poll_read(context, space) {
+            Poll::Pending => return Poll::Pending,
+            Poll::Ready(Ok(0)) => return Poll::Ready(Ok(None)),
+            Poll::Ready(Ok(read)) => read,
+            Poll::Ready(Err(error)) => return Poll::Ready(Err(self.broken(io, &error))),
+        };
+        io.counters.reads.up();
+        io.counters.received_bytes.add(read as u64);
+        if read == asked || !transport.stream.is_drained() {
+            io.inbox.has_more_to_read();
+        }
+        let cut = match is_stranger {
+            true => partial.take_from_stranger(&scratch, read),
+            false => partial.take(&mut scratch, read),
+        };
+        match cut {
+            Ok(cut) => Poll::Ready(Ok(Some((read, cut)))),
+            Err(bad) => {
+                io.counters.frames_bad.up();
+                self.complain_of_frame(io, bad);
+                Poll::Ready(Ok(None))
+            }
+        }
+    }
+
+    async fn write_all(&self, io: &ShardIo) -> Result<(), Ended> {
+        loop {
+            poll_fn(|context| {
+                if self.dead.get() || (self.closing.get() && self.queue.borrow().is_empty()) {
+                    return Poll::Ready(Err(Ended));
+                }
+                if !self.queue.borrow().is_empty() {
+                    return Poll::Ready(Ok(()));
+                }
+                *self.writer.borrow_mut() = Some(context.waker().clone());
+                Poll::Pending
+            })
+            .await?;
+            if self.handed_at.get().is_none() {
+                // The last turn has queued this. If it had been queued earlier, this task would
+                // have run before.
+                self.handed_at.set(Some(io.turn_end()));
+            }
+            let sent = poll_fn(|context| self.poll_write(context, io)).await?;
+            self.took(sent, io);
+        }
+    }
+
+    fn poll_write(&self, context: &mut Context<'_>, io: &ShardIo) -> Poll<Result<usize, Ended>> {
+        if self.dead.get() {
+            return Poll::Ready(Err(Ended));
+        }
+        let queue = self.queue.borrow();
+        let mut pieces = [IoSlice::new(&[]); WRITE_PIECES_MAX];
+        let mut used = 0;
+        let mut skip = self.sent_of_first.get();
+        for part in queue.iter().take(WRITE_PIECES_MAX) {
+            pieces[used] = IoSlice::new(&bytes_of(part)[skip..]);
+            skip = 0;
+            used += 1;
+        }
+        let mut transport = self.transport.borrow_mut();
+        transport.poll_write(context, &pieces[..used]).map_err(|error| self.broken(io, &error))
+    }
+
+    /// Logs an error of TLS. Those of the socket are everyday events.
+    #[cold]
+    fn broken(&self, io: &ShardIo, error: &std::io::Error) -> Ended {
+        if is_mistake(error) {
+            self.complain(io, error);
+        }
+        Ended
+    }
+
+    /// Removes the bytes that were sent from the queue, and tells the core.
+    fn took(&self, sent: usize, io: &ShardIo) {
+        let mut queue = self.queue.borrow_mut();
+        let mut left = self.sent_of_first.get() + sent;
+        while let Some(first) = queue.front() {
+            let len = bytes_of(first).len();
+            if left < len {
+                break;
+            }
+            left -= len;
+            queue.pop_front();
+        }
+        self.sent_of_first.set(left);
+        let all_left = queue.is_empty();
+        if all_left && queue.capacity() > 64 {
+            queue.shrink_to(0);
+        }
+        drop(queue);
+        let now = io.clock.time();
+        self.unread_since.set((!all_left).then_some(now));
+        if all_left && let Some(handed_at) = self.handed_at.take() {
+            io.counters.socket.record(now.since(handed_at), 1);
+        }
+        io.counters.writes.up();
+        io.counters.sent_bytes.add(sent as u64);
+        let input = Input::Sent { connection: self.id, bytes: sent };
+        if all_left && sent < QUIET_BYTES_MAX && !self.paused.get() {
+            io.inbox.push_quietly(input);
+        } else {
+            io.inbox.push(input);
+        }
+    }
+}
+
+fn bytes_of(part: &Part<JournalPage>) -> &[u8] {
+    match part {
+        Part::Bytes(bytes) => bytes,
+        Part::Page { page, start, end } => &page.bytes()[*start..*end],
+    }
+}
+
+fn wake(waker: &RefCell<Option<Waker>>) {
+    let waker = waker.borrow_mut().take();
+    if let Some(waker) = waker {
+        waker.wake();
+    }
+}

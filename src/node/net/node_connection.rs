@@ -1,0 +1,201 @@
+//! A connection to a node from outside its cluster, with one question at a time. It blocks, and is
+//! for tools, for nodes that haven't joined or aren't open yet, and for metrics.
+//!
+//! Each connection begins with the hello of a visitor. The node's answer tells which node and shard
+//! it is, and which version of the protocol it speaks. Nodes answer a [`Visit`] without a hello as
+//! well, because tools of release 0.1.0 send none.
+
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use crate::os::program;
+use hutong_core::shard::peers::hello::{Hello, hello_answer};
+use hutong_core::shard::peers::refusal::Refusal;
+use hutong_core::shard::peers::visit::{self, Visit};
+use hutong_core::shard::peers::wire::Request;
+use hutong_protocol::duplex::{self, Frames, Kind, Outstanding};
+use hutong_protocol::limits::FRAME_BYTES_MAX;
+use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
+use hutong_tls::client::{ClientStream, is_tls_record};
+pub use hutong_tls::dialer::Dialer;
+use hutong_tls::mistakes::{is_mistake, mistake};
+
+/// So much of an answer must arrive within a connection's patience. A backup over a slow link goes
+/// on, but single bytes can't keep a caller waiting for ever.
+const PROGRESS_BYTES: usize = 64 << 10;
+
+/// A connection for questions of the peer protocol.
+pub struct NodeConnection {
+    address: String,
+    stream: ClientStream,
+    patience: Duration,
+    outstanding: Outstanding<()>,
+    /// What the node says about itself.
+    pub hello: Hello,
+}
+
+impl NodeConnection {
+    /// Connects to a shard. The node must belong to the cluster with this id, unless the id is
+    /// empty. A question fails if its answer, or 64 KiB of a long one, takes more than `patience`.
+    ///
+    /// # Errors
+    /// A message that names the address.
+    pub fn open(at: (&str, u16), cluster_id: &str, patience: Duration) -> Result<NodeConnection> {
+        NodeConnection::open_by(&Dialer::default(), at, cluster_id, patience)
+    }
+
+    /// Like [`NodeConnection::open`], on a stream from `dialer`.
+    ///
+    /// # Errors
+    /// A message that names the address.
+    pub fn open_by(
+        dialer: &Dialer,
+        (host, port): (&str, u16),
+        cluster_id: &str,
+        patience: Duration,
+    ) -> Result<NodeConnection> {
+        let own = Hello { release: program::name().into(), ..Hello::of_visitor(cluster_id) };
+        let answer = match NodeConnection::greet_by(dialer, (host, port), own.clone(), patience)? {
+            // It takes no hello but its own, and has hung up.
+            Err(refusal) if refusal.speaks == PEER_PROTOCOL_OLDEST => {
+                let own = own.spoken_in(PEER_PROTOCOL_OLDEST);
+                NodeConnection::greet_by(dialer, (host, port), own, patience)?
+            }
+            answer => answer,
+        };
+        answer.map_err(|refusal| anyhow!("{host}:{port} refuses: {}", refusal.why))
+    }
+
+    /// Connects to a shard and says hello once. The inner error is the node's refusal.
+    ///
+    /// # Errors
+    /// A message that names the address, if no node answers there.
+    pub fn greet(
+        at: (&str, u16),
+        own: Hello,
+        patience: Duration,
+    ) -> Result<std::result::Result<NodeConnection, Refusal>> {
+        NodeConnection::greet_by(&Dialer::default(), at, own, patience)
+    }
+
+    /// Like [`NodeConnection::greet`], on a stream from `dialer`.
+    ///
+    /// # Errors
+    /// A message that names the address, if no node answers there.
+    pub fn greet_by(
+        dialer: &Dialer,
+        (host, port): (&str, u16),
+        own: Hello,
+        patience: Duration,
+    ) -> Result<std::result::Result<NodeConnection, Refusal>> {
+        let address = format!("{host}:{port}");
+        let stream = dialer.dial(host, port, patience)?;
+        stream.socket().set_write_timeout(Some(patience))?;
+        let (outstanding, hello) = (Outstanding::new(1), own.clone());
+        let mut connection = NodeConnection { address, stream, patience, outstanding, hello };
+        let answer = match connection.ask(&Request::Hello(own)) {
+            Err(error) if is_tls_mistake(&error) => return Err(error),
+            answer => answer.with_context(|| {
+                format!("{host}:{port} doesn't answer as a node does: is it one of this release?")
+            })?,
+        };
+        let answer =
+            hello_answer(&answer).with_context(|| format!("{host}:{port} says nonsense"))?;
+        Ok(answer.map(|hello| NodeConnection { hello, ..connection }))
+    }
+
+    /// The address as text.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Sends a visitor's request. The inner error is the node's refusal.
+    ///
+    /// # Errors
+    /// A message that names the address, if no valid answer arrives in time.
+    pub fn visit(&mut self, visit: Visit) -> Result<std::result::Result<Vec<u8>, String>> {
+        let (address, question) = (self.address.clone(), Request::Visit(visit));
+        let answer = self.ask(&question).map_err(|error| match is_timeout(&error) {
+            true => anyhow!(
+                "{address} didn't answer in time. What was asked for may be done all the same: \
+                 'hutong cluster status' tells"
+            ),
+            false => error,
+        })?;
+        let answer = visit::answer(&answer).with_context(|| format!("{address} says nonsense"))?;
+        Ok(answer.map(<[u8]>::to_vec))
+    }
+
+    /// Sends a request, and returns the payload of the answer.
+    ///
+    /// # Errors
+    /// A message that names the address, if no valid answer arrives in time.
+    pub fn ask(&mut self, request: &Request<'_>) -> Result<Vec<u8>> {
+        let address = &self.address;
+        let serial = self.outstanding.ask(()).context("one question at a time")?;
+        let (mut payload, mut frame) = (Vec::new(), Vec::new());
+        request.encode(&mut payload);
+        duplex::put(&mut frame, Kind::Request, serial, &payload);
+        let lost = || format!("lost the connection to {address}");
+        self.stream.send(&frame).with_context(lost)?;
+        let mut length = [0; 4];
+        self.stream.read_until(&mut length, Instant::now() + self.patience).with_context(lost)?;
+        if is_tls_record(&length) {
+            let why = "it expects TLS: give a command --ssl-ca, and a node --peer-certificate";
+            return Err(mistake(why)).with_context(lost);
+        }
+        let bytes = u32::from_be_bytes(length) as usize;
+        if bytes > FRAME_BYTES_MAX {
+            bail!("{address} announces a frame of {bytes} bytes: it is no node of this release");
+        }
+        let mut received = length.to_vec();
+        received.resize(length.len() + bytes, 0);
+        for part in received[length.len()..].chunks_mut(PROGRESS_BYTES) {
+            self.stream.read_until(part, Instant::now() + self.patience).with_context(lost)?;
+        }
+        let nonsense = || format!("{address} says nonsense");
+        let answer = Frames::new(&received, FRAME_BYTES_MAX).cut().with_context(nonsense)?;
+        let answer = answer.filter(|frame| frame.kind == Kind::Answer).with_context(nonsense)?;
+        self.outstanding.answered(answer.serial).with_context(nonsense)?;
+        Ok(answer.payload.to_vec())
+    }
+}
+
+/// Whether an error means that somebody has answered, but the two sides don't agree about TLS.
+pub fn is_tls_mistake(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(is_mistake)
+}
+
+fn is_timeout(error: &anyhow::Error) -> bool {
+    let cause = error.root_cause().downcast_ref::<std::io::Error>();
+    // The kind of error for a read that takes too long depends on the system.
+    cause.is_some_and(|it| matches!(it.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_that_comes_byte_by_byte_times_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = ("127.0.0.1", listener.local_addr().unwrap().port());
+        let node = thread::spawn(move || {
+            let mut socket = listener.accept()?.0;
+            socket.write_all(&2000_u32.to_be_bytes())?;
+            (0..2000).try_for_each(|_| {
+                thread::sleep(Duration::from_millis(5));
+                socket.write_all(&[0])
+            })
+        });
+        let error = NodeConnection::open(at, "", Duration::from_millis(500)).err().unwrap();
+        assert!(is_timeout(&error), "{error:#}");
+        assert!(node.join().unwrap().is_err(), "the whole answer was awaited");
+    }
+}

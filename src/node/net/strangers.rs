@@ -1,0 +1,117 @@
+//! The connections of a shard that are in their TLS handshake or their first login.
+//!
+//! Their number is limited. If a new one found no room, whoever fills the list would lock everybody
+//! out. So an old one has to go, from the address that has the most.
+//!
+//! A machine that opens thousands of connections may be slower than the shard. It would always lose
+//! the connection that it is about to finish. So while it makes progress, none are accepted.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
+
+use hutong_protocol::limits::STRANGERS_MAX;
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::time::Time;
+
+/// How long each sign of progress in a burst keeps new connections waiting.
+const BURST_PATIENCE: Duration = Duration::from_millis(250);
+
+/// The strangers of one shard. An older connection has a lower id.
+#[derive(Debug, Default)]
+pub struct Strangers {
+    by_origin: BTreeMap<IpAddr, BTreeSet<ConnectionId>>,
+    count: usize,
+    burst_until: Option<Time>,
+}
+
+impl Strangers {
+    /// Adds a connection. If that is one too many, removes and returns the one that must be closed.
+    pub fn add(&mut self, address: IpAddr, id: ConnectionId) -> Option<ConnectionId> {
+        self.count += usize::from(self.by_origin.entry(origin(address)).or_default().insert(id));
+        if self.count <= STRANGERS_MAX {
+            return None;
+        }
+        let most =
+            self.by_origin.iter().max_by_key(|(_, ids)| (ids.len(), Reverse(ids.first())))?;
+        let (address, oldest) = (*most.0, *most.1.first()?);
+        self.remove(address, oldest);
+        Some(oldest)
+    }
+
+    /// Removes a connection, if it is there.
+    pub fn remove(&mut self, address: IpAddr, id: ConnectionId) {
+        let Some(ids) = self.by_origin.get_mut(&origin(address)) else { return };
+        self.count -= usize::from(ids.remove(&id));
+        if ids.is_empty() {
+            self.by_origin.remove(&origin(address));
+        }
+    }
+
+    /// Removes a connection that has become known.
+    pub fn admit(&mut self, address: IpAddr, id: ConnectionId, now: Time) {
+        // A quick client amid a silent crowd is one of the newest, and is no sign of a burst.
+        if let Some(ids) = self.by_origin.get(&origin(address))
+            && ids.len() >= STRANGERS_MAX / 4
+            && ids.range(..id).count() < ids.len() / 2
+        {
+            self.burst_until = Some(now + BURST_PATIENCE);
+        }
+        self.remove(address, id);
+    }
+
+    /// Whether new connections should wait, because many old ones are becoming known.
+    pub fn is_in_burst(&self, now: Time) -> bool {
+        self.are_many() && self.burst_until.is_some_and(|until| now < until)
+    }
+
+    /// Whether half of the room is taken.
+    pub fn are_many(&self) -> bool {
+        self.count >= STRANGERS_MAX / 2
+    }
+}
+
+/// One machine can have all addresses of an IPv6 network, so these count as one.
+fn origin(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into(),
+        v4 => v4,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_crowd_that_makes_progress_keeps_others_waiting() {
+        let (mut strangers, address) = (Strangers::default(), IpAddr::from([192, 0, 2, 1]));
+        let (now, newest) = (Time(0), STRANGERS_MAX as u64);
+        for id in 1..=newest {
+            strangers.add(address, ConnectionId(id));
+        }
+        strangers.remove(address, ConnectionId(1));
+        strangers.admit(address, ConnectionId(newest), now);
+        assert!(!strangers.is_in_burst(now));
+        strangers.admit(address, ConnectionId(2), now);
+        assert!(strangers.is_in_burst(now) && !strangers.is_in_burst(now + BURST_PATIENCE));
+    }
+
+    #[test]
+    fn the_oldest_stranger_of_the_busiest_network_goes() {
+        let mut strangers = Strangers::default();
+        let lone = IpAddr::from([192, 0, 2, 1]);
+        let crowd = |id: u64| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, id as u16]);
+        assert_eq!(strangers.add(lone, ConnectionId(0)), None);
+        for id in 1..STRANGERS_MAX as u64 {
+            assert_eq!(strangers.add(crowd(id), ConnectionId(id)), None);
+        }
+        assert_eq!(strangers.add(lone, ConnectionId(5000)), Some(ConnectionId(1)));
+        // The end of a connection that had to go makes no more room.
+        strangers.remove(crowd(1), ConnectionId(1));
+        assert_eq!(strangers.add(lone, ConnectionId(5001)), Some(ConnectionId(2)));
+        strangers.remove(crowd(3), ConnectionId(3));
+        assert_eq!(strangers.add(lone, ConnectionId(5002)), None);
+    }
+}

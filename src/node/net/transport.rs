@@ -1,0 +1,138 @@
+//! The socket of a connection, with or without TLS. Its callers only see and count plain text.
+
+use std::io::{self, ErrorKind, IoSlice, Write};
+use std::task::{Context, Poll};
+
+use crate::os::socket::Stream;
+use hutong_tls::sender::Sender;
+use hutong_tls::session::Session;
+
+/// After this many bytes of records without a wait, other tasks get their turn. Records may be
+/// mostly padding, so the limits on frames don't bound them.
+const RECEIVED_IN_A_ROW_BYTES: usize = 1 << 20;
+
+/// What a connection reads from and writes to.
+pub struct Transport {
+    /// The bytes as they are on the wire.
+    pub stream: Stream,
+    tls: Option<Box<Tls>>,
+}
+
+struct Tls {
+    session: Session,
+    /// How many plain bytes are sealed, but haven't all left.
+    sealed: usize,
+    received_in_a_row: usize,
+}
+
+impl From<Stream> for Transport {
+    fn from(stream: Stream) -> Transport {
+        Transport { stream, tls: None }
+    }
+}
+
+impl Transport {
+    /// Sends all further bytes through a session whose handshake is done.
+    pub fn secure(&mut self, session: Session) {
+        self.tls = Some(Box::new(Tls { session, sealed: 0, received_in_a_row: 0 }));
+    }
+
+    /// Reads the available bytes. Zero bytes mean the end of the stream.
+    #[inline]
+    pub fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        into: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        match &mut self.tls {
+            None => self.stream.poll_read(context, into),
+            Some(tls) => polled(tls.read(&mut self.stream, context, into)),
+        }
+    }
+
+    /// Writes the first bytes of `pieces`, and returns how many have left. Until it does, each call
+    /// must begin with the same bytes.
+    #[inline]
+    pub fn poll_write(
+        &mut self,
+        context: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match &mut self.tls {
+            None => self.stream.poll_write(context, pieces),
+            Some(tls) => polled(tls.write(Waiting { stream: &mut self.stream, context }, pieces)),
+        }
+    }
+
+    /// Sends the last record of TLS, or the alert after a mistake, if the socket has room.
+    pub fn say_goodbye(&mut self) {
+        if let Some(tls) = &mut self.tls {
+            tls.session.close();
+            let _ = tls.session.send(&mut Sender(self.stream.socket()));
+        }
+    }
+}
+
+impl Tls {
+    fn read(
+        &mut self,
+        stream: &mut Stream,
+        context: &mut Context<'_>,
+        into: &mut [u8],
+    ) -> io::Result<usize> {
+        let in_a_row = &mut self.received_in_a_row;
+        let read = self.session.read(into, |wire| {
+            if *in_a_row >= RECEIVED_IN_A_ROW_BYTES {
+                context.waker().wake_by_ref();
+                return Err(ErrorKind::WouldBlock.into());
+            }
+            unpolled(stream.poll_read(context, wire)).inspect(|received| *in_a_row += received)
+        });
+        if read.is_err() {
+            *in_a_row = 0;
+        }
+        read
+    }
+
+    fn write(&mut self, mut to: Waiting<'_, '_>, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        if self.sealed == 0 {
+            self.sealed = self.session.write(pieces)?;
+        }
+        self.session.send(&mut to)?;
+        Ok(std::mem::take(&mut self.sealed))
+    }
+}
+
+/// A stream as a session writes to it. After `WouldBlock`, the task is woken when there is room.
+struct Waiting<'a, 'b> {
+    stream: &'a mut Stream,
+    context: &'a mut Context<'b>,
+}
+
+impl Write for Waiting<'_, '_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        unpolled(self.stream.poll_write(self.context, pieces))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn polled(result: io::Result<usize>) -> Poll<io::Result<usize>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+        result => Poll::Ready(result),
+    }
+}
+
+fn unpolled(poll: Poll<io::Result<usize>>) -> io::Result<usize> {
+    match poll {
+        Poll::Ready(result) => result,
+        Poll::Pending => Err(ErrorKind::WouldBlock.into()),
+    }
+}

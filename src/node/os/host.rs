@@ -1,0 +1,154 @@
+//! What a node asks of its machine: open files, CPUs and memory.
+
+use std::os::fd::RawFd;
+use std::sync::Once;
+use std::{fs, io};
+
+use nix::libc;
+use nix::sched::{CpuSet, sched_setaffinity};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::Pid;
+
+use hutong_protocol::limits::ALLOCATOR_KEPT_BYTES_MAX;
+
+/// How many files a shard has open besides its clients: its journals, and those it reads and makes.
+const DESCRIPTORS_OF_SHARD: u64 = 288;
+/// How many other descriptors a node needs: connections to other nodes, and connections that still
+/// have to prove that they come from one.
+const DESCRIPTORS_OF_NODE: u64 = 128;
+/// The largest memory block that is taken from the kept memory. glibc allows no more.
+const KEPT_BLOCK_BYTES: usize = 32 << 20;
+/// How much longer than others the time slice of a thread of low priority is. Any amount will do.
+const SLICE_BEYOND_NANOS: u64 = 100_000;
+
+/// Raises the limit of open files as far as possible, since every client and every segment needs
+/// one.
+pub fn raise_open_files() {
+    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
+        && soft < hard
+        && let Err(error) = setrlimit(Resource::RLIMIT_NOFILE, hard, hard)
+    {
+        tracing::warn!("could not raise the limit of open files from {soft} to {hard}: {error}");
+    }
+}
+
+/// The first file descriptor that clients may not use, for a node with this many shards. The kernel
+/// always gives the lowest free one, so its number shows how many are in use. The rest is for
+/// journals and other nodes. Without those, the node couldn't continue.
+pub fn descriptors_for_clients(shards: usize) -> RawFd {
+    let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
+    leave_descriptors(limit, shards as u64)
+}
+
+fn leave_descriptors(limit: u64, shards: u64) -> RawFd {
+    let own = DESCRIPTORS_OF_NODE + shards * DESCRIPTORS_OF_SHARD;
+    RawFd::try_from(limit - own.min(limit / 2)).unwrap_or(RawFd::MAX)
+}
+
+/// Makes the calling thread run only on this CPU.
+///
+/// # Errors
+/// The system's error, if there is no such CPU or this process may not use it.
+pub fn pin_thread(cpu: usize) -> io::Result<()> {
+    let mut set = CpuSet::new();
+    set.set(cpu)?;
+    Ok(sched_setaffinity(Pid::from_raw(0), &set)?)
+}
+
+/// Like [`pin_thread`], but only warns in a sandbox that forbids all pinning.
+///
+/// # Errors
+/// The system's error, if there is no such CPU or this process may not use it.
+pub fn pin_thread_if_permitted(cpu: usize) -> io::Result<()> {
+    static WARNING: Once = Once::new();
+    match pin_thread(cpu) {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EPERM | libc::ENOSYS)) => {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "shards can't be pinned to CPUs here, so latency varies more: allow \
+                     sched_setaffinity, or say --no-pin"
+                );
+            });
+            Ok(())
+        }
+        pinned => pinned,
+    }
+}
+
+/// Leaves the calling thread about a tenth of a CPU that a shard wants too. A shard that wakes up
+/// takes the CPU from it at once. Threads that it starts afterwards inherit both.
+pub fn lower_thread_priority() {
+    // SAFETY: no memory is passed. On Linux, the nice value belongs to the calling thread alone.
+    unsafe { libc::nice(10) };
+    // Whatever its nice value, a thread may finish its time slice, unless one with a shorter slice
+    // wakes up (`kernel-notes/014-*`). Before Linux 6.12 the slice reads as 0 and can't be set.
+    if let Some(mut scheduling) = thread_scheduling().filter(|it| it.sched_runtime > 0) {
+        scheduling.sched_runtime += SLICE_BEYOND_NANOS;
+        // SAFETY: the kernel reads as many bytes as it has written there itself.
+        unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const scheduling, 0) };
+    }
+}
+
+/// The policy, the nice value and the time slice of the calling thread. A sandbox may refuse them.
+fn thread_scheduling() -> Option<libc::sched_attr> {
+    // SAFETY: it only has integers.
+    let mut scheduling: libc::sched_attr = unsafe { std::mem::zeroed() };
+    let bytes = size_of_val(&scheduling);
+    // SAFETY: the kernel writes no more than `bytes`.
+    let result =
+        unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut scheduling, bytes, 0) };
+    (result == 0).then_some(scheduling)
+}
+
+/// Tells the allocator to keep large blocks. Frames that don't fit the pools come from it. To page
+/// in a new megabyte costs as much as writing it.
+pub fn keep_large_blocks() {
+    keep_freed_memory(ALLOCATOR_KEPT_BYTES_MAX);
+}
+
+/// Like [`keep_large_blocks`], with another limit for the freed memory that the allocator keeps.
+pub fn keep_freed_memory(bytes: usize) {
+    // SAFETY: mallopt changes two numbers of the allocator; no other thread runs yet.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, KEPT_BLOCK_BYTES.min(bytes) as i32);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, bytes as i32);
+    }
+}
+
+/// Gives this process no more huge pages. If a sandbox forbids that, it only takes more memory.
+pub fn refuse_huge_pages() {
+    let _ = nix::sys::prctl::set_thp_disable(true);
+}
+
+/// What the kernel says of this process under a name such as `Seccomp`.
+pub fn status_field(name: &str) -> Option<String> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    Some(line.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_of_low_priority_and_those_that_it_starts_have_a_longer_slice_than_others() {
+        let read = || thread_scheduling().map(|it| (it.sched_nice, it.sched_runtime)).unwrap();
+        let (nice, slice) = read();
+        let lowered = std::thread::spawn(move || {
+            lower_thread_priority();
+            [read(), std::thread::spawn(read).join().unwrap()]
+        });
+        let longer = if slice == 0 { 0 } else { slice + SLICE_BEYOND_NANOS };
+        assert_eq!(lowered.join().unwrap(), [((nice + 10).min(19), longer); 2]);
+        assert_eq!(read(), (nice, slice));
+    }
+
+    #[test]
+    fn clients_leave_descriptors_for_journals_however_few_there_are() {
+        assert_eq!(leave_descriptors(20_000, 2), 20_000 - 704);
+        assert_eq!(leave_descriptors(1024, 1), 608);
+        assert_eq!(leave_descriptors(1024, 64), 512);
+        assert_eq!(leave_descriptors(u64::MAX, 1), RawFd::MAX);
+    }
+}

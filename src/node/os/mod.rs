@@ -1,0 +1,26 @@
+//! Hides the kernel from the rest of the node.
+//!
+//! - `executor/`: runs the tasks of a shard, on io_uring or else on epoll
+//! - `socket`, `direct_file`: sockets and files for tasks
+//! - `disk_memory`: the buffers for disk reads and writes, in huge pages if the system has them
+//! - `aligned`: aligned memory and files for ordinary threads
+//! - `channel`: queues without locks between shards and helper threads, which sleep on an eventfd
+//! - `clock`: the only code that reads clocks
+//! - `logging`: the log on standard error
+//! - `host`, `process`: check the machine at the start, and tell what this process uses
+//! - `program`: the name of this program's release
+//! - `systemd`, `static_libc`: tell systemd of the start, and look up hosts in a static program
+
+pub mod aligned;
+pub mod channel;
+pub mod clock;
+pub mod direct_file;
+pub mod disk_memory;
+pub mod executor;
+pub mod host;
+pub mod logging;
+pub mod process;
+pub mod program;
+pub mod socket;
+pub mod static_libc;
+pub mod systemd;

@@ -1,0 +1,193 @@
+//! Answers other nodes while this shard waits for a repair of its own journals and isn't open yet.
+//!
+//! Other nodes that wait for a repair as well may need entries from this one. Without answers,
+//! nodes that have all lost something would wait for each other for ever.
+//!
+//! It only tells who it is, and what its files have at a place that another node names. The other
+//! node checks itself whether that is what it has lost. All other connections are closed, since
+//! nothing is served here. Their clients will try again. Users are in the catalog, which isn't
+//! open yet. So where nodes need a certificate, no login can stand in for one.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use crate::disk::segment_source::DirSource;
+use hutong_core::shard::ShardConfig;
+use hutong_core::shard::peers::handshake::own_hello;
+use hutong_core::shard::peers::hello::{Hello, VISITOR, put_hello_answer};
+use hutong_core::shard::peers::refusal::refusal_of_visitor;
+use hutong_core::shard::peers::repair_wire::{
+    JournalQuestion, NoSums, NotHeld, put_held, put_sums,
+};
+use hutong_core::shard::peers::wire::Request;
+use hutong_core::shard::repair::at_start::held;
+use hutong_protocol::duplex::{self, Frames, Kind};
+use hutong_protocol::limits::{JOURNAL_QUESTIONS_MAX, SMALL_FRAME_BYTES_MAX};
+use hutong_protocol::model::ids::ListenerId;
+use hutong_tls::NodeTls;
+
+/// How long a connection may be silent.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How often to check whether the shard is open.
+const LOOK_PAUSE_MS: u16 = 100;
+
+/// Answers other nodes until it is dropped.
+pub struct Answers {
+    tellers: Vec<JoinHandle<()>>,
+    shared: Arc<Shared>,
+}
+
+/// The data that all threads share.
+struct Shared {
+    hello: Hello,
+    tls: NodeTls,
+    dir: PathBuf,
+    segment_bytes: u64,
+    is_over: AtomicBool,
+    connections: AtomicUsize,
+}
+
+impl Answers {
+    /// Begins to accept connections on the shard's sockets.
+    pub fn begin(
+        config: &ShardConfig,
+        tls: &NodeTls,
+        dir: &Path,
+        sockets: &[Vec<OwnedFd>],
+    ) -> Answers {
+        let shared = Arc::new(Shared {
+            hello: own_hello(config),
+            tls: tls.clone(),
+            dir: dir.to_path_buf(),
+            segment_bytes: config.segment_bytes,
+            is_over: AtomicBool::new(false),
+            connections: AtomicUsize::new(0),
+        });
+        let begin = |(id, socket): (ListenerId, &OwnedFd)| {
+            let (listener, shared) = (TcpListener::from(socket.try_clone()?), shared.clone());
+            let name = format!("mend-{}", config.shard);
+            std::thread::Builder::new().name(name).spawn(move || accept(&listener, id, &shared))
+        };
+        let mut tellers = Vec::new();
+        let listeners = (0..).map(ListenerId).zip(sockets);
+        let sockets = listeners.flat_map(|(id, sockets)| sockets.iter().map(move |it| (id, it)));
+        for teller in sockets.map(begin) {
+            match teller {
+                Ok(teller) => tellers.push(teller),
+                Err(error) => {
+                    tracing::warn!("can't answer other nodes that are damaged as well: {error}");
+                }
+            }
+        }
+        Answers { tellers, shared }
+    }
+}
+
+impl Drop for Answers {
+    fn drop(&mut self) {
+        self.shared.is_over.store(true, Ordering::Relaxed);
+        // After this, only the shard uses the sockets.
+        for teller in self.tellers.drain(..) {
+            let _ = teller.join();
+        }
+    }
+}
+
+/// Accepts connections. The socket is non-blocking, since it belongs to the shard.
+fn accept(listener: &TcpListener, id: ListenerId, shared: &Arc<Shared>) {
+    while !shared.is_over.load(Ordering::Relaxed) {
+        let mut waits = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
+        if poll(&mut waits, PollTimeout::from(LOOK_PAUSE_MS)) != Ok(1) {
+            continue;
+        }
+        let Ok((stream, _)) = listener.accept() else {
+            // Either the connection is gone again, or there are no free file descriptors.
+            std::thread::sleep(Duration::from_millis(LOOK_PAUSE_MS.into()));
+            continue;
+        };
+        if shared.connections.load(Ordering::Relaxed) >= JOURNAL_QUESTIONS_MAX {
+            continue;
+        }
+        shared.connections.fetch_add(1, Ordering::Relaxed);
+        let of_thread = shared.clone();
+        let begun = std::thread::Builder::new().name("mend-answers".into()).spawn(move || {
+            // Whatever the error was, the other node will connect again.
+            let _ = answer_all(stream, id, &of_thread);
+            of_thread.connections.fetch_sub(1, Ordering::Relaxed);
+        });
+        if begun.is_err() {
+            shared.connections.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Answers the questions of one connection.
+fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> {
+    socket.set_nonblocking(false)?;
+    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_write_timeout(Some(PATIENCE))?;
+    let mut stream = shared.tls.accept_node(socket, id)?;
+    let mut source = DirSource::new(&shared.dir);
+    let mut is_welcome = false;
+    loop {
+        let received = read_frame(&mut stream)?;
+        let frame = Frames::new(&received, SMALL_FRAME_BYTES_MAX).cut()?;
+        let frame = frame.filter(|frame| frame.kind == Kind::Request).context("no request")?;
+        let mut payload = Vec::new();
+        match Request::decode(frame.payload)? {
+            Request::Hello(hello) if hello.node == VISITOR => {
+                let answer = match refusal_of_visitor(&shared.hello, &hello) {
+                    Some(why) => Err(why.into()),
+                    None => Ok(shared.hello.spoken_in(hello.version)),
+                };
+                is_welcome = answer.is_ok();
+                put_hello_answer(&answer, &mut payload);
+            }
+            Request::Journal(question) if is_welcome => match question {
+                // Before the group is open, this node doesn't know what is committed, and leads
+                // nobody.
+                JournalQuestion::Entry(_) | JournalQuestion::Led(..) => {}
+                JournalQuestion::Sums(_) => put_sums(Err(NoSums::Busy), &mut payload),
+                JournalQuestion::Held(place) => {
+                    let found = held(&mut source, shared.segment_bytes, place);
+                    let found = found.as_ref().map(|(_, bytes)| &bytes[..]);
+                    put_held(found.ok_or(NotHeld::Nothing), &mut payload);
+                }
+            },
+            // A node that waits for a repair can't use entries that it is given. It asks for those
+            // it needs.
+            Request::Damaged { .. } | Request::Give { .. } if is_welcome => {}
+            _ => bail!("nothing else is answered here"),
+        }
+        if shared.is_over.load(Ordering::Relaxed) {
+            bail!("the shard goes on");
+        }
+        let mut answer = Vec::new();
+        duplex::put(&mut answer, Kind::Answer, frame.serial, &payload);
+        stream.write_all(&answer)?;
+    }
+}
+
+/// Reads the next frame, including its length.
+fn read_frame(stream: &mut impl Read) -> Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let bytes = u32::from_be_bytes(length) as usize;
+    if bytes > SMALL_FRAME_BYTES_MAX {
+        bail!("{bytes} bytes are no question");
+    }
+    let mut received = length.to_vec();
+    received.resize(length.len() + bytes, 0);
+    stream.read_exact(&mut received[length.len()..])?;
+    Ok(received)
+}

@@ -1,0 +1,205 @@
+//! Repairs a shard whose journals are damaged where its start must read them. It fetches the
+//! damaged entries from other nodes before it is opened, and so before it takes part in anything.
+//! Meanwhile it answers other nodes that do the same (`answer_at_start`), and gives running nodes
+//! the entries that they lack.
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
+
+use flume::RecvTimeoutError;
+
+use super::answer_at_start::Answers;
+use crate::data_dir::segment_path;
+use crate::disk::segment_source::DirSource;
+use crate::net::journal_client::JournalClient;
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
+use hutong_core::shard::repair::at_start::{
+    DamageAtStart, Mended, OtherNode, RunningNode, give_held,
+};
+use hutong_core::shard::start::open::damage_at_start;
+use hutong_core::shard::{NodeAddress, ShardConfig};
+use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::position::Term;
+use hutong_tls::NodeTls;
+
+/// The pause between two rounds through the other nodes.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The result of a repair at the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AtStart {
+    /// There was no damage, or there are no other nodes.
+    AsItWas,
+    /// The groups must be opened again.
+    Mended,
+    /// The node must stop.
+    Stopping,
+}
+
+/// Repairs all damage that keeps groups from being opened, with the help of other nodes. Waits
+/// until one of them has the entries or can give a snapshot instead. Ends early when the sender of
+/// `running` is dropped. `sockets` are those on which the shard listens.
+pub fn mend_at_start(
+    config: &ShardConfig,
+    tls: &NodeTls,
+    groups: &mut [GroupFiles],
+    dir: &Path,
+    sockets: &[Vec<OwnedFd>],
+    running: &flume::Receiver<Infallible>,
+) -> AtStart {
+    let others: Vec<&NodeAddress> = config
+        .nodes
+        .iter()
+        .chain(&config.elsewhere)
+        .filter(|address| address.node != config.node)
+        .collect();
+    if others.is_empty() {
+        return AtStart::AsItWas;
+    }
+    let mut source = DirSource::new(dir);
+    let mut outcome = AtStart::AsItWas;
+    let ids: Vec<GroupId> = groups.iter().map(|files| files.group).collect();
+    // Answers other nodes until this function returns.
+    let mut answers = None;
+    for files in groups.iter_mut() {
+        let (mut told, mut mended) = (None, None);
+        while !files.wants_snapshot
+            && let Some(mut damage) = damage_at_start(config, files, &mut source)
+        {
+            let (group, position) = (damage.group, damage.position());
+            let is_first = told.replace(position) != Some(position);
+            if is_first {
+                tracing::error!(
+                    "group {group}: damaged entry at position {position}, behind the last \
+                     checkpoint: this node takes part in nothing before another one has given it \
+                     what is damaged"
+                );
+            }
+            answers.get_or_insert_with(|| Answers::begin(config, tls, dir, sockets));
+            match mend(config, tls, &others, dir, &mut damage, &mut source, is_first) {
+                Mended::Entries(_) if mended.replace(position) != Some(position) => {
+                    outcome = AtStart::Mended;
+                }
+                Mended::Trimmed => {
+                    files.wants_snapshot = true;
+                    outcome = AtStart::Mended;
+                }
+                // The last repair of this place didn't help, so wait before the next attempt.
+                Mended::Entries(_) | Mended::Nothing => {
+                    give(config, tls, &others, &ids, &mut source);
+                    if running.recv_timeout(PAUSE) == Err(RecvTimeoutError::Disconnected) {
+                        return AtStart::Stopping;
+                    }
+                }
+            }
+        }
+    }
+    outcome
+}
+
+/// Asks the nodes in turn until one has the damaged entry.
+fn mend(
+    config: &ShardConfig,
+    tls: &NodeTls,
+    others: &[&NodeAddress],
+    dir: &Path,
+    damage: &mut DamageAtStart,
+    source: &mut DirSource,
+    tells: bool,
+) -> Mended {
+    let (group, position) = (damage.group, damage.position());
+    let mut outcome = Mended::Nothing;
+    for address in others {
+        let node = address.node;
+        let client = connect(config, tls, address);
+        let mended = client.map_err(|error| format!("{error:#}")).and_then(|mut client| {
+            damage.mend(source, &mut client, &mut |segment, at, bytes| {
+                let path = segment_path(dir, group, segment);
+                let file = File::options().write(true).open(&path);
+                let written = file.and_then(|file| {
+                    file.write_all_at(bytes, at)?;
+                    file.sync_data()
+                });
+                written.map_err(|error| format!("can't write {}: {error}", path.display()))
+            })
+        });
+        match mended {
+            Ok(Mended::Nothing) if tells => {
+                tracing::warn!("group {group}: node {node} doesn't have it yet");
+            }
+            Ok(Mended::Nothing) => {}
+            Ok(Mended::Trimmed) => {
+                tracing::warn!(
+                    "group {group}: node {node}, which leads it, has let go of what is damaged"
+                );
+                outcome = Mended::Trimmed;
+            }
+            Ok(Mended::Entries(entries)) => {
+                tracing::warn!(
+                    "group {group}: {entries} damaged entries from position {position} on are \
+                     whole again: node {node} had them"
+                );
+                return Mended::Entries(entries);
+            }
+            Err(why) if tells => tracing::warn!("group {group}: from node {node}: {why}"),
+            Err(_) => {}
+        }
+    }
+    outcome
+}
+
+/// Gives the entries that running nodes lack to them. If a node can't be reached now, it may be
+/// later.
+fn give(
+    config: &ShardConfig,
+    tls: &NodeTls,
+    others: &[&NodeAddress],
+    groups: &[GroupId],
+    source: &mut DirSource,
+) {
+    for address in others {
+        let client = connect(config, tls, address);
+        let Ok(client) = client else { continue };
+        let mut other = GivenTo { client, by: config.node };
+        for group in groups {
+            if give_held(source, config.segment_bytes, *group, &mut other).is_err() {
+                break;
+            }
+        }
+    }
+}
+
+fn connect(config: &ShardConfig, tls: &NodeTls, to: &NodeAddress) -> anyhow::Result<JournalClient> {
+    JournalClient::connect_by(&tls.dialer(), &to.host, to.port, &config.cluster_id)
+}
+
+impl OtherNode for JournalClient {
+    fn led(&mut self, place: JournalPlace, term: Term) -> Result<Option<Vec<u8>>, String> {
+        JournalClient::led(self, place, term).map_err(|error| format!("{error:#}"))
+    }
+
+    fn held(&mut self, place: JournalPlace) -> Result<Result<Vec<u8>, NotHeld>, String> {
+        JournalClient::held(self, place).map_err(|error| format!("{error:#}"))
+    }
+}
+
+/// A running node that gets entries from this one.
+struct GivenTo {
+    client: JournalClient,
+    by: NodeId,
+}
+
+impl RunningNode for GivenTo {
+    fn damaged(&mut self, group: GroupId) -> Result<Vec<JournalPlace>, String> {
+        self.client.damaged(group).map_err(|error| format!("{error:#}"))
+    }
+
+    fn give(&mut self, place: JournalPlace, entry: &[u8]) -> Result<(), String> {
+        self.client.give(self.by, place, entry).map_err(|error| format!("{error:#}"))
+    }
+}

@@ -1,0 +1,474 @@
+//! The process of a node. It starts the shards, reports when they serve, and stops them.
+//!
+//! The main thread starts everything and then waits for news. Signals are blocked in every thread
+//! except one, which does nothing but wait for them. Shard threads are never joined. Once
+//! everything is on disk, the process ends, which is the one clean-up that can't hang.
+
+use std::convert::Infallible;
+use std::io::IsTerminal;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use nix::sys::signal::{SigSet, Signal};
+
+use super::join;
+use super::mend_at_start::{AtStart, mend_at_start};
+use crate::access::{self, NodeSecurity, exposure};
+use crate::backup::first_start::check_first_start;
+use crate::config::peers::Peer;
+use crate::config::{Config, CpuPlacement};
+use crate::data_dir::{DataDir, known_nodes, random, read_facts};
+use crate::disk::journal_files::{Durability, JournalFiles};
+use crate::disk::journal_page::JournalPage;
+use crate::disk::segment_files::FileHelper;
+use crate::disk::segment_source::DirSource;
+use crate::disk::sync_probe;
+use crate::driver::mesh::receive_mail;
+use crate::driver::shard_io::ShardIo;
+use crate::driver::{Milestone, drive};
+use crate::mail::{Mailbox, ShardMail};
+use crate::metrics::{self, NodeFacts};
+use crate::net::listener::{Doors, accept_clients, bind_all};
+use crate::os::clock::Clock;
+use crate::os::executor::{choose_io, spawn_local, start_executor};
+use crate::os::systemd::tell_started;
+use crate::os::{channel, host, program};
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::metadata::placement::REPLICAS_DEFAULT;
+use hutong_core::shard::boundary::access::AccessConfig;
+use hutong_core::shard::{Endpoint, Endpoints, NodeAddress, Shard, ShardConfig};
+use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
+use hutong_protocol::model::ids::{ListenerId, ShardId, shard_of_group};
+use hutong_protocol::security::names::Protocol;
+
+/// How long the shards may take after a signal until everything is on disk.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A second signal within this time counts as the same one.
+const SIGNAL_PAUSE: Duration = Duration::from_secs(1);
+
+/// The events for which the main thread waits.
+enum News {
+    Shard(ShardId, Milestone),
+    Signal(Signal),
+}
+
+/// Everything that a shard's thread needs to start.
+struct ShardStart {
+    config: ShardConfig,
+    groups: Vec<GroupFiles>,
+    data_dir: std::path::PathBuf,
+    durability: Durability,
+    connections_max: usize,
+    clock: Clock,
+    /// The sockets of each listener.
+    sockets: Vec<Vec<OwnedFd>>,
+    mail: channel::Receiver<ShardMail>,
+    mailboxes: Vec<Mailbox>,
+    helper: FileHelper,
+    security: NodeSecurity,
+    news: flume::Sender<News>,
+    /// Disconnected when the node must stop, for a shard that isn't open yet.
+    running: flume::Receiver<Infallible>,
+}
+
+/// A node whose shards were started. They may not serve yet.
+#[derive(Debug)]
+pub struct Started {
+    pub facts: NodeFacts,
+    /// For each listener, the addresses to which shard 0 is bound.
+    pub bound: Vec<Vec<SocketAddr>>,
+}
+
+/// Runs a node until it is told to stop. `beside` may start threads that run beside it.
+///
+/// # Errors
+/// A message that says why it could not start or continue.
+pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
+    // This must happen before any thread starts, since threads inherit it.
+    let signals = block_signals()?;
+    end_process_on_panic();
+    host::keep_freed_memory(asked.limits.allocator_kept_bytes());
+    host::raise_open_files();
+    choose_io(asked.io)?;
+    // If the file can't be read, `DataDir::open` says why.
+    let config = &asked.with_shards(match read_facts(&asked.data_dir) {
+        Ok(Some(facts)) => facts.shards,
+        _ => asked.shards_of_new_dir(asked.level_of_new_dir()),
+    });
+
+    // A mistake in these files must not leave a new data directory behind.
+    let security = NodeSecurity::start(config)?;
+    let (news, inbox) = flume::unbounded();
+    start_signals(signals, news.clone(), security.clone())?;
+    let ask = |config: &Config| {
+        tell_started();
+        join::ask_to_join(config, &security.tls, || !inbox.is_empty())
+    };
+    // This is never dropped. Its lock must outlive every thread that writes, and those end with the
+    // process.
+    let opened = DataDir::open(config, ask)?;
+    let dir: &DataDir = Box::leak(Box::new(opened));
+    tracing::info!("release {}", program::name());
+    let config = &fit_limits(asked, dir)?;
+    check_first_start(dir, config, &security.tls)?;
+    let doors = bind_listeners(config)?;
+    let first = doors[0].addresses[0];
+    let bound = doors.iter().map(|doors| doors.addresses.clone()).collect();
+    let metrics = config.metrics.map(metrics::bind).transpose()?;
+    let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
+    tracing::info!("journal: {how}");
+    tell_of_peers(config, dir);
+    exposure::report(&security.exposure, dir.path());
+    let (running, until_dropped) = flume::bounded(0);
+    let mailboxes = start_shards(config, dir, doors, durability, &security, &news, &until_dropped)?;
+    let (node, data_dir) = (config.node_id.0, dir.path().to_path_buf());
+    let facts = NodeFacts { node, data_dir, shards: mailboxes.clone(), security: security.clone() };
+    if let Some((listener, address)) = metrics {
+        metrics::start(listener, facts.clone())?;
+        tracing::info!("metrics at http://{address}/metrics");
+    }
+    beside(Started { facts, bound });
+    let ended = wait(config, &inbox, &mailboxes, first, running);
+    security.helpers.flush();
+    ended
+}
+
+/// Returns the settings for this directory under the limits of the container, and logs them. Only
+/// now is the level of a cluster known that this node has joined.
+fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
+    let mut config = asked.with_shards(dir.facts().shards);
+    let is_alone = dir.facts().is_alone(dir.known_nodes());
+    // A node that has just joined has yet to get its groups.
+    let expected = if is_alone { 1 } else { REPLICAS_DEFAULT * usize::from(config.shards) };
+    match config.fit_memory(dir.groups_here()?.len().max(expected), is_alone) {
+        Ok(line) => line.into_iter().for_each(|line| tracing::info!("{line}")),
+        Err(warning) => tracing::warn!("{warning}"),
+    }
+    if !config.memory.has_huge_pages {
+        host::refuse_huge_pages();
+    }
+    Ok(config)
+}
+
+/// Binds the sockets of all listeners, and logs what the ready line doesn't say of them.
+fn bind_listeners(config: &Config) -> Result<Vec<Doors>> {
+    let mut all = Vec::new();
+    for (number, listener) in config.listeners.iter().enumerate() {
+        let doors = bind_all(&listener.reach.listen, config.shards);
+        let doors = match config.listeners.len() {
+            1 => doors?,
+            _ => doors.with_context(|| format!("the listener {}", listener.name))?,
+        };
+        let others: Vec<String> = doors.addresses.iter().map(SocketAddr::to_string).collect();
+        if listener.protocol != Protocol::Plaintext {
+            let (name, protocol) = (&listener.name, listener.protocol.name());
+            tracing::info!("listener {name} at {} with {protocol}", others.join(", "));
+        } else if number > 0 {
+            tracing::info!("listener {} at {}", listener.name, others.join(", "));
+        } else if others.len() > 1 {
+            tracing::info!("listens on {}, too", others[1..].join(", "));
+        }
+        all.push(doors);
+    }
+    Ok(all)
+}
+
+/// The addresses that clients are told. The system may have chosen the ports.
+fn endpoints(config: &Config, doors: &[Doors]) -> Endpoints {
+    let told = config.listeners.iter().zip(doors).map(|(listener, doors)| Endpoint {
+        listener: listener.name.clone(),
+        host: listener.reach.advertise_host.clone(),
+        port: listener.reach.advertise_port.unwrap_or(doors.addresses[0].port()),
+    });
+    Endpoints::new(told.collect()).expect("the settings were checked")
+}
+
+/// Logs the nodes for which this one has to wait.
+fn tell_of_peers(config: &Config, dir: &DataDir) {
+    let peer = |it: &NodeAddress| Peer { node: it.node, host: it.host.clone(), port: it.port };
+    // Nodes may have joined and left since the cluster was formed.
+    let nodes: Vec<String> = match dir.known_nodes() {
+        Some(known) => known.iter().map(|it| peer(it).to_string()).collect(),
+        None => config.peers.iter().map(Peer::to_string).collect(),
+    };
+    if nodes.len() < 2 {
+        return;
+    }
+    // `systemctl start` must not wait for other machines.
+    tell_started();
+    tracing::info!(
+        "node {} of the cluster {}: {}; it serves once a majority of them runs",
+        config.node_id,
+        dir.facts().cluster_id,
+        nodes.join(", ")
+    );
+    if nodes.len() == 2 {
+        tracing::warn!(
+            "a cluster of two nodes stops when either is gone, since one is no majority: form it \
+             of three"
+        );
+    }
+}
+
+fn start_shards(
+    config: &Config,
+    dir: &DataDir,
+    doors: Vec<Doors>,
+    durability: Durability,
+    security: &NodeSecurity,
+    news: &flume::Sender<News>,
+    running: &flume::Receiver<Infallible>,
+) -> Result<Vec<Mailbox>> {
+    let journal_bytes = config.settling.journal_bytes;
+    let helper = FileHelper::start(dir.path(), dir.facts().segment_bytes, journal_bytes)
+        .context("can't start the file threads")?;
+    let clock = Clock::start();
+    let (mailboxes, mails): (Vec<_>, Vec<_>) =
+        (0..config.shards).map(|_| channel::unbounded()).unzip();
+    let endpoints = endpoints(config, &doors);
+    let mut sockets: Vec<_> = doors.into_iter().map(|doors| doors.sockets.into_iter()).collect();
+    for (shard, (mail, access)) in mails.into_iter().zip(access::of_shards(config)?).enumerate() {
+        let shard = ShardId(shard as u16);
+        let start = ShardStart {
+            config: shard_config(config, dir, shard, endpoints.clone(), access)?,
+            groups: groups_of(config, dir, shard)?,
+            data_dir: dir.path().to_path_buf(),
+            durability,
+            connections_max: config.connections_max as usize,
+            clock,
+            sockets: sockets.iter_mut().filter_map(Iterator::next).collect(),
+            mail,
+            mailboxes: mailboxes.clone(),
+            helper: helper.clone(),
+            security: security.clone(),
+            news: news.clone(),
+            running: running.clone(),
+        };
+        start_shard(&config.cpus, start)?;
+    }
+    Ok(mailboxes)
+}
+
+fn start_shard(cpus: &CpuPlacement, start: ShardStart) -> Result<()> {
+    let shard = start.config.shard;
+    let cpu = match cpus {
+        CpuPlacement::Pinned(cpus) => Some(cpus[usize::from(shard.0)]),
+        CpuPlacement::Unpinned => None,
+    };
+    let name = format!("shard-{shard}");
+    start_executor(&name, cpu, move || run_shard(start))
+        .with_context(|| format!("can't start shard {shard}"))?;
+    Ok(())
+}
+
+/// The main task of a shard's executor. It never returns, since the shard ends with the process.
+async fn run_shard(mut start: ShardStart) {
+    let shard = start.config.shard;
+    let (core, end) = match open_shard(&mut start) {
+        Ok(core) => (core, Milestone::Stopped),
+        Err(reason) => (None, Milestone::Fatal(reason)),
+    };
+    let Some(core) = core else {
+        let _ = start.news.send(News::Shard(shard, end));
+        return futures_lite::future::pending().await;
+    };
+    let news = start.news;
+    let io = ShardIo::new(
+        shard,
+        start.clock,
+        start.connections_max,
+        &start.config.memory,
+        JournalFiles::new(&start.data_dir, start.durability),
+        start.helper,
+        start.mailboxes,
+    );
+    io.secure(start.security.tls, start.security.helpers);
+    spawn_local(receive_mail(io.clone(), start.mail)).detach();
+    // Connections are accepted before the shard can serve. It may need other nodes to become able
+    // to, and those use the same sockets. Clients have to wait.
+    for (listener, sockets) in (0..).map(ListenerId).zip(start.sockets) {
+        accept_clients(&io, listener, sockets);
+    }
+    drive(io, core, move |milestone| {
+        let _ = news.send(News::Shard(shard, milestone));
+    })
+    .await;
+    futures_lite::future::pending().await
+}
+
+/// Recovers a shard's groups. Damaged entries are fetched from other nodes, if there are any.
+/// Returns `None` if the node must stop before that is done.
+fn open_shard(start: &mut ShardStart) -> Result<Option<Shard<JournalPage>>, String> {
+    let ShardStart { config, groups, data_dir, clock, sockets, running, security, .. } = start;
+    loop {
+        let mut source = DirSource::new(data_dir);
+        let opened = Shard::open(config.clone(), groups.clone(), &mut source, clock.now());
+        if opened.is_ok() {
+            return opened.map(Some);
+        }
+        match mend_at_start(config, &security.tls, groups, data_dir, sockets, running) {
+            AtStart::AsItWas => return opened.map(Some),
+            AtStart::Mended => {}
+            AtStart::Stopping => return Ok(None),
+        }
+    }
+}
+
+fn shard_config(
+    config: &Config,
+    dir: &DataDir,
+    shard: ShardId,
+    endpoints: Endpoints,
+    access: AccessConfig,
+) -> Result<ShardConfig> {
+    let known = dir.known_nodes().unwrap_or_default();
+    let first = endpoints.first();
+    let own = Peer { node: config.node_id, host: first.host.clone(), port: first.port };
+    let (nodes, elsewhere) = known_nodes::where_to_look(known, &config.peers, own);
+    Ok(ShardConfig {
+        node: config.node_id,
+        shard,
+        shards: config.shards,
+        groups: dir.facts().groups,
+        cluster_id: dir.facts().cluster_id.clone(),
+        formed: dir.facts().formed(),
+        nodes,
+        elsewhere,
+        directory: dir.facts().directory,
+        endpoints,
+        data_directory: config.data_dir.display().to_string(),
+        segment_bytes: dir.facts().segment_bytes,
+        journal_cache_bytes: config.journal_cache_bytes,
+        memory: config.memory,
+        journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
+        producer_epoch_max: PRODUCER_EPOCH_MAX,
+        compaction_keys: config.settling.compaction_keys,
+        scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
+        checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
+        auto_create_topics: config.auto_create_topics,
+        default_partitions: config.default_partitions,
+        initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,
+        connections_max_idle: config.connections_max_idle,
+        seed: u64::from_ne_bytes(random()?),
+        release: program::release(),
+        formed_level: dir.facts().formed_level(),
+        marked_level: dir.facts().level(),
+        access,
+    })
+}
+
+fn groups_of(config: &Config, dir: &DataDir, shard: ShardId) -> Result<Vec<GroupFiles>> {
+    dir.groups_here()?
+        .into_iter()
+        .filter(|group| shard_of_group(*group, config.shards) == shard)
+        .map(|group| dir.group_files(group))
+        .collect()
+}
+
+/// Follows the shards from start to stop.
+fn wait(
+    config: &Config,
+    inbox: &flume::Receiver<News>,
+    mailboxes: &[Mailbox],
+    first: SocketAddr,
+    until_stop: flume::Sender<Infallible>,
+) -> Result<()> {
+    let mut until_stop = Some(until_stop);
+    let (mut ready, mut running) = (0, mailboxes.len());
+    let mut stop_by: Option<Instant> = None;
+    while running > 0 {
+        let news = match stop_by {
+            None => inbox.recv().map_err(|_| anyhow!("all threads are gone"))?,
+            Some(by) => match inbox.recv_deadline(by) {
+                Ok(news) => news,
+                Err(_) => bail!(
+                    "{running} of {} shards were not done within {STOP_TIMEOUT:?}; what was \
+                     acknowledged is on disk",
+                    mailboxes.len()
+                ),
+            },
+        };
+        match news {
+            News::Shard(_, Milestone::Ready) => {
+                ready += 1;
+                if ready == mailboxes.len() {
+                    eprintln!("{}", ready_line(config, first));
+                    tell_started();
+                }
+            }
+            News::Shard(_, Milestone::Stopped) => running -= 1,
+            News::Shard(shard, Milestone::Fatal(reason)) => bail!("shard {shard}: {reason}"),
+            News::Signal(signal) if stop_by.is_some() => {
+                // Some supervisors send the signal twice, to the process and to its process group.
+                if stop_by.is_some_and(|by| Instant::now() + STOP_TIMEOUT > by + SIGNAL_PAUSE) {
+                    bail!("{signal} again: stopped at once");
+                }
+            }
+            News::Signal(signal) => {
+                tracing::info!("{signal}: stopping");
+                stop_by = Some(Instant::now() + STOP_TIMEOUT);
+                drop(until_stop.take());
+                for mailbox in mailboxes {
+                    let _ = mailbox.unbounded_send(ShardMail::Shutdown);
+                }
+            }
+        }
+    }
+    tracing::info!("stopped: all is on disk");
+    Ok(())
+}
+
+fn ready_line(config: &Config, first: SocketAddr) -> String {
+    let shards = config.shards;
+    let last = first.port() + (shards - 1);
+    let ports = if shards == 1 { first.to_string() } else { format!("{first}-{last}") };
+    format!(
+        "hutong ready: node {}, {shards} {} at {ports}, data in {}",
+        config.node_id,
+        if shards == 1 { "shard" } else { "shards" },
+        config.data_dir.display()
+    )
+}
+
+/// Blocks SIGTERM, SIGINT and SIGHUP in this thread and those it starts. They wait until a thread
+/// asks for them.
+fn block_signals() -> Result<SigSet> {
+    let mut signals = SigSet::empty();
+    signals.add(Signal::SIGTERM);
+    signals.add(Signal::SIGINT);
+    signals.add(Signal::SIGHUP);
+    signals.thread_block().context("can't block signals")?;
+    Ok(signals)
+}
+
+fn start_signals(signals: SigSet, news: flume::Sender<News>, security: NodeSecurity) -> Result<()> {
+    let had_terminal = std::io::stderr().is_terminal();
+    std::thread::Builder::new()
+        .name("signals".to_string())
+        .spawn(move || {
+            while let Ok(signal) = signals.wait() {
+                // A node stops when its terminal is closed. Any other SIGHUP asks for a reload.
+                let is_hung_up = had_terminal && !std::io::stderr().is_terminal();
+                if signal == Signal::SIGHUP && !is_hung_up {
+                    security.reload();
+                    tracing::info!("SIGHUP: opening certificates, keys and the audit log again");
+                } else if news.send(News::Signal(signal)).is_err() {
+                    return;
+                }
+            }
+        })
+        .context("can't start the signal thread")?;
+    Ok(())
+}
+
+/// Ends the process after a panic. It means that an invariant is broken, so no thread may continue.
+fn end_process_on_panic() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        print(info);
+        std::process::exit(1);
+    }));
+}

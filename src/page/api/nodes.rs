@@ -1,0 +1,71 @@
+//! The nodes of the cluster, with their traffic and their latencies.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::DescribeLogDirsRequest;
+use serde_json::{Map, Value, json};
+
+use super::{Form, Result, Visitor};
+use hutong_client::cluster::Cluster;
+use hutong_client::connection::Endpoint;
+use hutong_node::metrics::pulses::{NodePulse, STAGES};
+use hutong_protocol::model::ids::BROKERS_PER_NODE;
+
+/// All nodes. Their disks are included if the query has `disks`.
+pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let pulses = visitor.pulses()?;
+    let wants_disks = !form.text("disks").is_empty();
+    if wants_disks {
+        // This gets the brokers' addresses.
+        visitor.cluster.metadata(Some(&[]))?;
+    }
+    let mut nodes: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+    for broker in &visitor.described.brokers {
+        nodes.entry(*broker.broker_id / BROKERS_PER_NODE).or_default().push(broker);
+    }
+    let mut rows = Vec::new();
+    for (node, shards) in nodes {
+        let (first, told) = (shards[0], pulses.get(&node.unsigned_abs()));
+        let pulse = told.and_then(|it| it.as_ref().ok());
+        let disk = pulse
+            .filter(|_| wants_disks)
+            .and_then(|_| disk(&mut visitor.cluster, *first.broker_id));
+        let address = Endpoint { host: first.host.to_string(), port: first.port as u16 };
+        rows.push(json!({
+            "node": node,
+            "address": address.to_string(),
+            "up": !first.is_fenced,
+            "shards": (!first.is_fenced).then_some(shards.len()),
+            "disk": disk,
+            "pulse": pulse.map(|it| numbers(it, visitor.seconds(it.at))),
+            "problem": told.and_then(|it| it.as_ref().err()),
+        }));
+    }
+    Ok(json!({
+        "cluster": visitor.described.cluster_id.as_str(),
+        "mayDescribe": visitor.may_describe_cluster(),
+        "rows": rows,
+    }))
+}
+
+fn disk(cluster: &mut Cluster, broker: i32) -> Option<Value> {
+    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let disk = cluster.broker(broker).ok()?.send(&request).ok()?.results.pop()?;
+    (disk.total_bytes > 0).then(|| json!({ "bytes": disk.total_bytes, "free": disk.usable_bytes }))
+}
+
+fn numbers(NodePulse { release, pulse, .. }: &NodePulse, at: f64) -> Value {
+    let stages = STAGES.into_iter().zip(&pulse.stages);
+    let stages: Map<_, _> = stages.map(|(name, counts)| (name.into(), json!(counts[..]))).collect();
+    json!({
+        "at": at,
+        "release": release,
+        "connections": pulse.connections,
+        "produced": pulse.produced_bytes,
+        "fetched": pulse.fetched_bytes,
+        "groups": pulse.groups,
+        "led": pulse.groups_led,
+        "full": pulse.groups_full > 0,
+        "stages": stages,
+    })
+}

@@ -1,0 +1,215 @@
+//! Reads records. A search is a series of short steps, and the browser keeps its place. So the
+//! search ends when the browser goes.
+
+use std::collections::VecDeque;
+use std::ops::{ControlFlow, Range};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use regex::bytes::{Regex, RegexBuilder};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{Form, Problem, Result, Visitor, lacks};
+use crate::cli::topic::list::name;
+use hutong_client::cluster::Cluster;
+use hutong_client::connection::explained;
+use hutong_client::records::{FetchOptions, Record, fetch};
+use hutong_client::topic::offsets::{at_time, held_back, offsets};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::limits::{
+    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
+    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_KEY_BYTES_MAX, PAGE_PREVIEW_BYTES,
+    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
+};
+use hutong_protocol::security::acl::Operation;
+
+/// The beginning of a key, a value or a header.
+#[derive(Serialize)]
+struct Field {
+    base64: String,
+    /// The size of the whole.
+    size: usize,
+}
+
+impl Field {
+    fn new(bytes: &[u8], max: usize) -> Field {
+        Field { base64: BASE64_STANDARD.encode(&bytes[..max.min(bytes.len())]), size: bytes.len() }
+    }
+}
+
+#[derive(Serialize)]
+struct Shown {
+    offset: i64,
+    time: i64,
+    key: Option<Field>,
+    value: Option<Field>,
+}
+
+impl Shown {
+    fn new(record: &Record<'_>, max: usize) -> Shown {
+        let [key, value] = [record.key, record.value].map(|it| Some(Field::new(it?, max)));
+        Shown { offset: record.offset, time: record.timestamp, key, value }
+    }
+}
+
+/// The number, first offset and end of each partition that has records. The query may name one
+/// `partition`, and a `time` before which records don't count. Partitions end before open
+/// transactions, unless `show` is `all`.
+pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let mut topic = visitor.topic(form)?;
+    if let Some(only) = form.optional("partition")? {
+        leader(&topic, only)?;
+        topic.partitions.retain(|it| it.partition_index == only);
+    }
+    let leaderless = topic.partitions.iter().find(|it| *it.leader_id < 0);
+    let mut problem =
+        leaderless.map(|it| format!("partition {} has no leader", it.partition_index));
+    let (cluster, topics) = (&mut visitor.cluster, [topic]);
+    // Negative times have other meanings in the protocol.
+    let time = form.optional::<i64>("time")?.map(|time| time.max(0));
+    let mut starts = time.map(|time| at_time(cluster, &topics, time)).unwrap_or_default();
+    let mut ranges = Vec::new();
+    let ends = offsets(cluster, &topics);
+    let held = if committed_only(form) { held_back(cluster, &topics, &ends) } else { [].into() };
+    for (key, ends) in ends {
+        let range = ends.and_then(|ends| {
+            let start = starts.remove(&key).unwrap_or(Ok(Some(ends.earliest)))?;
+            Ok(start.unwrap_or(ends.latest)..held.get(&key).copied().unwrap_or(ends.latest))
+        });
+        match range {
+            Ok(range) if range.is_empty() => {}
+            Ok(range) => ranges.push((key.1, range.start, range.end)),
+            Err(why) => problem = Some(format!("partition {} is left out: {why}", key.1)),
+        }
+    }
+    Ok(json!({ "ranges": ranges, "heldBack": held.len(), "problem": problem }))
+}
+
+fn committed_only(form: &Form) -> bool {
+    form.text("show") != "all"
+}
+
+/// One step of a search. Of each of the `ranges`, it returns the first `limit` records whose key
+/// contains `key`, or the last ones if `keep` is `last`. It also says how far it has read. The
+/// ranges that it had no time for are left out.
+pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let ranges = serde_json::from_str::<Vec<(i32, i64, i64)>>(form.text("ranges")).ok();
+    let limit: usize = form.number("limit")?;
+    let is_bounded = |count: usize| {
+        count <= PAGE_RANGES_MAX && (1..=PAGE_RECORDS_MAX).contains(&limit.saturating_mul(count))
+    };
+    let ranges = ranges.filter(|it| is_bounded(it.len())).ok_or_else(|| {
+        Problem::Bad(format!(
+            "a step takes a list of up to {PAGE_RANGES_MAX} ranges, and {PAGE_RECORDS_MAX} records"
+        ))
+    })?;
+    let (wanted, keeps_last) = (key_pattern(form.text("key"))?, form.text("keep") == "last");
+    let topic = visitor.topic(form)?;
+    let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
+    let (cluster, committed_only) = (&mut visitor.cluster, committed_only(form));
+    for (partition, from, to) in ranges {
+        let mut found = VecDeque::new();
+        let next = read(cluster, &topic, partition, from..to, committed_only, until, |record| {
+            if wanted.as_ref().is_none_or(|it| it.is_match(record.key.unwrap_or_default())) {
+                found.drain(..usize::from(found.len() == limit));
+                found.push_back(Shown::new(record, PAGE_PREVIEW_BYTES));
+            }
+            keeps_last || found.len() < limit
+        });
+        parts.push(match next {
+            Err(Problem::Unavailable(why)) => json!({ "records": found, "problem": why }),
+            next => json!({ "records": found, "next": next? }),
+        });
+        if Instant::now() >= until {
+            break;
+        }
+    }
+    Ok(parts.into())
+}
+
+/// The record at an `offset` of a `partition`, with its headers.
+pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let (partition, offset) = (form.number("partition")?, form.number::<i64>("offset")?);
+    let (topic, range) = (visitor.topic(form)?, offset..offset.saturating_add(1));
+    let mut found = None;
+    read(&mut visitor.cluster, &topic, partition, range, false, Instant::now(), |record| {
+        let field = |bytes| Field::new(bytes, PAGE_PREVIEW_BYTES);
+        let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
+        let shown = found.insert(json!(Shown::new(record, PAGE_FIELD_BYTES_MAX)));
+        shown["headers"] = headers.take(PAGE_HEADERS_MAX).collect();
+        shown["headerCount"] = record.headers.count().into();
+        false
+    })?;
+    found.ok_or_else(|| Problem::Missing("there is no record at this offset".into()))
+}
+
+/// Finds the bytes that `hex` spells. A regex does that in linear time, whatever the keys are.
+fn key_pattern(hex: &str) -> Result<Option<Regex>> {
+    let bad = || Problem::Bad(format!("a key to look for has up to {PAGE_KEY_BYTES_MAX} bytes"));
+    if hex.len() > 2 * PAGE_KEY_BYTES_MAX || !hex.bytes().all(|it| it.is_ascii_hexdigit()) {
+        return Err(bad());
+    }
+    let bytes = hex.as_bytes().chunks(2).flat_map(|pair| b"\\x".iter().chain(pair));
+    let pattern: String = bytes.copied().map(char::from).collect();
+    let build = || RegexBuilder::new(&pattern).unicode(false).build().map_err(|_| bad());
+    (!hex.is_empty()).then(build).transpose()
+}
+
+fn leader(topic: &MetadataResponseTopic, partition: i32) -> Result<i32> {
+    let found = topic.partitions.binary_search_by_key(&partition, |it| it.partition_index);
+    match found.map(|at| *topic.partitions[at].leader_id) {
+        Ok(leader @ 0..) => Ok(leader),
+        Ok(_) => Err(anyhow!("partition {partition} has no leader now").into()),
+        Err(_) => Err(Problem::Missing(format!("the topic has no partition {partition}"))),
+    }
+}
+
+/// Gives the records of a range to `take` while that returns true, and there is time. It fetches at
+/// least once. Returns the offset at which to go on.
+fn read(
+    cluster: &mut Cluster,
+    topic: &MetadataResponseTopic,
+    partition: i32,
+    mut range: Range<i64>,
+    committed_only: bool,
+    until: Instant,
+    mut take: impl FnMut(&Record<'_>) -> bool,
+) -> Result<i64> {
+    let leader = leader(topic, partition)?;
+    let (mut bytes, mut goes_on) = (PAGE_FETCH_BYTES_FIRST, true);
+    while goes_on && !range.is_empty() {
+        let options = FetchOptions { wait: Duration::ZERO, bytes, committed_only };
+        let from = [(partition, range.start)];
+        let fetched = fetch(cluster.broker(leader)?, &name(topic), &from, options)?.pop();
+        // A broker sends no partitions to a client that is over its quota.
+        let Some(fetched) = fetched else { break };
+        let next = match fetched.code {
+            ErrorCode::NONE => fetched.read(&mut { PAGE_DECOMPRESSED_BYTES_MAX }, |record| {
+                goes_on = record.offset < range.end && take(record);
+                if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => return Err(lacks(Operation::Read)),
+            // Retention has overtaken the search, or the range lies behind the end.
+            ErrorCode::OFFSET_OUT_OF_RANGE => match earliest(cluster, topic, partition)? {
+                earliest if earliest > range.start => earliest,
+                _ => range.end,
+            },
+            code => return Err(Problem::Unavailable(explained(code.code()))),
+        };
+        goes_on &= next > range.start && Instant::now() < until;
+        range.start = next;
+        bytes = (2 * bytes).min(PAGE_FETCH_BYTES_MAX);
+    }
+    Ok(range.start.min(range.end))
+}
+
+fn earliest(cluster: &mut Cluster, topic: &MetadataResponseTopic, partition: i32) -> Result<i64> {
+    let mut topic = topic.clone();
+    topic.partitions.retain(|it| it.partition_index == partition);
+    let (_, ends) = offsets(cluster, &[topic]).pop_first().context("it has no leader now")?;
+    Ok(ends.map_err(Problem::Unavailable)?.earliest)
+}

@@ -1,0 +1,110 @@
+//! Topics, their partitions and their settings.
+
+use std::time::Instant;
+
+use kafka_protocol::messages::BrokerId;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use serde_json::{Value, json};
+
+use super::{Form, Result, Visitor, cut, fitting, lacks};
+use crate::cli::topic::describe;
+use crate::cli::topic::list::{name, replicas};
+use hutong_client::topic::offsets::{Ends, Offsets, offsets};
+use hutong_client::topic::sizes::Sizes;
+use hutong_protocol::limits::PAGE_ROWS_MAX;
+use hutong_protocol::model::ids::BROKERS_PER_NODE;
+use hutong_protocol::security::acl::Operation;
+
+/// What the leaders have told of some partitions.
+struct Measured {
+    at: f64,
+    offsets: Offsets,
+    sizes: Option<Sizes>,
+}
+
+impl Measured {
+    fn ask(visitor: &mut Visitor<'_>, topics: &[MetadataResponseTopic]) -> Measured {
+        let offsets = offsets(&mut visitor.cluster, topics);
+        let at = visitor.seconds(Instant::now());
+        // A denied request would be a line in the audit log every second.
+        let may = visitor.may_describe_cluster();
+        let sizes = may.then(|| Sizes::ask(&mut visitor.cluster, topics, &offsets));
+        Measured { at, offsets, sizes }
+    }
+
+    fn ends(&self, topic: &MetadataResponseTopic, partition: i32) -> Option<Ends> {
+        self.offsets.get(&(topic.name.clone()?, partition))?.as_ref().ok().copied()
+    }
+
+    fn answer(&self, rows: Value, omitted: usize) -> Value {
+        let problem = self.offsets.values().find_map(|ends| ends.as_ref().err());
+        let mut answer = json!({ "at": self.at, "omitted": omitted, "problem": problem });
+        // The macro would copy the rows.
+        answer["rows"] = rows;
+        answer
+    }
+}
+
+/// The topics that fit the filter. A sum is null if one of its partitions is unknown.
+pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let (mut topics, fits) = (visitor.topics(None)?, form.filter());
+    topics.retain(|topic| fits(&name(topic)));
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    let max = fitting(&topics).min(PAGE_ROWS_MAX);
+    let omitted = cut(&mut topics, max);
+    let measured = Measured::ask(visitor, &topics);
+    let rows = topics.iter().map(|topic| {
+        let all = || topic.partitions.iter();
+        let sum = |of: fn(Ends) -> i64| -> Option<i64> {
+            all().map(|it| measured.ends(topic, it.partition_index).map(of)).sum()
+        };
+        json!({
+            "name": name(topic),
+            "partitions": topic.partitions.len(),
+            "replicas": replicas(topic),
+            "leaderless": all().filter(|it| *it.leader_id < 0).count(),
+            "behind": all().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count(),
+            "records": sum(|ends| ends.latest - ends.earliest),
+            "latest": sum(|ends| ends.latest),
+            "bytes": measured.sizes.as_ref().and_then(|sizes| sizes.of_topic(topic)),
+        })
+    });
+    Ok(measured.answer(rows.collect(), omitted))
+}
+
+/// The partitions of a topic whose numbers fit the filter.
+pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let (mut topic, fits) = (visitor.topic(form)?, form.filter());
+    topic.partitions.retain(|it| fits(&it.partition_index.to_string()));
+    let omitted = cut(&mut topic.partitions, PAGE_ROWS_MAX);
+    let measured = Measured::ask(visitor, std::slice::from_ref(&topic));
+    let nodes = |all: &[BrokerId]| all.iter().map(|it| it.0 / BROKERS_PER_NODE).collect::<Value>();
+    let rows = topic.partitions.iter().map(|partition| {
+        let (number, leader) = (partition.partition_index, *partition.leader_id);
+        let ends = measured.ends(&topic, number);
+        json!({
+            "partition": number,
+            "leader": (leader >= 0).then_some(leader / BROKERS_PER_NODE),
+            "shard": leader % BROKERS_PER_NODE,
+            "replicas": nodes(&partition.replica_nodes),
+            "inSync": nodes(&partition.isr_nodes),
+            "earliest": ends.map(|it| it.earliest),
+            "latest": ends.map(|it| it.latest),
+            "bytes": measured.sizes.as_ref().and_then(|sizes| sizes.of_partition(&topic, number)),
+        })
+    });
+    Ok(measured.answer(rows.collect(), omitted))
+}
+
+/// The settings of a topic that aren't the default.
+pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let topic = visitor.topic(form)?;
+    let mut rows = Vec::new();
+    for set in describe::settings(&mut visitor.cluster, &[topic])?.into_values() {
+        for setting in set.ok_or_else(|| lacks(Operation::DescribeConfigs))? {
+            let (value, source) = (describe::value(&setting), describe::source(&setting));
+            rows.push(json!({ "name": setting.name.as_str(), "value": value, "source": source }));
+        }
+    }
+    Ok(json!({ "rows": rows }))
+}

@@ -1,0 +1,46 @@
+//! The files that the browser loads. They are part of the program.
+
+use hutong_node::http::Response;
+
+macro_rules! embedded {
+    ($($path:literal,)*) => { &[$(($path, include_str!(concat!("web", $path))),)*] };
+}
+
+const FILES: &[(&str, &str)] = embedded![
+    "/index.html",
+    "/icon.svg",
+    "/style.css",
+    "/api.js",
+    "/bytes.js",
+    "/charts.js",
+    "/dom.js",
+    "/format.js",
+    "/history.js",
+    "/main.js",
+    "/search.js",
+    "/table.js",
+    "/views/groups.js",
+    "/views/latency.js",
+    "/views/login.js",
+    "/views/nodes.js",
+    "/views/overview.js",
+    "/views/record.js",
+    "/views/records.js",
+    "/views/topic.js",
+    "/views/topics.js",
+];
+
+/// The file at this path.
+pub fn get(path: &str) -> Response {
+    let path = if path == "/" { "/index.html" } else { path };
+    let Some((_, text)) = FILES.iter().find(|(own, _)| *own == path) else {
+        return Response::error(404, "the page is at /, and metrics at the address of --metrics\n");
+    };
+    let content_type = match path.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    };
+    Response::ok(content_type, (*text).to_owned())
+}

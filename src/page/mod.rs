@@ -1,0 +1,42 @@
+//! The page in the browser, which `hutong serve` runs beside the node.
+//!
+//! The page is a Kafka client of its own cluster, with the credentials of its visitor. So the
+//! brokers' ACLs decide what it shows. It sends no request that changes anything. `site` routes
+//! requests, `entrance` and `sessions` get a visitor into the cluster, `api` makes the answers, and
+//! the folder `web` has what the browser runs.
+
+mod api;
+mod assets;
+mod entrance;
+mod form;
+mod hosts;
+mod problem;
+mod sessions;
+mod site;
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+
+use hutong_node::config::{Config, PageConfig};
+use hutong_node::http;
+use hutong_node::start::node::Started;
+
+/// Starts the page, if it is wanted. The node runs on without a page that can't start.
+pub fn start(config: &Config, node: Started) {
+    let Some(page) = &config.page else { return };
+    match serve(config, page, node) {
+        Ok(address) => tracing::info!("page at http://{address}/"),
+        Err(error) => tracing::warn!(
+            "no page at {}: {error}. Choose another address with --page, or give --no-page",
+            page.address
+        ),
+    }
+}
+
+fn serve(config: &Config, page: &PageConfig, node: Started) -> io::Result<SocketAddr> {
+    let listener = TcpListener::bind(page.address)?;
+    let address = listener.local_addr()?;
+    let entrance = entrance::Entrance::new(config.security.clone(), node);
+    http::start("page", listener, site::Page::new(page.clone(), entrance))?;
+    Ok(address)
+}

@@ -1,0 +1,132 @@
+//! The logins of visitors, and their unused connections to the cluster.
+
+use std::time::Instant;
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+
+use hutong_client::cluster::Cluster;
+use hutong_client::login::Login;
+use hutong_protocol::limits::{
+    PAGE_CONNECTION_IDLE, PAGE_IDLE_CLUSTERS_MAX, PAGE_SESSION_IDLE, PAGE_SESSION_LIFETIME,
+    PAGE_SESSIONS_MAX, PAGE_USER_SESSIONS_MAX,
+};
+
+/// Who a visitor is. The default is anonymous.
+#[derive(Clone, Default)]
+pub struct Identity {
+    /// The random text by which a browser names its session.
+    pub token: String,
+    /// Empty after a login with OAUTHBEARER.
+    pub user: String,
+    pub login: Login,
+}
+
+struct Session {
+    identity: Identity,
+    began: Instant,
+    used: Instant,
+}
+
+struct Idle {
+    token: String,
+    cluster: Cluster,
+    /// How often the node had reloaded its certificates. The cluster only trusts those of then.
+    reloads: u64,
+    since: Instant,
+}
+
+/// All that is kept between requests. Both lists begin with their oldest entry.
+#[derive(Default)]
+pub struct Sessions {
+    open: Vec<Session>,
+    idle: Vec<Idle>,
+}
+
+impl Sessions {
+    /// Remembers a login that a broker has accepted.
+    pub fn open(&mut self, identity: Identity, now: Instant) {
+        let is_own = |session: &Session| session.identity.user == identity.user;
+        let own: Vec<usize> = (0..self.open.len()).filter(|at| is_own(&self.open[*at])).collect();
+        if own.len() >= PAGE_USER_SESSIONS_MAX && !identity.user.is_empty() {
+            self.open.remove(own[0]);
+        } else if self.open.len() >= PAGE_SESSIONS_MAX {
+            self.open.remove(0);
+        }
+        self.open.push(Session { identity, began: now, used: now });
+    }
+
+    /// The visitor with this token.
+    pub fn find(&mut self, token: &str, now: Instant) -> Option<Identity> {
+        self.tidy(now);
+        let session = self.open.iter_mut().find(|session| {
+            verify_slices_are_equal(session.identity.token.as_bytes(), token.as_bytes()).is_ok()
+        })?;
+        session.used = now;
+        Some(session.identity.clone())
+    }
+
+    /// Forgets a login, and closes its connections.
+    pub fn close(&mut self, identity: &Identity) {
+        self.open.retain(|session| session.identity.token != identity.token);
+        self.idle.retain(|idle| idle.token != identity.token);
+    }
+
+    /// Takes connections that the same visitor has used before.
+    pub fn take_cluster(&mut self, identity: &Identity, reloads: u64) -> Option<Cluster> {
+        self.idle.retain(|idle| idle.reloads == reloads);
+        let at = self.idle.iter().rposition(|idle| idle.token == identity.token)?;
+        Some(self.idle.remove(at).cluster)
+    }
+
+    /// Keeps connections for the visitor's next request.
+    pub fn keep_cluster(&mut self, identity: &Identity, cluster: Cluster, reloads: u64) {
+        if self.idle.len() >= PAGE_IDLE_CLUSTERS_MAX {
+            self.idle.remove(0);
+        }
+        let token = identity.token.clone();
+        self.idle.push(Idle { token, cluster, reloads, since: Instant::now() });
+    }
+
+    /// Drops what is too old. Returns whether anything is left.
+    pub fn tidy(&mut self, now: Instant) -> bool {
+        self.open.retain(|session| {
+            now - session.used < PAGE_SESSION_IDLE && now - session.began < PAGE_SESSION_LIFETIME
+        });
+        self.idle.retain(|idle| now - idle.since < PAGE_CONNECTION_IDLE);
+        !self.open.is_empty() || !self.idle.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity(user: &str, token: &str) -> Identity {
+        Identity { user: user.into(), token: token.into(), login: Login::default() }
+    }
+
+    #[test]
+    fn a_session_ends_without_use_and_at_last_with_it() {
+        let (mut sessions, began) = (Sessions::default(), Instant::now());
+        sessions.open(identity("ann", "used"), began);
+        sessions.open(identity("ann", "unused"), began);
+        let mut now = began;
+        while now < began + PAGE_SESSION_LIFETIME {
+            assert!(sessions.find("used", now).is_some());
+            assert_eq!(sessions.open.len(), if now < began + PAGE_SESSION_IDLE { 2 } else { 1 });
+            now += PAGE_SESSION_IDLE / 2;
+        }
+        assert!(!sessions.tidy(now));
+    }
+
+    #[test]
+    fn sessions_are_bounded_and_one_user_pushes_out_no_other() {
+        let (mut sessions, now) = (Sessions::default(), Instant::now());
+        sessions.open(identity("ann", "first"), now);
+        let names = || (0..2 * PAGE_SESSIONS_MAX).map(|number| number.to_string());
+        names().for_each(|token| sessions.open(identity("bob", &token), now));
+        assert!(sessions.find("first", now).is_some());
+        names().for_each(|user| sessions.open(identity(&user, &user), now));
+        assert_eq!(sessions.open.len(), PAGE_SESSIONS_MAX);
+    }
+}

@@ -1,0 +1,163 @@
+//! Takes a browser's request, finds out who sent it, and passes it on.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use serde_json::{Value, json};
+
+use super::api::{self, Handler, Visitor};
+use super::entrance::Entrance;
+use super::form::Form;
+use super::problem::{Problem, Result};
+use super::sessions::{Identity, Sessions};
+use super::{assets, hosts};
+use hutong_client::login::{Login, random};
+use hutong_node::config::PageConfig;
+use hutong_node::http::{Answer, Request, Response, Site};
+use hutong_node::metrics::pulses::Pulses;
+use hutong_protocol::limits::{PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE};
+use hutong_protocol::security::names::Mechanism;
+use hutong_protocol::security::secret::Secret;
+
+/// Each request for data has this header, with any text before a login. A foreign site can't make
+/// a browser send it. A cookie would also go to every other port of the same host.
+const SESSION_HEADER: &str = "hutong-session";
+
+/// The page, as the server's thread has it.
+pub struct Page {
+    config: PageConfig,
+    shared: Arc<Shared>,
+}
+
+/// What the threads that answer share.
+struct Shared {
+    entrance: Entrance,
+    sessions: Mutex<Sessions>,
+    pulses: Mutex<Pulses>,
+    /// Held during a login. Brokers delay refusals, so guessers could otherwise occupy all threads.
+    logging_in: Mutex<()>,
+    began: Instant,
+}
+
+impl Page {
+    /// A page that nobody has visited yet.
+    pub fn new(config: PageConfig, entrance: Entrance) -> Page {
+        let (sessions, pulses, logging_in) = Default::default();
+        let shared = Shared { entrance, sessions, pulses, logging_in, began: Instant::now() };
+        Page { config, shared: Arc::new(shared) }
+    }
+}
+
+impl Site for Page {
+    const CLIENTS_MAX: usize = PAGE_CLIENTS_MAX;
+    const CLIENT_TIMEOUT: Duration = PAGE_CLIENT_TIMEOUT;
+    const HEADERS: &'static str = "Content-Security-Policy: default-src 'none'; script-src 'self'; \
+        style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+        frame-ancestors 'none'; require-trusted-types-for 'script'\r\n\
+        X-Content-Type-Options: nosniff\r\n\
+        Referrer-Policy: no-referrer\r\n\
+        Cross-Origin-Resource-Policy: same-origin\r\n";
+
+    fn answer(&mut self, request: Request) -> Answer {
+        let refuse = |why| Answer::Now(Response::error(403, why));
+        if !request.header("host").is_some_and(|host| hosts::is_own(&self.config, host)) {
+            return refuse("the page doesn't answer under this name: add it to --page-hosts\n");
+        }
+        if request.method != "GET" && request.path != "/api/session" {
+            return Answer::Now(Response::only_get());
+        }
+        if !request.path.starts_with("/api/") {
+            return Answer::Now(assets::get(&request.path));
+        }
+        if request.header(SESSION_HEADER).is_none() {
+            return refuse("a request for data needs the header Hutong-Session\n");
+        }
+        let shared = self.shared.clone();
+        Answer::Later(Box::new(move || match shared.answer(&request) {
+            Ok(value) => Response::ok("application/json", value.to_string()),
+            Err(problem) => problem.into(),
+        }))
+    }
+
+    fn tidy(&mut self) -> bool {
+        let has_sessions = lock(&self.shared.sessions).tidy(Instant::now());
+        // This thread must not wait for one that asks other nodes.
+        let Ok(mut pulses) = self.shared.pulses.try_lock() else { return true };
+        if pulses.at.is_some_and(|at| at.elapsed() >= PAGE_CONNECTION_IDLE) {
+            *pulses = Pulses::default();
+        }
+        has_sessions || pulses.at.is_some()
+    }
+}
+
+impl Shared {
+    fn answer(&self, request: &Request) -> Result<Value> {
+        self.entrance.admit(request.route)?;
+        let mechanisms = &self.entrance.listener.mechanisms;
+        let token = request.header(SESSION_HEADER).unwrap_or_default();
+        let identity = match mechanisms.is_empty() {
+            true => Some(Identity::default()),
+            false => lock(&self.sessions).find(token, Instant::now()),
+        };
+        match (request.method.as_str(), request.path.as_str(), identity) {
+            ("GET", "/api/session", identity) => Ok(json!({
+                "mechanisms": mechanisms.iter().map(|it| it.name()).collect::<Value>(),
+                "user": identity.map(|it| it.user),
+            })),
+            ("POST", "/api/session", _) => self.log_in(&Form::new(&request.body)),
+            (_, _, None) => Err(Problem::Unknown("your session has ended: log in again".into())),
+            ("DELETE", "/api/session", Some(identity)) => {
+                lock(&self.sessions).close(&identity);
+                Ok(Value::Null)
+            }
+            (_, path, Some(identity)) => {
+                self.ask(&identity, api::handler(path)?, &Form::new(request.query.as_bytes()))
+            }
+        }
+    }
+
+    fn log_in(&self, form: &Form) -> Result<Value> {
+        let mechanism = Mechanism::from_name(form.text("mechanism"))
+            .filter(|it| self.entrance.listener.mechanisms.contains(it))
+            .ok_or_else(|| Problem::Bad("the listener doesn't offer this mechanism".into()))?;
+        let Ok(_alone) = self.logging_in.try_lock() else {
+            return Err(Problem::Unavailable("another login is being checked: try again".into()));
+        };
+        let user = if mechanism == Mechanism::OauthBearer { "" } else { form.text("user") };
+        let login = Login::of(mechanism, user, Secret::new(form.text("password")));
+        let (reloads, _) = self.entrance.facts.security.tls.reloads();
+        let cluster = self.entrance.connect(login.clone())?;
+        let token = BASE64_URL_SAFE_NO_PAD.encode(random::<32>().map_err(anyhow::Error::msg)?);
+        let identity = Identity { token: token.clone(), user: user.to_owned(), login };
+        let mut sessions = lock(&self.sessions);
+        sessions.keep_cluster(&identity, cluster, reloads);
+        sessions.open(identity, Instant::now());
+        Ok(json!({ "token": token }))
+    }
+
+    /// Runs a handler on connections of this visitor.
+    fn ask(&self, identity: &Identity, handler: Handler, form: &Form) -> Result<Value> {
+        let pulses = || lock(&self.pulses).now(&self.entrance.facts);
+        let visit = |cluster| Visitor::new(cluster, &pulses, self.began);
+        let (reloads, _) = self.entrance.facts.security.tls.reloads();
+        let kept = lock(&self.sessions).take_cluster(identity, reloads);
+        // The broker closes a connection whose user was deleted. A new login then tells why.
+        let visitor = match kept.map(visit) {
+            Some(Ok(visitor)) => Ok(visitor),
+            _ => self.entrance.connect(identity.login.clone()).and_then(visit),
+        };
+        if let Err(Problem::Unknown(_)) = visitor {
+            lock(&self.sessions).close(identity);
+        }
+        let mut visitor = visitor?;
+        let answer = handler(&mut visitor, form);
+        lock(&self.sessions).keep_cluster(identity, visitor.cluster, reloads);
+        answer
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,78 @@
+//! What nodes must know about each other's programs: their release, the protocol versions that they
+//! speak, and the level of their cluster.
+//!
+//! Nodes are upgraded one after the other. So nodes of neighbouring releases work together, and a
+//! node can return to the previous release. That only works if no node writes or sends anything
+//! that the other release can't read. So every new feature waits for the cluster's [`Level`]. The
+//! level rises when an operator asks for it and every node supports it. It never falls.
+
+use std::fmt;
+
+/// This program's version. A node adds the commit that it was built from, if that is known.
+pub const NAME: &str = env!("CARGO_PKG_VERSION");
+
+/// The newest version of the peer protocol that this program speaks.
+pub const PEER_PROTOCOL: u16 = 9;
+
+/// The oldest version that it still speaks. Nodes of this version know no other, and close
+/// connections that name one.
+pub const PEER_PROTOCOL_OLDEST: u16 = 7;
+
+/// Decides what the nodes of a cluster may write and send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Level(pub u16);
+
+impl Level {
+    /// The level of clusters whose nodes don't know levels.
+    pub const FIRST: Level = Level(1);
+    /// The newest level that this program supports.
+    pub const NEWEST: Level = Level(3);
+
+    /// The first release that supports the level.
+    pub fn release(self) -> &'static str {
+        match self.0 {
+            0 | 1 => "0.1.0",
+            2 => "0.2.0",
+            3 => "0.3.0",
+            _ => "a later one than this",
+        }
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A program's description of itself for other nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// Its name, for users. It is empty if the program didn't send one.
+    pub name: String,
+    /// The newest version of the peer protocol that it speaks.
+    pub protocol: u16,
+    /// The newest level that it supports.
+    pub level: Level,
+}
+
+impl Release {
+    /// This program.
+    pub fn this() -> Release {
+        Release { name: NAME.to_owned(), protocol: PEER_PROTOCOL, level: Level::NEWEST }
+    }
+
+    /// A program that knows neither levels nor later versions of the peer protocol.
+    pub fn without_levels() -> Release {
+        Release { name: String::new(), protocol: PEER_PROTOCOL_OLDEST, level: Level::FIRST }
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.name.as_str() {
+            "" => write!(f, "an earlier release than {}", Level(2).release()),
+            name => write!(f, "release {name}"),
+        }
+    }
+}

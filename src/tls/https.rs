@@ -1,0 +1,44 @@
+//! The HTTP client with which nodes and tools talk to an identity provider.
+
+use std::time::Duration;
+
+use ureq::Agent;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use hutong_protocol::limits::SECURITY_FILE_BYTES_MAX;
+
+/// A blocking client that trusts these CAs in DER, or else those of the system. It uses the proxy
+/// that the environment names, unless the server is on loopback. No status counts as an error.
+pub fn agent(roots: Option<Vec<Vec<u8>>>, is_loopback: bool, timeout: Duration) -> Agent {
+    let roots = roots.unwrap_or_else(|| {
+        rustls_native_certs::load_native_certs().certs.iter().map(|der| der.to_vec()).collect()
+    });
+    let roots: Vec<_> = roots.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(super::provider())
+        .root_certs(RootCerts::new_with_certs(&roots));
+    let mut agent = Agent::config_builder()
+        .tls_config(tls.build())
+        .timeout_global(Some(timeout))
+        .http_status_as_error(false)
+        // A redirect could lead away from TLS, or to a host that the operator hasn't named.
+        .max_redirects(0);
+    if is_loopback {
+        agent = agent.proxy(None);
+    }
+    agent.build().new_agent()
+}
+
+/// Fetches a small document from a server that the system trusts.
+///
+/// # Errors
+/// The reason, also if the answer is too large or too slow.
+pub fn get(url: &str, is_loopback: bool, timeout: Duration) -> Result<Vec<u8>, String> {
+    let reason = |error: ureq::Error| error.to_string().replace(char::is_control, " ");
+    let mut response = agent(None, is_loopback, timeout).get(url).call().map_err(reason)?;
+    if !response.status().is_success() {
+        return Err(format!("the server answers {}", response.status()));
+    }
+    let body = response.body_mut().with_config().limit(SECURITY_FILE_BYTES_MAX as u64);
+    body.read_to_vec().map_err(reason)
+}

@@ -1,0 +1,90 @@
+//! Reads the small files that hold keys, certificates, passwords and tokens.
+
+use std::io::Read;
+use std::path::Path;
+
+use hutong_protocol::limits::SECURITY_FILE_BYTES_MAX;
+use hutong_protocol::model::text::decode;
+use hutong_protocol::security::secret::Secret;
+
+/// Reads a text file of at most [`SECURITY_FILE_BYTES_MAX`]. All line ends become `\n`.
+///
+/// # Errors
+/// A message with the file's name, if the file can't be read, is larger, or isn't text.
+pub fn read_small(path: &Path) -> Result<String, String> {
+    decode(&read_small_bytes(path)?).map_err(|why| format!("{}, {why}", path.display()))
+}
+
+/// Reads the bytes of a file of at most [`SECURITY_FILE_BYTES_MAX`].
+///
+/// # Errors
+/// A message with the file's name, if the file can't be read or is larger.
+pub fn read_small_bytes(path: &Path) -> Result<Vec<u8>, String> {
+    let file = path.display().to_string();
+    let opened =
+        std::fs::File::open(path).map_err(|error| format!("can't read {file}: {error}"))?;
+    read_bounded(opened, &file)
+}
+
+fn read_bounded(reader: impl Read, origin: &str) -> Result<Vec<u8>, String> {
+    let (mut bytes, max) = (Vec::new(), SECURITY_FILE_BYTES_MAX as u64);
+    let read = reader.take(max + 1).read_to_end(&mut bytes);
+    read.map_err(|error| format!("can't read {origin}: {error}"))?;
+    if bytes.len() > SECURITY_FILE_BYTES_MAX {
+        return Err(format!("{origin} has more than {}MiB: use another file", max >> 20));
+    }
+    Ok(bytes)
+}
+
+/// Reads a file whose only line is a password. Spaces belong to the password.
+///
+/// # Errors
+/// As [`read_small`], and if the file has no such line or several.
+pub fn read_password(path: &Path) -> Result<Secret, String> {
+    password(read_small(path)?.as_bytes()).map_err(|why| format!("{} {why}", path.display()))
+}
+
+/// Like [`read_password`], for a stream. Errors call it `origin`.
+///
+/// # Errors
+/// As [`read_password`].
+pub fn password_from(reader: impl Read, origin: &str) -> Result<Secret, String> {
+    let text = decode(&read_bounded(reader, origin)?).map_err(|why| format!("{origin}, {why}"))?;
+    password(text.as_bytes()).map_err(|why| format!("{origin} {why}"))
+}
+
+/// The password in a text, without the line ends that editors and `echo` add. An error continues a
+/// sentence about the text.
+pub fn password(text: &[u8]) -> Result<Secret, &'static str> {
+    let lines = text.split(|byte| b"\r\n".contains(byte));
+    let mut lines = lines.filter(|line| !line.trim_ascii().is_empty());
+    match (lines.next(), lines.next()) {
+        (Some(line), None) => Ok(Secret::new(line)),
+        (Some(_), Some(_)) => Err("has several lines: leave only the password in it"),
+        (None, _) => Err("is empty: put a password into it"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_keeps_its_spaces_and_loses_its_line_ends() {
+        for text in [" a b ", " a b \n", "\n a b \r\n  \r\n"] {
+            assert_eq!(password(text.as_bytes()).unwrap().expose(), b" a b ");
+        }
+        assert!(password(b"\n").unwrap_err().contains("empty"));
+        assert!(password(b"admin\nsecret").unwrap_err().contains("several lines"));
+    }
+
+    #[test]
+    fn a_file_that_should_be_small_is_refused_when_it_is_large() {
+        let path = std::env::temp_dir().join(format!("hutong-small-{}", std::process::id()));
+        for extra in [0, 1] {
+            std::fs::write(&path, vec![b'a'; SECURITY_FILE_BYTES_MAX + extra]).unwrap();
+            assert_eq!(read_small(&path).is_ok(), extra == 0);
+        }
+        std::fs::remove_file(&path).unwrap();
+    }
+}

@@ -1,0 +1,158 @@
+//! The side of TLS that accepts. The other side's first message says whether it wants to be a
+//! client or a node, and that decides which certificate is shown and which CA counts.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::crypto::aws_lc_rs::Ticketer;
+use rustls::server::{Acceptor, UnbufferedServerConnection};
+use rustls::{InvalidMessage, ProtocolVersion, ServerConfig};
+
+use super::certificates::ForClients;
+use super::mistakes::{explained, mistake};
+use super::negotiation::{Negotiation, Side};
+use super::session::Session;
+use super::verifiers::user_of;
+use super::{NODE_ALPN, NodeTls};
+use hutong_protocol::limits::TLS_FIRST_MESSAGE_BYTES_MAX;
+use hutong_protocol::model::ids::ListenerId;
+use hutong_protocol::security::names::TlsPeer;
+
+/// The first byte of a handshake. No frame is long enough to begin with it.
+pub const HANDSHAKE_BYTE: u8 = 0x16;
+/// A fatal alert "unexpected message". It shows a client in plain text that it has met TLS.
+pub const NOT_TLS_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 10];
+
+/// Why a handshake is refused on a listener without TLS.
+pub const TLS_ON_PLAIN: &str = "it speaks TLS, and this listener expects plain text: set a \
+    client's security.protocol to that of the listener, or give all nodes --peer-security";
+/// Why plain text is refused on a listener with TLS.
+pub const PLAIN_ON_TLS: &str = "it speaks plain text, and this listener expects TLS: set the \
+    client's security.protocol to that of the listener";
+const NO_NODES: &str = "it asks for TLS between nodes, and this node has no --peer-certificate";
+
+/// The configurations of one shard. The keys of session tickets are behind a lock, so each shard
+/// has its own.
+#[derive(Debug, Default)]
+pub struct ShardTls {
+    pub node: NodeTls,
+    /// After how many reloads the configurations were made.
+    made_after: Option<u64>,
+    listeners: Vec<Option<ForClients>>,
+    nodes: Option<Arc<ServerConfig>>,
+}
+
+impl ShardTls {
+    /// Follows the certificates of this node.
+    pub fn new(node: NodeTls) -> ShardTls {
+        let mut tls = ShardTls { node, ..ShardTls::default() };
+        tls.follow();
+        tls
+    }
+
+    /// Begins a handshake on a listener, with the newest certificates.
+    pub fn begin(&mut self, listener: ListenerId) -> Handshake {
+        self.follow();
+        let clients = self.listeners.get(usize::from(listener.0)).cloned().flatten();
+        Handshake::new(clients, self.nodes.clone())
+    }
+
+    fn follow(&mut self) {
+        let (reloads, _) = self.node.reloads();
+        if self.made_after.replace(reloads) == Some(reloads) {
+            return;
+        }
+        let current = self.node.current();
+        self.nodes = current.nodes.as_ref().map(|nodes| nodes.accepts.clone());
+        self.listeners = current.listeners.clone();
+        for listener in self.listeners.iter_mut().flatten() {
+            let config = Arc::make_mut(&mut listener.config);
+            // Without keys for tickets, each handshake is a full one.
+            if !listener.asks_for_certificates
+                && let Ok(ticketer) = Ticketer::new()
+            {
+                (config.ticketer, config.send_tls13_tickets) = (ticketer, 1);
+            }
+        }
+    }
+}
+
+/// The handshake of an accepted connection, without its socket.
+pub struct Handshake {
+    clients: Option<ForClients>,
+    nodes: Option<Arc<ServerConfig>>,
+    first_message: Acceptor,
+    /// What `first_message` has got. The negotiation reads it again.
+    first_bytes: Vec<u8>,
+    /// Set once the first message is complete.
+    negotiation: Option<Negotiation>,
+    /// Whether the negotiation was begun with `nodes`.
+    is_node: bool,
+}
+
+impl Handshake {
+    pub(super) fn new(clients: Option<ForClients>, nodes: Option<Arc<ServerConfig>>) -> Handshake {
+        let (first_message, first_bytes) = Default::default();
+        Handshake { clients, nodes, first_message, first_bytes, negotiation: None, is_node: false }
+    }
+
+    /// Whether all work with public keys is done. That is so after the first step of TLS 1.3,
+    /// unless the key exchange has to be asked for again, or a certificate is still to come.
+    pub fn is_nearly_done(&self) -> bool {
+        let Some(tls) = self.negotiation.as_ref().map(Negotiation::state) else { return false };
+        !self.is_node
+            && self.clients.as_ref().is_some_and(|it| !it.asks_for_certificates)
+            && tls.protocol_version() == Some(ProtocolVersion::TLSv1_3)
+            && tls.negotiated_key_exchange_group().is_some()
+    }
+
+    /// Takes received bytes, and appends the reply to `reply`. That must also be sent after an
+    /// error, since it then holds the alert. The last step returns who is there.
+    pub fn step(
+        &mut self,
+        mut wire: &[u8],
+        reply: &mut Vec<u8>,
+    ) -> io::Result<Option<(Session, TlsPeer)>> {
+        while self.negotiation.is_none() && !wire.is_empty() {
+            let all = wire;
+            let read = self.first_message.read_tls(&mut wire)?;
+            self.first_bytes.extend_from_slice(&all[..read]);
+            if self.first_bytes.len() > TLS_FIRST_MESSAGE_BYTES_MAX {
+                return Err(explained(InvalidMessage::HandshakePayloadTooLarge.into()));
+            }
+            self.negotiation = self.choose(reply)?;
+        }
+        if let Some(negotiation) = &mut self.negotiation {
+            negotiation.step(&[&std::mem::take(&mut self.first_bytes), wire].concat(), reply)?;
+        }
+        let Some(negotiation) = self.negotiation.take_if(|it| it.is_done()) else {
+            return Ok(None);
+        };
+        let certificate = negotiation.state().peer_certificates().and_then(<[_]>::first);
+        let mapping = self.clients.as_ref().and_then(|it| it.mapping.as_ref());
+        let peer = match (certificate, mapping) {
+            (Some(_), _) if self.is_node => TlsPeer::Node,
+            (Some(it), Some(rules)) => TlsPeer::User(user_of(it, rules).map_err(mistake)?),
+            _ => TlsPeer::Anonymous,
+        };
+        Ok(Some((negotiation.finish()?, peer)))
+    }
+
+    /// Begins the negotiation, if the first message is complete.
+    fn choose(&mut self, reply: &mut Vec<u8>) -> io::Result<Option<Negotiation>> {
+        let first = self.first_message.accept().map_err(|(error, mut alert)| {
+            let _ = alert.write_all(reply);
+            explained(error)
+        });
+        let Some(first) = first? else { return Ok(None) };
+        self.is_node =
+            first.client_hello().alpn().is_some_and(|mut it| it.any(|it| it == NODE_ALPN));
+        // These two refusals have no alert, like those of a node that knows no TLS.
+        let config = match self.is_node {
+            true => self.nodes.as_ref().ok_or(NO_NODES),
+            false => self.clients.as_ref().map(|it| &it.config).ok_or(TLS_ON_PLAIN),
+        };
+        let tls = UnbufferedServerConnection::new(config.map_err(mistake)?.clone());
+        Ok(Some(Negotiation::new(Side::Server(Box::new(tls.map_err(explained)?)))))
+    }
+}

@@ -1,0 +1,306 @@
+//! Records after the handshake: data, new keys, the end, and everything that must be refused.
+
+use proptest::collection::vec;
+use proptest::sample::select;
+use rustls::ContentType::{self, Alert, ApplicationData, ChangeCipherSpec, Handshake};
+use rustls::{AlertDescription, CipherSuiteCommon, Error, Tls12CipherSuite, Tls13CipherSuite};
+
+use super::super::records::{RECORD_BYTES_MAX, whole_record};
+use super::{
+    Configs, End, ErrorKind, IoSlice, Read, SupportedCipherSuite, Write, both_versions, io,
+    pattern, receive, receive_in, send, suites,
+};
+use hutong_protocol::limits::{
+    TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_RECORDS_WITHOUT_DATA_MAX,
+};
+
+fn records(mut wire: &[u8]) -> Vec<&[u8]> {
+    std::iter::from_fn(|| wire.split_off(..whole_record(wire).unwrap()?)).collect()
+}
+
+#[test]
+fn data_passes_with_each_suite_however_it_is_cut() {
+    let sizes = [1, 16_383, 16_384, 16_385, 5, 70_000];
+    for (suite, is_server) in suites().into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let (mut session, mut other) = Configs::of(suite).connect(is_server, 1000, &[]);
+        for piece in [3, 1460, 16_406, 1 << 20] {
+            for room in [7, RECORD_BYTES_MAX - 1, RECORD_BYTES_MAX, 256 << 10] {
+                assert_eq!(other.receive(&send(&mut session, &pattern(room))), Ok(pattern(room)));
+                let sizes = &sizes[..if piece < 10 { 2 } else { sizes.len() }];
+                let wire: Vec<u8> = sizes.iter().flat_map(|it| other.send(&pattern(*it))).collect();
+                let expected = (sizes.iter().flat_map(|it| pattern(*it)).collect(), End::Waits);
+                let read = receive_in(&mut session, &wire, (piece, room));
+                assert!(read == expected, "{suite:?}, {piece} bytes at a time into {room}");
+            }
+        }
+    }
+}
+
+/// Takes some bytes, and is full at every other attempt.
+struct NarrowSocket(Vec<u8>, bool);
+
+impl Write for NarrowSocket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.1 = !self.1;
+        if self.1 {
+            self.0.write(&bytes[..bytes.len().min(7000)])
+        } else {
+            Err(ErrorKind::WouldBlock.into())
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn short_pieces_are_joined_into_records_which_wait_for_the_socket() {
+    let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+    let (plain, mut socket) = (pattern(300_000), NarrowSocket(Vec::new(), false));
+    let taken = session.write(&plain.chunks(1234).map(IoSlice::new).collect::<Vec<_>>()).unwrap();
+    while session.send(&mut socket).is_err() {}
+    assert_eq!((taken, records(&socket.0).len()), (256 << 10, 17));
+    assert!(other.receive(&socket.0).unwrap() == plain[..taken]);
+}
+
+/// Writes pieces of these lengths at once, and returns the plain bytes of each record.
+fn cut_into_records(lengths: &[usize]) -> Vec<usize> {
+    let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+    let plain = pattern(lengths.iter().sum());
+    let mut left = &plain[..];
+    let pieces = lengths.iter().map(|it| IoSlice::new(left.split_off(..*it).unwrap()));
+    let taken = session.write(&pieces.collect::<Vec<_>>()).unwrap();
+    let wire = send(&mut session, &[]);
+    let texts: Vec<_> = records(&wire).iter().map(|it| other.receive(it).unwrap()).collect();
+    assert!(taken == plain.len().min(256 << 10) && texts.concat() == plain[..taken]);
+    texts.iter().map(Vec::len).collect()
+}
+
+#[test]
+fn long_pieces_get_records_of_their_own() {
+    assert_eq!(cut_into_records(&[70, 0, 30, 20_000, 50, 4096, 9]), [100, 16_384, 3666, 4096, 9]);
+    assert_eq!(cut_into_records(&[0, 60, 0]), [60]);
+    assert_eq!(cut_into_records(&[0]), [0; 0]);
+}
+
+/// With less in each turn, a consumer of hutong-load would fall behind its own producers.
+#[test]
+fn one_read_takes_a_large_response_whole() {
+    let (mut session, mut other) = Configs::of(both_versions()[0]).connect(false, 1000, &[]);
+    let (plain, mut into) = (pattern(1 << 20), vec![0; 2 << 20]);
+    let wire = other.send(&plain);
+    let mut socket = &wire[..];
+    let read = session.read(&mut into, |room| socket.read(room)).unwrap();
+    assert!(into[..read] == plain);
+}
+
+#[test]
+fn the_other_side_may_change_its_key_and_ask_for_a_new_one() {
+    for is_server in [true, false] {
+        let (mut session, mut other) = Configs::of(both_versions()[0]).connect(is_server, 99, &[]);
+        for _ in 0..2 * TLS_RECORDS_WITHOUT_DATA_MAX {
+            other.0.refresh_traffic_keys().unwrap();
+            assert_eq!(receive(&mut session, &other.send(b"ping")), (b"ping".into(), End::Waits));
+            for expected in [2, 1] {
+                let wire = send(&mut session, b"pong");
+                assert_eq!(records(&wire).len(), expected);
+                assert_eq!(other.receive(&wire).unwrap(), b"pong");
+            }
+        }
+    }
+}
+
+#[test]
+fn one_read_brings_few_new_keys_unless_they_are_used() {
+    let (few, enough) = (TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_DATA_BYTES_PER_KEY_MIN);
+    for (keys, bytes, is_taken) in [(few, 1, true), (few + 1, 1, false), (200, enough, true)] {
+        let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+        let with_new_key = |_| {
+            other.0.refresh_traffic_keys().unwrap();
+            other.send(&pattern(bytes))
+        };
+        let wire: Vec<u8> = (0..keys).flat_map(with_new_key).collect();
+        match receive_in(&mut session, &wire, (1 << 20, 1 << 20)) {
+            (plain, End::Waits) => assert!(is_taken && plain.len() == keys * bytes),
+            (_, end) => assert!(!is_taken && format!("{end:?}").contains("every few bytes")),
+        }
+    }
+}
+
+/// The same suite, whose keys may only seal ten records.
+fn short_lived(suite: SupportedCipherSuite) -> SupportedCipherSuite {
+    let common = |it: &CipherSuiteCommon| CipherSuiteCommon { confidentiality_limit: 10, ..*it };
+    match suite {
+        SupportedCipherSuite::Tls13(it) => {
+            (&*Box::leak(Box::new(Tls13CipherSuite { common: common(&it.common), ..*it }))).into()
+        }
+        SupportedCipherSuite::Tls12(it) => {
+            (&*Box::leak(Box::new(Tls12CipherSuite { common: common(&it.common), ..*it }))).into()
+        }
+    }
+}
+
+#[test]
+fn a_key_seals_no_more_records_than_is_safe() {
+    let [tls13, tls12] = both_versions().map(short_lived);
+    let (mut session, mut other) = Configs::of(tls13).connect(false, 1000, &[]);
+    let wire: Vec<u8> = (0..30).flat_map(|_| send(&mut session, &[7; 100])).collect();
+    let updates = (0..).zip(records(&wire)).filter(|(_, record)| record.len() < 100);
+    assert_eq!(updates.map(|(at, _)| at).collect::<Vec<_>>(), [9, 19, 29]);
+    assert_eq!(other.receive(&wire).unwrap(), [7; 3000]);
+
+    // The handshake has sealed one record, and the goodbye is the last.
+    let (mut session, mut other) = Configs::of(tls12).connect(false, 1000, &[]);
+    let error = (0..30).find_map(|_| session.write(&[IoSlice::new(&[7])]).err()).unwrap();
+    assert!(error.to_string().contains("use TLS 1.3"), "{error}");
+    assert_eq!(other.receive(&send(&mut session, &[])).unwrap(), [7; 8]);
+    assert!(other.0.process_new_packets().unwrap().peer_has_closed());
+}
+
+#[test]
+fn nothing_counts_behind_a_goodbye() {
+    for suite in both_versions() {
+        let (mut session, mut other) = Configs::of(suite).connect(true, 1000, &[]);
+        let last = other.send(b"last");
+        other.0.send_close_notify();
+        let wire = [last, other.send(&[]), vec![0xff; 100]].concat();
+        assert_eq!(receive(&mut session, &wire), (b"last".into(), End::Closed));
+        assert_eq!(other.receive(&send(&mut session, b"answer")).unwrap(), b"answer");
+        (0..2).for_each(|_| session.close());
+        assert_eq!(session.write(&[IoSlice::new(b"x")]).unwrap_err().kind(), ErrorKind::BrokenPipe);
+        other.receive(&send(&mut session, &[])).unwrap();
+        assert!(other.0.process_new_packets().unwrap().peer_has_closed());
+    }
+}
+
+#[test]
+fn no_changed_record_is_read_and_none_behind_it() {
+    for suite in suites() {
+        let configs = Configs::of(suite);
+        // In TLS 1.3 the minor version in the header means nothing (RFC 8446, 5.1).
+        for at in (0..40).filter(|at| *at != 2 || suite.tls13().is_none()) {
+            let (mut session, mut other) = configs.connect(true, 1000, &[]);
+            let mut wire = [other.send(&[1; 19]), other.send(&[2; 1000])].concat();
+            wire[at] ^= 1;
+            let (plain, end) = receive(&mut session, &wire);
+            assert!(plain.is_empty() && matches!(end, End::Mistake(_)), "byte {at}: {end:?}");
+            assert_eq!(receive(&mut session, &other.send(b"more")), (Vec::new(), end));
+            assert!(matches!(
+                other.receive(&send(&mut session, &[])),
+                Err(Error::AlertReceived(_))
+            ));
+        }
+        for order in [&[1][..], &[0, 0], &[1, 0]] {
+            let (mut session, mut other) = configs.connect(true, 1000, &[]);
+            let sealed = [other.send(b"first"), other.send(b"second")];
+            let wire: Vec<u8> = order.iter().flat_map(|at| sealed[*at].clone()).collect();
+            assert!(matches!(receive(&mut session, &wire).1, End::Mistake(_)), "{order:?}");
+            let alert = Error::AlertReceived(AlertDescription::BadRecordMac);
+            assert_eq!(other.receive(&send(&mut session, &[])), Err(alert));
+        }
+    }
+}
+
+#[test]
+fn the_records_before_a_wrong_one_are_read_however_they_arrive() {
+    for piece in [1, 1000] {
+        let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+        let good = other.send(b"good");
+        let (plain, end) = receive_in(&mut session, &good.repeat(2), (piece, 64 << 10));
+        assert!(plain == b"good" && matches!(end, End::Mistake(_)), "{plain:?} {end:?}");
+    }
+}
+
+#[test]
+fn a_record_too_short_for_its_nonce_and_tag_is_refused() {
+    for suite in suites() {
+        let configs = Configs::of(suite);
+        for bytes in [0, 7, 8, 15, 16, 17, 23, 24] {
+            let wire = [vec![23, 3, 3, 0, bytes], vec![0; bytes.into()]].concat();
+            let (_, end) = receive(&mut configs.connect(true, 1000, &[]).0, &wire);
+            assert!(matches!(&end, End::Mistake(why) if why.contains("was changed")), "{end:?}");
+        }
+    }
+}
+
+/// The type and the plain text.
+type Record<'a> = (ContentType, &'a [u8]);
+
+/// Sends a server these records, and then data. Returns its error, or the data and how it ended.
+fn outcome(suite: SupportedCipherSuite, records: &[Record<'_>]) -> String {
+    let configs = Configs::of(suite);
+    let (mut client, mut server) = (configs.own_client(), configs.own_server(false));
+    let (mut reply, mut accepted) = (Vec::new(), None);
+    while !client.is_done() {
+        let mut wire = Vec::new();
+        client.step(&std::mem::take(&mut reply), &mut wire).unwrap();
+        accepted = accepted.or_else(|| server.step(&wire, &mut reply).unwrap());
+    }
+    let mut client = client.finish().unwrap();
+    records.iter().for_each(|(kind, plain)| client.seal(*kind, plain).unwrap());
+    match receive(&mut accepted.unwrap().0, &send(&mut client, b"data")) {
+        (_, End::Mistake(why)) => why,
+        (plain, end) => format!("{} {end:?}", String::from_utf8_lossy(&plain)),
+    }
+}
+
+#[test]
+fn records_that_break_the_rules_end_the_connection() {
+    let [tls13, tls12] = both_versions();
+    let empty = [(ApplicationData, &[][..]); TLS_RECORDS_WITHOUT_DATA_MAX as usize + 1];
+    let cases: &[(_, &[Record<'_>], &str)] = &[
+        (tls13, &empty[1..], "data Waits"),
+        (tls13, &empty, "TooManyEmptyFragments"),
+        (tls13, &[(ApplicationData, &[1; (16 << 10) + 1])], "excess record size"),
+        (tls12, &[(ApplicationData, &[1; (16 << 10) + 1])], "excess record size"),
+        (tls12, &[(ApplicationData, &[1; 20_000])], "excess record size"),
+        // Zeros behind the true type are padding.
+        (tls13, &[(0.into(), b"padded \x17\0\0")], "padded data Waits"),
+        (tls13, &[(0.into(), &[0; 9])], "IllegalTlsInnerPlaintext"),
+        (tls13, &[(Alert, &[1, 90]), (Alert, &[1, 0])], " Closed"),
+        (tls13, &[(Alert, &[1, 90])], "data Waits"),
+        (tls13, &[(Alert, &[1, 100])], "the alert NoRenegotiation"),
+        (tls12, &[(Alert, &[1, 100])], "data Waits"),
+        (tls12, &[(Alert, &[2, 80])], "the alert InternalError"),
+        (tls13, &[(Alert, &[3, 0])], "an alert"),
+        (tls13, &[(Alert, &[1, 0, 0])], "an alert"),
+        (tls13, &[(ChangeCipherSpec, &[1])], "ChangeCipherSpec"),
+        (tls12, &[(ChangeCipherSpec, &[1])], "ChangeCipherSpec"),
+        (tls12, &[(Handshake, &[1, 0, 0, 0])], "if it renegotiates"),
+        (tls12, &[(Handshake, &[24, 0, 0, 1, 0])], "out of turn"),
+        (tls13, &[(Handshake, &[])], "out of turn"),
+        (tls13, &[(Handshake, &[4, 0, 0, 1, 0])], "out of turn"),
+        (tls13, &[(Handshake, &[24, 0, 0, 1, 2])], "InvalidKeyUpdate"),
+        (tls13, &[(Handshake, &[24, 0, 0, 1, 0, 24])], "KeyEpochWithPendingFragment"),
+        (tls13, &[(Handshake, &[24, 0])], "MessageInterleaved"),
+        (tls13, &[(Handshake, &[24, 1, 0, 0])], "HandshakePayloadTooLarge"),
+        // The update is whole, but the data still has the old key.
+        (tls13, &[(Handshake, &[24, 0]), (Handshake, &[0, 1, 0])], "was changed on the way"),
+    ];
+    for (at, (suite, records, words)) in cases.iter().enumerate() {
+        let said = outcome(*suite, records);
+        assert!(said.contains(words), "case {at}: {said}");
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_two_short_records_follow_each_other(
+        lengths in vec(select(&[0, 1, 300, 4095, 4096, 16_383, 16_384, 16_385, 70_000][..]), 0..40),
+    ) {
+        let records = cut_into_records(&lengths);
+        assert!(records.windows(2).all(|two| two[0].max(two[1]) >= 4096), "{records:?}");
+    }
+
+    /// Any stranger gets as far as sealing records of its choice.
+    #[test]
+    fn no_record_of_tls_itself_is_taken_for_data(
+        version in 0..2_usize,
+        records in vec((20..23_u8, vec(select(&[0_u8, 1, 2, 4, 24, 90][..]), 0..8)), 1..4),
+    ) {
+        let records: Vec<_> = records.iter().map(|(kind, it)| ((*kind).into(), &it[..])).collect();
+        let said = outcome(both_versions()[version], &records);
+        assert!(said == "data Waits" || !said.ends_with(" Waits"), "{said:?}");
+    }
+}
