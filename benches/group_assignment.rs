@@ -99,7 +99,7 @@ fn whole_group(members: usize, partitions: i32) {
         slowest = slowest.max(cpu_time() - start);
     }
     println!("  all join at once: {:.1?}, the slowest heartbeat {slowest:.1?}", cpu_time() - start);
-    let rounds = settle(&mut group, &ids, &mut env);
+    let rounds = converge(&mut group, &ids, &mut env);
     let all = cpu_time() - start;
     println!(
         "  until all have what they are to have, {rounds} rounds of heartbeats later: {all:.1?}"
@@ -138,7 +138,7 @@ fn whole_group(members: usize, partitions: i32) {
 
 /// Lets time pass, and members speak, until each has what it is to have. Returns how many rounds
 /// that took.
-fn settle(group: &mut ConsumerGroup, ids: &[String], env: &mut Env<'_>) -> usize {
+fn converge(group: &mut ConsumerGroup, ids: &[String], env: &mut Env<'_>) -> usize {
     for round in 0..10 {
         if group.state().group_state() == GroupState::Stable {
             return round;

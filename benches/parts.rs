@@ -24,9 +24,9 @@ use hutong::kafka::record_batch::{self, BatchHeader};
 use hutong::limits::{
     FRAME_BYTES_MAX, JOURNAL_CACHE_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX, SEGMENT_BYTES_DEFAULT,
 };
-use hutong::model::ids::{GroupId, NodeId, PartitionKey, SegmentId};
+use hutong::model::ack_level::AckLevel;
+use hutong::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong::model::position::{LogIndex, Offset, Position, Term};
-use hutong::model::qos::Qos;
 use hutong::model::time::{Time, Wallclock};
 use hutong::partition::index::{Index, Place, RunPlace};
 use hutong::shard::log::pending_responses::{PendingResponses, Progress};
@@ -118,7 +118,7 @@ impl Writer {
     fn new() -> Writer {
         let segments = Segments::new(SEGMENT_BYTES_DEFAULT, SegmentId(0), SegmentId(0));
         let tail = JournalTail { append: Position(0), last_crc: 0 };
-        let mut journal = Journal::new(GroupId(0), NodeId(0), segments, tail, 8 << 20);
+        let mut journal = Journal::new(RaftGroupId(0), NodeId(0), segments, tail, 8 << 20);
         journal.prepare_segments();
         let mut writer = Writer { journal, index: 0, evicted: 0 };
         writer.carry_out();
@@ -193,7 +193,7 @@ fn pending_responses(c: &mut Criterion) {
             move |pending: &mut PendingResponses<u64>| {
                 end += 1;
                 for number in 0..REQUESTS as u64 {
-                    pending.push(Qos::Durable, Position(end), Time(1 << 60), number);
+                    pending.push(AckLevel::Durable, Position(end), Time(1 << 60), number);
                 }
             }
         };

@@ -21,6 +21,10 @@ pub mod runtime {
     pub use hutong_node::os::*;
     pub use hutong_node::start::*;
     pub use hutong_node::{access, backup, counters, data_dir, driver};
+    #[doc(hidden)]
+    pub use hutong_node::{
+        net::unauthenticated as strangers, start::repair_at_start as mend_at_start,
+    };
     pub use hutong_tls as tls;
 
     /// The mail of a shard.

@@ -4,12 +4,6 @@ mod common;
 #[path = "admin/compacted.rs"]
 mod compacted;
 
-use common::{Broker, DISK, request_frame};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::ShardId;
-use hutong::model::release::Level;
-use hutong::shard::input::Input;
-use hutong::shard::message::ShardMessage;
 use kafka_protocol::messages::alter_configs_request::{self as alter, AlterableConfig};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -25,6 +19,13 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
+
+use common::{Broker, DISK, request_frame};
+use hutong::kafka::error_code::ErrorCode;
+use hutong::model::ids::ShardId;
+use hutong::model::release::FeatureLevel;
+use hutong::shard::input::Input;
+use hutong::shard::message::ShardMessage;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -182,7 +183,7 @@ fn a_topic_may_have_as_many_copies_as_metadata_names_brokers() {
         .with_timeout_ms(1000);
     let frame = request_frame(CreateTopicsRequest::KEY, 7, &request);
     broker.shard.handle(broker.now, Input::Frames { connection, frames: frame.into() });
-    broker.settle();
+    broker.run_until_idle();
     // The other shard has applied the catalog's command.
     let message = ShardMessage::Acknowledged { version: 1 };
     broker.shard.handle(broker.now, Input::FromShard { from: ShardId(1), message });
@@ -194,7 +195,7 @@ fn a_topic_may_have_as_many_copies_as_metadata_names_brokers() {
 
 #[test]
 fn settings_that_mean_nothing_here_are_in_nobodys_way() {
-    for level in [Level::FIRST, Level::NEWEST] {
+    for level in [FeatureLevel::FIRST, FeatureLevel::NEWEST] {
         let mut broker = Broker::start_at(level);
         let broker = &mut broker;
         let configs =
@@ -214,7 +215,7 @@ fn settings_that_mean_nothing_here_are_in_nobodys_way() {
         let week = "604800000".to_owned();
         assert_eq!(synonyms(&described, "retention.ms"), [(set, "6".to_owned()), (default, week)]);
         // An earlier release would refuse a catalog with these settings.
-        let kept = |value: &str| (level > Level::FIRST).then(|| (set, value.to_owned()));
+        let kept = |value: &str| (level > FeatureLevel::FIRST).then(|| (set, value.to_owned()));
         for (name, value, by_default) in
             [("compression.type", "lz4", "producer"), ("compression.gzip.level", "9", "-1")]
         {
@@ -238,7 +239,7 @@ fn settings_without_effect_are_checked_at_every_level_and_shown_from_the_third_o
         ((BROKER, ""), "compression.type", "zstd", "lzma"),
         ((BROKER, "0"), "leader.replication.throttled.rate", "1000", "fast"),
     ];
-    for level in [Level::FIRST, Level(2), Level(3)] {
+    for level in [FeatureLevel::FIRST, FeatureLevel(2), FeatureLevel(3)] {
         let broker = &mut Broker::start_at(level);
         create(broker, vec![new_topic("t", 1)]);
         for (of, name, value, wrong) in settings {
@@ -247,7 +248,7 @@ fn settings_without_effect_are_checked_at_every_level_and_shown_from_the_third_o
             assert_eq!(change(broker, of, SET, name, wrong), ErrorCode::INVALID_CONFIG, "{name}");
             assert_eq!(change(broker, of, SET, name, value), ErrorCode::NONE, "{name}");
             let after = describe(broker, of.0, of.1);
-            if level < Level(3) {
+            if level < FeatureLevel(3) {
                 assert_eq!(after, before);
             } else if of.0 == TOPIC {
                 assert_eq!(synonyms(&after, name)[0], (1, value.to_owned()));
@@ -261,7 +262,7 @@ fn settings_without_effect_are_checked_at_every_level_and_shown_from_the_third_o
         assert_eq!(change(broker, (BROKER, ""), SET, "log.roll.ms", "7"), ErrorCode::NONE);
         let told = describe(broker, BROKER, "").configs;
         let rolls = told.iter().filter(|it| it.name == *"log.roll.ms").count();
-        assert_eq!(rolls, usize::from(level > Level::FIRST));
+        assert_eq!(rolls, usize::from(level > FeatureLevel::FIRST));
     }
 }
 
@@ -308,7 +309,7 @@ fn no_client_creates_a_topic_with_the_name_of_an_internal_one() {
 
 #[test]
 fn what_is_set_for_all_topics_counts_for_those_that_set_nothing() {
-    let mut broker = Broker::start_at(Level::FIRST);
+    let mut broker = Broker::start_at(FeatureLevel::FIRST);
     let refused = change(&mut broker, (BROKER, ""), SET, "log.retention.ms", "5");
     assert_eq!(refused, ErrorCode::INVALID_CONFIG, "an earlier release knows no such command");
     let mut broker = Broker::start();
@@ -386,7 +387,7 @@ fn a_missing_topic_is_unknown_whatever_others_are_called() {
 
 #[test]
 fn transactions_and_acls_are_refused_for_good_at_the_first_level() {
-    let mut broker = Broker::start_at(Level::FIRST);
+    let mut broker = Broker::start_at(FeatureLevel::FIRST);
     for version in [2, 6] {
         let mut request = FindCoordinatorRequest::default().with_key_type(1);
         match version {
@@ -422,7 +423,7 @@ fn features_are_told_only_to_who_can_skip_them() {
 /// Sends the same requests as `kafka-features.sh upgrade`.
 #[test]
 fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
-    let mut broker = Broker::start_at(Level::FIRST);
+    let mut broker = Broker::start_at(FeatureLevel::FIRST);
     let mut update = |version, feature, level, is_try| {
         let update = FeatureUpdateKey::default().with_feature(text(feature));
         let mut request = UpdateFeaturesRequest::default()
@@ -451,7 +452,7 @@ fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
 
 #[test]
 fn a_level_does_not_rise_if_another_update_of_the_request_is_refused() {
-    let mut broker = Broker::start_at(Level::FIRST);
+    let mut broker = Broker::start_at(FeatureLevel::FIRST);
     let update = |feature, level| {
         FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level)
     };

@@ -5,12 +5,13 @@
 
 mod common;
 
-use common::{Broker, request_frame};
-use hutong::kafka::api::APIS;
-use hutong::model::release::Level;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
+
+use common::{Broker, request_frame};
+use hutong::kafka::api::APIS;
+use hutong::model::release::FeatureLevel;
 
 fn text(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)
@@ -404,7 +405,7 @@ fn offset_fetch(version: i16) -> OffsetFetchRequest {
 #[test]
 fn every_version_of_every_api_is_answered() {
     // At the first level, some APIs are only refused.
-    ask_everything(Broker::start_at(Level(1)));
+    ask_everything(Broker::start_at(FeatureLevel(1)));
     ask_everything(Broker::start());
 }
 

@@ -68,12 +68,13 @@ mod undecodable;
 #[path = "cluster/young_journals.rs"]
 mod young_journals;
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::Producer;
-use hutong::model::ids::{GroupId, NodeId};
-use hutong::shard::peers::visit::Change;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::Producer;
+use hutong::model::ids::{NodeId, RaftGroupId};
+use hutong::shard::peers::visit::Change;
 use rig::Cluster;
 use rig::clients::{Outcome, produce_request, topic_name};
 
@@ -206,7 +207,7 @@ fn a_lone_node_says_that_it_leads_a_group_its_disk_kept_from_the_start() {
         assert_eq!(cluster.produce(0, topic, -1), Outcome::At(0));
     }
     cluster.kill(0);
-    cluster.stall_group(0, Some(GroupId(1)));
+    cluster.stall_group(0, Some(RaftGroupId(1)));
     cluster.restart(0);
     cluster.run_ms(10_000);
     assert_eq!(cluster.led_partitions(0), 1);
@@ -300,7 +301,7 @@ fn a_disk_that_stands_still_for_minutes_does_not_silence_its_node() {
     // The slow node leads this group, so the others hear from it all the time.
     cluster.change(leader, Change::AddGroups { count: 1, copies: 0 }).expect("it is added");
     let stalled = (leader + 1) % 3;
-    let transfer = Change::Transfer { group: GroupId(1), to: NodeId(stalled as u32) };
+    let transfer = Change::Transfer { group: RaftGroupId(1), to: NodeId(stalled as u32) };
     cluster.change(leader, transfer).expect("it is transferred");
     cluster.run_ms(10_000);
     assert!(cluster.snapshot(stalled).groups[1].leads);
@@ -357,7 +358,7 @@ fn who_was_away_finds_those_who_came_meanwhile() {
     cluster.join(3);
     cluster.run_ms(3000);
     let to = NodeId(3);
-    cluster.change(1, Change::Transfer { group: GroupId(0), to }).expect("it may lead");
+    cluster.change(1, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(6000);
     assert!(cluster.leads(3));
     // The leader is the only node that could tell it about the change, and it doesn't know the
@@ -490,7 +491,7 @@ fn leaders_go_where_they_are_wanted_and_leave_who_is_drained() {
     cluster.create_topic("t", 1);
     let to = (cluster.leader() + 1) % 3;
     let node = NodeId(to as u32);
-    cluster.change(0, Change::Transfer { group: GroupId(0), to: node }).expect("it may lead");
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to: node }).expect("it may lead");
     cluster.run_ms(1000);
     assert_eq!(cluster.leader(), to);
     assert_eq!(cluster.produce(to, "t", -1), Outcome::At(0));
@@ -498,7 +499,7 @@ fn leaders_go_where_they_are_wanted_and_leave_who_is_drained() {
     cluster.run_ms(1000);
     let leader = cluster.leader();
     assert_ne!(leader, to);
-    let refused = cluster.change(0, Change::Transfer { group: GroupId(0), to: node });
+    let refused = cluster.change(0, Change::Transfer { group: RaftGroupId(0), to: node });
     assert!(refused.unwrap_err().contains("drained"));
     cluster.change(0, Change::Drain { node, drains: false }).expect("it may lead again");
     cluster.run_ms(1000);
@@ -584,7 +585,7 @@ fn a_long_poll_is_sent_on_when_another_node_leads() {
     cluster.run_ms(500);
     assert_eq!(cluster.fetched(old, waiting, 1), None);
     let new = (old + 1) % 3;
-    let transfer = Change::Transfer { group: GroupId(0), to: NodeId(new as u32) };
+    let transfer = Change::Transfer { group: RaftGroupId(0), to: NodeId(new as u32) };
     cluster.change(old, transfer).expect("it is transferred");
     cluster.run_ms(1000);
     assert!(cluster.leads(new));

@@ -3,12 +3,6 @@
 
 mod common;
 
-use common::{Broker, request_frame};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::limits::{CONSUMER_GROUP_BYTES_MAX, CONSUMER_GROUP_MEMBERS_MAX, SMALL_FRAME_BYTES_MAX};
-use hutong::model::ids::ConnectionId;
-use hutong::shard::input::Input;
-use hutong::shard::output::Output;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -22,6 +16,13 @@ use kafka_protocol::messages::offset_fetch_request::{
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Request, StrBytes};
+
+use common::{Broker, request_frame};
+use hutong::kafka::error_code::ErrorCode;
+use hutong::limits::{CONSUMER_GROUP_BYTES_MAX, CONSUMER_GROUP_MEMBERS_MAX, SMALL_FRAME_BYTES_MAX};
+use hutong::model::ids::ConnectionId;
+use hutong::shard::input::Input;
+use hutong::shard::output::Output;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -363,13 +364,13 @@ fn a_member_of_no_group_commits_nothing() {
 fn another_shards_group_is_refused_and_any_shard_says_where_it_is() {
     let mut broker = Broker::start_of(2);
     let at = broker.connect();
-    let mut homes = std::collections::BTreeSet::new();
+    let mut coordinators = std::collections::BTreeSet::new();
     for number in 0..8 {
         let id = format!("group-{number}");
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(&id)]);
         let found = &ask(&mut broker, at, 4, &find).coordinators[0];
         assert_eq!((found.error_code, found.port), (0, 9092 + *found.node_id));
-        homes.insert(*found.node_id);
+        coordinators.insert(*found.node_id);
         let beat = HeartbeatRequest::default().with_group_id(group(&id));
         let expected = match *found.node_id {
             0 => ErrorCode::UNKNOWN_MEMBER_ID,
@@ -377,7 +378,7 @@ fn another_shards_group_is_refused_and_any_shard_says_where_it_is() {
         };
         assert_eq!(ask(&mut broker, at, 4, &beat).error_code, code(expected));
     }
-    assert_eq!(homes.len(), 2, "groups are spread over the shards");
+    assert_eq!(coordinators.len(), 2, "groups are spread over the shards");
 }
 
 #[test]
@@ -388,7 +389,7 @@ fn offsets_go_when_a_group_was_empty_for_long() {
     let days = |broker: &mut Broker, days: i64| {
         broker.now.wallclock.0 += days * 86_400_000;
         broker.now.time = broker.now.time + std::time::Duration::from_secs(days as u64 * 86_400);
-        broker.settle();
+        broker.run_until_idle();
     };
     days(&mut broker, 6);
     assert_eq!(committed(&mut broker, "there").0, 7);

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+
 use hutong::dense::{Block, Class, Directory};
 use hutong::journal::format::{
     ENTRY_HEADER_BYTES, Entry, EntryHeader, RUN_BYTES, Run, RunKind, SegmentHeader, checksum,
@@ -16,7 +18,7 @@ use hutong::journal::format::{
 };
 use hutong::journal::recovery::Truncation;
 use hutong::limits;
-use hutong::model::ids::{DenseId, GroupId, NodeId, PartitionKey, SegmentId};
+use hutong::model::ids::{DenseId, NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong::model::position::{LogIndex, Offset, Position, Term};
 use hutong::model::release::PEER_PROTOCOL_OLDEST;
 use hutong::model::time::Wallclock;
@@ -28,9 +30,8 @@ use hutong::runtime::{group_dirs, known_nodes};
 use hutong::shard::log::checkpoint::{Checkpoint, decode};
 use hutong::shard::log::marker::{given_up, marker};
 use hutong::shard::peers::kinds::RequestKind;
-use serde_json::Value;
 
-const GROUP: GroupId = GroupId(3);
+const GROUP: RaftGroupId = RaftGroupId(3);
 
 #[test]
 fn a_segment_header_is_as_drawn() {
@@ -276,10 +277,10 @@ fn the_directory_has_the_files_and_fields_that_are_drawn() {
         (text, serde_json::from_str::<Value>(text).expect("it is JSON"))
     };
     // One group was created, and another one was created and removed.
-    group_dirs::create(&dir, GroupId(0), b"").unwrap();
-    group_dirs::create(&dir, GroupId(1), b"").unwrap();
-    group_dirs::remove(&dir, GroupId(1), b"").unwrap();
-    fs::write(segment_path(&dir, GroupId(0), SegmentId(0)), b"").unwrap();
+    group_dirs::create(&dir, RaftGroupId(0), b"").unwrap();
+    group_dirs::create(&dir, RaftGroupId(1), b"").unwrap();
+    group_dirs::remove(&dir, RaftGroupId(1), b"").unwrap();
+    fs::write(segment_path(&dir, RaftGroupId(0), SegmentId(0)), b"").unwrap();
     // The page's example must be a valid data directory for the code, with a known version.
     let (text, drawn) = json(1);
     fs::write(dir.join("hutong.json"), text).unwrap();

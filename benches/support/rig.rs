@@ -10,11 +10,13 @@ use super::{acls, frames};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
-use hutong_protocol::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
-use hutong_protocol::model::release::{Level, Release};
+use hutong_protocol::model::ids::{
+    ConnectionId, ListenerId, NodeId, RaftGroupId, SegmentId, ShardId,
+};
+use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 use hutong_protocol::security::names::{TlsPeer, principal_of};
 
@@ -136,7 +138,7 @@ impl Rig {
     /// # Panics
     /// If none come.
     #[allow(dead_code, reason = "not every bench reads responses")]
-    pub fn ask(&mut self, frames: Bytes) -> Vec<Part<BenchPage>> {
+    pub fn ask(&mut self, frames: Bytes) -> Vec<ResponseSlice<BenchPage>> {
         self.shard.handle(at(self.time), Input::Frames { connection: ConnectionId(1), frames });
         let mut heard = Vec::new();
         for _ in 0..20 {
@@ -216,7 +218,8 @@ pub fn at(time: u64) -> Now {
 
 /// The shard of one of so many new nodes. A node's host is its number.
 pub fn open(node: u32, nodes: u32, journal_cache_bytes: usize) -> Shard<BenchPage> {
-    let (config, files) = (config(node, nodes, journal_cache_bytes), GroupFiles::new(GroupId(0)));
+    let (config, files) =
+        (config(node, nodes, journal_cache_bytes), GroupFiles::new(RaftGroupId(0)));
     Shard::open(config, vec![files], &mut NoFiles, at(TURN_NANOS)).expect("a new shard")
 }
 
@@ -249,8 +252,8 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         connections_max_idle: None,
         seed: 1 + 1000 * u64::from(node),
         release: Release::this(),
-        formed_level: Level::NEWEST,
-        marked_level: Level::NEWEST,
+        formed_level: FeatureLevel::NEWEST,
+        marked_level: FeatureLevel::NEWEST,
         access: AccessConfig { super_users: vec![principal_of(acls::ADMIN)], ..Default::default() },
     }
 }
@@ -258,7 +261,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
 struct NoFiles;
 
 impl SegmentSource for NoFiles {
-    fn read(&mut self, _: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
+    fn read(&mut self, _: RaftGroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
         Err("there are no files".into())
     }
 }

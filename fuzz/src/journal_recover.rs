@@ -7,7 +7,7 @@ use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovere
 use hutong_core::journal::segments::Segments;
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, SegmentId, WriteId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId, WriteId};
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Wallclock;
 
@@ -18,7 +18,7 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 const SEGMENTS: u64 = 3;
 const BLOCK: u64 = 4096;
 const START: Position = Position(BLOCK);
-const GROUP: GroupId = GroupId(3);
+const GROUP: RaftGroupId = RaftGroupId(3);
 const NODE: NodeId = NodeId(7);
 
 /// What the first byte of `data` chooses: arbitrary bytes, arbitrary entries, or damage.
@@ -90,7 +90,7 @@ impl Disk {
 impl SegmentSource for Disk {
     fn read(
         &mut self,
-        _: GroupId,
+        _: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],

@@ -1,8 +1,8 @@
 //! Lists of operations on the ring of pending responses, against a plain list.
 
 use hutong_core::shard::log::pending_responses::{PendingResponses, Progress};
+use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::qos::Qos;
 use hutong_protocol::model::time::Time;
 
 use crate::Numbers;
@@ -12,7 +12,7 @@ use crate::Numbers;
 struct Model(Vec<Waiting>);
 
 struct Waiting {
-    qos: Qos,
+    ack_level: AckLevel,
     end: Position,
     deadline: Time,
     number: u32,
@@ -35,13 +35,13 @@ pub fn pending_responses_ops(data: &[u8]) {
         let mut got = Vec::new();
         let mut expected = match numbers.byte() % 8 {
             0..4 => {
-                let qos = Qos::WITH_RESPONSE[usize::from(numbers.byte() % 4)];
+                let ack_level = AckLevel::WITH_RESPONSE[usize::from(numbers.byte() % 4)];
                 let (grow, spread) = (u64::from(numbers.byte() % 3), numbers.byte());
                 for n in 0..u64::from(numbers.byte()) * 3 {
                     end.0 += grow;
                     let deadline = Time(now.0 + 1 + u64::from(spread) * (n % 7) % 50);
-                    pending.push(qos, end, deadline, number);
-                    model.0.push(Waiting { qos, end, deadline, number });
+                    pending.push(ack_level, end, deadline, number);
+                    model.0.push(Waiting { ack_level, end, deadline, number });
                     number += 1;
                 }
                 Vec::new()
@@ -53,7 +53,7 @@ pub fn pending_responses_ops(data: &[u8]) {
                 progress.received.0 += grow();
                 progress.commit.0 += grow();
                 pending.release(&progress, |response| got.push(response));
-                model.take(|waiting| waiting.end <= progress.of(waiting.qos))
+                model.take(|waiting| waiting.end <= progress.of(waiting.ack_level))
             }
             6 => {
                 now.0 += u64::from(numbers.byte() % 40);
@@ -76,9 +76,9 @@ pub fn pending_responses_ops(data: &[u8]) {
 fn compare(pending: &PendingResponses<u32>, model: &Model) {
     assert_eq!(pending.len(), model.0.len());
     assert_eq!(pending.is_empty(), model.0.is_empty());
-    for qos in Qos::WITH_RESPONSE {
-        let waiting = model.0.iter().filter(|waiting| waiting.qos == qos).count();
-        assert_eq!(pending.waiting(qos), waiting);
+    for ack_level in AckLevel::WITH_RESPONSE {
+        let waiting = model.0.iter().filter(|waiting| waiting.ack_level == ack_level).count();
+        assert_eq!(pending.waiting(ack_level), waiting);
     }
     if let Some(earliest) = model.0.iter().map(|waiting| waiting.deadline).min() {
         assert!(pending.next_deadline().is_some_and(|next| next <= earliest), "never late");

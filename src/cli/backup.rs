@@ -19,7 +19,7 @@ use hutong_client::connection::Endpoint;
 use hutong_client::login::{Login, LoginArgs};
 use hutong_node::backup::{Backup, Committed, Copied};
 use hutong_node::config::ByteSize;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::text::printable;
 
@@ -96,7 +96,7 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     let per_second = args.per_second.map(|size| size.0);
     let copied = backup.carry_out(per_second, &mut committed, &mut progress)?;
     print(&said(args, &copied))?;
-    if !copied.alone.emptied_homes.is_empty() {
+    if !copied.alone.emptied_coordinators.is_empty() {
         print(&lacking_ids(args, &login, &copied))?;
     }
     ensure!(
@@ -114,8 +114,8 @@ fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
     let mut text = format!(
         "not all is in it: other nodes alone have {} of the {} journals that store consumer groups \
          and transactional ids, so copy these nodes as well\n",
-        copied.alone.emptied_homes.len(),
-        copied.alone.homes
+        copied.alone.emptied_coordinators.len(),
+        copied.alone.coordinators
     );
     let connect = || Cluster::connect_as(&args.bootstrap, Duration::from_secs(args.timeout), login);
     let groups = connect().and_then(|mut it| groups_of_all(&mut it, &ListArgs::default()));
@@ -124,7 +124,7 @@ fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
     let ids = ids.map(|all| all.into_keys().collect::<BTreeSet<String>>());
     for (what, names) in [("consumer groups", groups), ("transactional ids", ids)] {
         let lacking = names.map(|names| {
-            let lacking = names.iter().filter(|name| copied.alone.lacks_home_of(name));
+            let lacking = names.iter().filter(|name| copied.alone.lacks_coordinator_of(name));
             lacking.map(|name| printable(name)).collect::<Vec<_>>().join(", ")
         });
         match lacking {
@@ -158,7 +158,7 @@ fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Resu
         let led = group.led.as_ref()?;
         let last = LogIndex(u64::try_from(led.committed).ok()?);
         let term = Term(u64::try_from(led.epoch).ok()?);
-        Some((GroupId(u32::try_from(group.group).ok()?), (last, term)))
+        Some((RaftGroupId(u32::try_from(group.group).ok()?), (last, term)))
     });
     Ok(led.collect())
 }

@@ -24,9 +24,9 @@ use hutong_core::shard::report::pulse::Surroundings;
 use hutong_core::shard::report::readiness::Readiness;
 use hutong_core::shard::report::topics::{TopicsFrom, TopicsPart};
 use hutong_protocol::limits::{SHARD_MAIL_BYTES_FULL, SHARD_MAIL_BYTES_MAX};
-use hutong_protocol::model::ids::{ConnectionId, GroupId, SegmentId, ShardId};
+use hutong_protocol::model::ids::{ConnectionId, RaftGroupId, SegmentId, ShardId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::check::Verdict;
 
 /// The way to a shard from another thread.
@@ -41,21 +41,21 @@ pub enum ShardMail {
         postage: Postage,
     },
     SegmentCreated {
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         result: Result<(), IoFailure>,
     },
     CheckpointWritten {
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         result: Result<(), IoFailure>,
     },
     GroupCreated {
-        group: GroupId,
+        group: RaftGroupId,
         result: Result<GroupFiles, IoFailure>,
     },
     DirectoryMarked {
-        level: Level,
+        level: FeatureLevel,
         result: Result<(), IoFailure>,
     },
     DiskMeasured {
@@ -76,7 +76,7 @@ pub enum ShardMail {
 #[derive(Debug)]
 pub struct ShardReport {
     pub core: ShardNumbers,
-    pub transactions: Vec<(GroupId, TransactionNumbers)>,
+    pub transactions: Vec<(RaftGroupId, TransactionNumbers)>,
     pub counters: Counters,
     /// The CPU time that the thread has used.
     pub cpu: Duration,
@@ -90,7 +90,7 @@ pub enum Question {
     /// See [`Shard::committed_offsets`](hutong_core::shard::Shard::committed_offsets).
     Offsets(OffsetsFrom, flume::Sender<OffsetsPart>),
     /// See [`Shard::ends`](hutong_core::shard::Shard::ends).
-    Ends(GroupId, u32, flume::Sender<EndsAnswer>),
+    Ends(RaftGroupId, u32, flume::Sender<EndsAnswer>),
     /// See [`Shard::topic_sizes`](hutong_core::shard::Shard::topic_sizes).
     Topics(TopicsFrom, flume::Sender<TopicsPart>),
     /// See [`Shard::readiness`](hutong_core::shard::Shard::readiness).
@@ -173,7 +173,10 @@ mod tests {
     const MEBIBYTE: usize = 1 << 20;
 
     fn transactions() -> ShardMessage {
-        ShardMessage::Transactions { group: GroupId(1), messages: Bytes::from(vec![0; MEBIBYTE]) }
+        ShardMessage::Transactions {
+            group: RaftGroupId(1),
+            messages: Bytes::from(vec![0; MEBIBYTE]),
+        }
     }
 
     #[test]

@@ -430,13 +430,13 @@ pub const AUDIT_REASON_BYTES_MAX: usize = 4 << 10;
 pub const FAILING_ADDRESSES_MAX: u64 = 4093;
 
 /// How often a client may ask for the API versions before it logs in.
-pub const STRANGER_REQUESTS_MAX: u8 = 8;
+pub const UNAUTHENTICATED_REQUESTS_MAX: u8 = 8;
 
 /// The largest frame of a client that hasn't logged in yet. Tokens of OAuth are long.
-pub const STRANGER_FRAME_BYTES_MAX: usize = 64 << 10;
+pub const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 64 << 10;
 
 /// How many connections of a shard may be in their TLS handshake or their first login.
-pub const STRANGERS_MAX: usize = 1000;
+pub const UNAUTHENTICATED_MAX: usize = 1000;
 
 /// The longest message of a TLS handshake, such as a chain of certificates.
 pub const TLS_MESSAGE_BYTES_MAX: usize = 64 << 10;
@@ -444,11 +444,11 @@ pub const TLS_MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// The longest first message of a TLS handshake. It is held twice while it is incomplete.
 pub const TLS_FIRST_MESSAGE_BYTES_MAX: usize = TLS_MESSAGE_BYTES_MAX / 2;
 
-/// How many TLS records in a row may bring no data, but tickets, new keys, warnings or nothing.
+/// How many TLS records in a row may bring no data, but request ids, new keys, warnings or nothing.
 pub const TLS_RECORDS_WITHOUT_DATA_MAX: u32 = 32;
 
-/// How many key updates and tickets one read of a TLS connection may bring, besides one for each
-/// [`TLS_DATA_BYTES_PER_KEY_MIN`] of its data. A new key is far more work than its few bytes.
+/// How many key updates and request ids one read of a TLS connection may bring, besides one for
+/// each [`TLS_DATA_BYTES_PER_KEY_MIN`] of its data. A new key is far more work than its few bytes.
 pub const TLS_KEY_UPDATES_IN_A_READ_MAX: usize = 32;
 
 /// See [`TLS_KEY_UPDATES_IN_A_READ_MAX`].
@@ -631,7 +631,8 @@ pub const METRICS_TOPICS_MAX: usize = 2000;
 
 /// The longest transactional id.
 pub const TRANSACTIONAL_ID_BYTES_MAX: usize = 1024;
-/// How many transactional ids one group is the home of. New ones are refused, and none is evicted.
+/// How many transactional ids one group is the coordinator of. New ones are refused, and none is
+/// evicted.
 pub const TRANSACTIONAL_IDS_MAX: usize = 100_000;
 /// How many partitions a transaction may add, and write to in one group. All its markers there must
 /// fit into one entry.
@@ -654,13 +655,14 @@ pub const STAGED_OFFSETS_BYTES_MAX: usize = 64 << 20;
 pub const EXPECTED_BATCHES_MAX: usize = 100_000;
 /// A producer with this epoch gets a new producer id, long before an epoch could overflow.
 pub const PRODUCER_EPOCH_MAX: i16 = 30_000;
-/// How long a request waits for a home or a participant. Then its client is told to ask again.
+/// How long a request waits for a coordinator or a participant. Then its client is told to ask
+/// again.
 pub const TRANSACTION_WAIT_MS: u32 = 10_000;
 /// How many such requests may wait on a shard before each holds up its connection.
 pub const TRANSACTION_REQUESTS_UNHELD_MAX: usize = 16_384;
 /// How many answers may wait for a group's journal before other groups' messages are dropped.
 pub const TRANSACTION_ANSWERS_WAITING_MAX: usize = 200_000;
-/// How many ids a home looks at in one turn because their time has come.
+/// How many ids a coordinator looks at in one turn because their time has come.
 pub const TRANSACTION_TIMERS_PER_TURN_MAX: usize = 1024;
 
 const _: () = {

@@ -35,7 +35,7 @@ fn a_guess_is_told_even_if_its_client_does_not_wait_for_the_answer() {
     let client = node.shaken(PLAIN);
     node.held_checks = Some(Vec::new());
     node.send(client, &frame(2, &token("\0ann\0guess")));
-    node.settle();
+    node.run_until_idle();
     node.hang_up(client);
     node.release_checks();
     assert_eq!(events(&mut node, "login").iter().filter(|it| it.failure.is_some()).count(), 1);

@@ -4,8 +4,6 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use hutong::kafka::api::APIS;
-use hutong::model::release::Level;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 use uuid::Uuid;
@@ -17,6 +15,8 @@ use crate::node::{Node, decode, errors, frame, with_length};
 use crate::requests::*;
 use crate::sasl::{PASSWORD, SHA_256, delete_user, handshake, put_user, token};
 use crate::transactions::{REFUND, Transactor, describe_transaction};
+use hutong::kafka::api::APIS;
+use hutong::model::release::FeatureLevel;
 
 // All names have six letters, so that one can replace another in a frame.
 const T: &str = "orders";
@@ -246,7 +246,7 @@ fn cluster_case(api: &str, v: i16) -> Option<Case> {
         "ListPartitionReassignments" => {
             case(v, describe, ListPartitionReassignmentsRequest::default())
         }
-        "UpdateFeatures" => case(v, alter, raise_to(Level::NEWEST.0 as i16)),
+        "UpdateFeatures" => case(v, alter, raise_to(FeatureLevel::NEWEST.0 as i16)),
         "DescribeAcls" => case(v, describe, all_acls()),
         "CreateAcls" => case(v, alter, create_acls(&[allow("eve", ALL, Cluster)])),
         "DeleteAcls" => case(v, alter, delete_acl(&allow("keeper", READ, Topic(T)))),

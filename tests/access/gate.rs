@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use hutong::duplex::{self, Kind, Serial};
-use hutong::model::ids::{ConnectionId, GroupId, NodeId};
+use hutong::model::ids::{ConnectionId, NodeId, RaftGroupId};
 use hutong::model::position::{Position, Term};
-use hutong::model::release::Level;
+use hutong::model::release::FeatureLevel;
 use hutong::security::names::{PeerSecurity, Protocol};
 use hutong::shard::boundary::access::TlsPeer;
 use hutong::shard::peers::handshake::own_hello;
@@ -19,7 +19,7 @@ use crate::manage::*;
 use crate::node::*;
 use crate::sasl::*;
 
-const GROUP: GroupId = GroupId(0);
+const GROUP: RaftGroupId = RaftGroupId(0);
 const PLACE: JournalPlace = JournalPlace { group: GROUP, at: Position(4096), previous_crc: None };
 
 fn peer_frame(serial: u32, request: &Request) -> Vec<u8> {
@@ -138,7 +138,7 @@ fn a_shard_that_has_no_catalog_yet_lets_no_stranger_past_the_acls() {
             None => node.open(shard, PLAINTEXT, HOST, None),
         };
         node.send(client, &peer_frame(0, &visitor()));
-        let place = JournalPlace { group: GroupId(shard as u32), ..PLACE };
+        let place = JournalPlace { group: RaftGroupId(shard as u32), ..PLACE };
         node.send(client, &peer_frame(1, &Request::Journal(JournalQuestion::Held(place))));
         node.pass(2000);
         let answers = &node.socket(client).answers;
@@ -149,10 +149,11 @@ fn a_shard_that_has_no_catalog_yet_lets_no_stranger_past_the_acls() {
 
 #[test]
 fn each_request_of_a_visitor_needs_its_right_on_the_cluster() {
-    let join = Visit::Join { cluster_id: "test".into(), node: NodeId(1), level: Level::NEWEST };
+    let join =
+        Visit::Join { cluster_id: "test".into(), node: NodeId(1), level: FeatureLevel::NEWEST };
     for (right, request) in [
         (ALTER, add_node()),
-        (ALTER, Request::Visit(Visit::Raise { to: Level::NEWEST })),
+        (ALTER, Request::Visit(Visit::Raise { to: FeatureLevel::NEWEST })),
         (CLUSTER_ACTION, ends()),
         (CLUSTER_ACTION, Request::Visit(join)),
         (CLUSTER_ACTION, Request::Journal(JournalQuestion::Entry(PLACE))),
@@ -187,7 +188,7 @@ fn a_super_user_is_no_node() {
     for request in [
         Request::Propose { command: &[] },
         Request::Where { group: GROUP },
-        Request::Mark { level: Level::NEWEST },
+        Request::Mark { level: FeatureLevel::NEWEST },
     ] {
         let root = node.client("root");
         assert!(takes(&mut node, root, 0, &visitor()));
@@ -203,7 +204,7 @@ fn a_refused_or_unfinished_login_opens_nothing() {
     for client in [node.connect(PLAINTEXT), node.client("eve"), node.challenged("root").0] {
         for (serial, request) in (0..).zip([visitor(), add_node(), Request::Layout]) {
             node.send(client, &peer_frame(serial, &request));
-            node.settle();
+            node.run_until_idle();
         }
         node.pass(2000);
         assert!(node.socket(client).closed && node.socket(client).answers.len() <= 2);

@@ -1,8 +1,5 @@
 //! The first login of a connection, and what a client may do before it.
 
-use hutong::kafka::api::APIS;
-use hutong::limits::LOGIN_CHECKS_MAX;
-use hutong::shard::boundary::access::TlsPeer;
 use kafka_protocol::messages::*;
 
 use crate::code::*;
@@ -10,6 +7,9 @@ use crate::manage::{On::Topic, WRITE, allow};
 use crate::node::*;
 use crate::requests::*;
 use crate::sasl::*;
+use hutong::kafka::api::APIS;
+use hutong::limits::LOGIN_CHECKS_MAX;
+use hutong::shard::boundary::access::TlsPeer;
 
 #[test]
 fn each_mechanism_gives_the_rights_of_its_user() {
@@ -126,7 +126,7 @@ fn an_unknown_user_looks_like_a_wrong_password() {
         let plain = node.shaken(PLAIN);
         node.held_checks = Some(Vec::new());
         node.send(plain, &frame(2, &token(format!("\0{user}\0wrong"))));
-        node.settle();
+        node.run_until_idle();
         assert_eq!(node.held_checks.as_ref().unwrap().len(), 1, "both take the time of a check");
         node.release_checks();
         (node.receive(plain), node.ask(scram, 2, &token(challenge.prove("wrong").0)))
@@ -275,7 +275,7 @@ fn checks_wait_their_turn_and_outlive_their_connections() {
     for client in &clients {
         node.send(*client, &frame(2, &token("n,,\x01auth=Bearer ann.60\x01\x01")));
     }
-    node.settle();
+    node.run_until_idle();
     gone.iter().for_each(|client| node.hang_up(*client));
     let newcomer = node.shaken(OAUTH);
     assert_eq!(node.held_checks.as_ref().unwrap().len(), LOGIN_CHECKS_MAX);

@@ -8,12 +8,18 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::messages::ResponseHeader;
+use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
+
+use crate::common::{self, request_frame};
+use crate::disk::Disk;
+use crate::sasl::verdict;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::GroupFiles;
 use hutong::kafka::api::api;
 use hutong::kafka::frame::next_frame;
 use hutong::kafka::produce::{PRODUCE_KEY, PRODUCE_TOPIC_IDS_FROM};
-use hutong::model::ids::{ConnectionId, GroupId, ListenerId, ShardId};
+use hutong::model::ids::{ConnectionId, ListenerId, RaftGroupId, ShardId};
 use hutong::model::time::{Now, Time, Wallclock};
 use hutong::security::audit::AuditEvent;
 use hutong::security::check::LoginCheck;
@@ -21,14 +27,8 @@ use hutong::security::names::{Mechanism, Protocol};
 use hutong::security::secret::Secret;
 use hutong::shard::boundary::access::{AccessConfig, ListenerAccess, TlsPeer};
 use hutong::shard::input::Input;
-use hutong::shard::output::{Output, Part};
+use hutong::shard::output::{Output, ResponseSlice};
 use hutong::shard::{Endpoint, Endpoints, Shard, ShardConfig};
-use kafka_protocol::messages::ResponseHeader;
-use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
-
-use crate::common::{self, request_frame};
-use crate::disk::Disk;
-use crate::sasl::verdict;
 
 pub const PLAINTEXT: ListenerId = ListenerId(0);
 pub const SSL: ListenerId = ListenerId(1);
@@ -125,7 +125,7 @@ impl Node {
     /// Kills the process, and starts another one from the disks.
     pub fn restart(&mut self) {
         self.reopen();
-        self.settle();
+        self.run_until_idle();
     }
 
     /// Like `restart`, but the new shards haven't had a turn yet.
@@ -139,7 +139,7 @@ impl Node {
             let mut config = ShardConfig { shard: ShardId(number.into()), ..self.config.clone() };
             config.access.secret = Secret::new([self.starts, number].repeat(16));
             config.seed += u64::from(number);
-            let files = GroupFiles { group: GroupId(number.into()), ..disk.files() };
+            let files = GroupFiles { group: RaftGroupId(number.into()), ..disk.files() };
             self.shards.push(Shard::open(config, vec![files], disk, self.now).unwrap());
         }
     }
@@ -147,11 +147,11 @@ impl Node {
     /// Stops the process in order, so that it writes its checkpoints.
     pub fn stop(&mut self) {
         self.inputs.iter_mut().for_each(|inputs| inputs.push(Input::Shutdown));
-        self.settle();
+        self.run_until_idle();
     }
 
     /// Runs turns until no shard has anything to do now.
-    pub fn settle(&mut self) {
+    pub fn run_until_idle(&mut self) {
         for _ in 0..10_000 {
             if (0..self.shards.len()).filter(|shard| self.turn(*shard)).count() == 0 {
                 return;
@@ -183,12 +183,12 @@ impl Node {
     /// Lets up to `ms` milliseconds pass, until `done`. Returns how many have passed.
     pub fn pass_until(&mut self, ms: u64, done: impl Fn(&Node) -> bool) -> u64 {
         let (start, end) = (self.now.time, self.now.time + Duration::from_millis(ms));
-        self.settle();
+        self.run_until_idle();
         while self.now.time < end && !done(self) {
             let time = self.shards.iter().filter_map(Shard::next_deadline).fold(end, Time::min);
             let wallclock = START.wallclock.0 + time.since(START.time).as_millis() as i64;
             self.now = Now { time, wallclock: Wallclock(wallclock) };
-            self.settle();
+            self.run_until_idle();
         }
         self.now.time.since(start).as_millis() as u64
     }
@@ -229,11 +229,11 @@ impl Node {
     fn respond(
         &mut self,
         connection: ConnectionId,
-        parts: &[Part<MemoryPage>],
+        parts: &[ResponseSlice<MemoryPage>],
     ) -> Option<Input<MemoryPage>> {
         let slices = parts.iter().map(|part| match part {
-            Part::Bytes(bytes) => &bytes[..],
-            Part::Page { page, start, end } => &page.bytes()[*start..*end],
+            ResponseSlice::Bytes(bytes) => &bytes[..],
+            ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
         });
         let mut rest = Bytes::from(slices.collect::<Vec<_>>().concat());
         let bytes = rest.len();
@@ -254,7 +254,7 @@ impl Node {
             let shard = self.socket(connection).shard;
             self.inputs[shard].push(Input::LoginChecked { connection, verdict: verdict(&check) });
         }
-        self.settle();
+        self.run_until_idle();
     }
 
     pub fn socket(&mut self, connection: ConnectionId) -> &mut Socket {

@@ -1,6 +1,5 @@
 //! Quotas and limits of connections. The clients here ignore throttle times, as librdkafka does.
 
-use hutong::model::ids::ConnectionId;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::*;
 
@@ -8,6 +7,7 @@ use crate::code::*;
 use crate::manage::quota;
 use crate::node::*;
 use crate::requests::*;
+use hutong::model::ids::ConnectionId;
 
 const PRODUCED: &str = "producer_byte_rate";
 const CONSUMED: &str = "consumer_byte_rate";
@@ -236,7 +236,7 @@ fn an_address_has_only_so_many_connections() {
         let other = node.open(0, PLAINTEXT, "198.51.100.1", None);
         assert!(node.serves(other));
         clients.into_iter().for_each(|client| node.hang_up(client));
-        node.settle();
+        node.run_until_idle();
     }
 }
 
@@ -244,7 +244,7 @@ fn an_address_has_only_so_many_connections() {
 fn connections_with_tls_count_for_their_address_before_they_ask_anything() {
     let mut node = Node::start_with(|config| config.access.connections_per_address_max = Some(2));
     let clients = [node.connect(SASL_SSL), node.client("ann"), node.client("bob")];
-    node.settle();
+    node.run_until_idle();
     assert_eq!(clients.map(|client| node.socket(client).closed), [false, false, true]);
 }
 

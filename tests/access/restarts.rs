@@ -1,7 +1,5 @@
 //! Users, ACLs and quotas on disk: after a crash, in a checkpoint, and at the first level.
 
-use hutong::model::release::Level;
-use hutong::shard::boundary::access::TlsPeer;
 use kafka_protocol::messages::DescribeClientQuotasRequest;
 
 use crate::code::*;
@@ -10,6 +8,8 @@ use crate::manage::*;
 use crate::node::*;
 use crate::requests::*;
 use crate::sasl::*;
+use hutong::model::release::FeatureLevel;
+use hutong::shard::boundary::access::TlsPeer;
 
 #[test]
 fn everything_holds_on_every_shard_after_a_crash_and_after_a_checkpoint() {
@@ -74,7 +74,7 @@ fn a_checkpoint_has_the_salt_but_nothing_to_log_in_with() {
 #[test]
 fn nothing_is_written_until_the_cluster_has_left_the_first_level() {
     let mut node = Node::start_with(|config| {
-        (config.formed_level, config.marked_level) = (Level::FIRST, Level::FIRST);
+        (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
     });
     let try_all = |node: &mut Node| {
         [
@@ -97,7 +97,7 @@ fn nothing_is_written_until_the_cluster_has_left_the_first_level() {
 #[test]
 fn an_acl_with_a_host_name_is_stored_from_level_3_and_matches_no_client() {
     let mut node = Node::start_with(|config| {
-        (config.formed_level, config.marked_level) = (Level(2), Level(2));
+        (config.formed_level, config.marked_level) = (FeatureLevel(2), FeatureLevel(2));
     });
     node.enable_acls();
     node.must(&create_topics(&["orders"], 1));

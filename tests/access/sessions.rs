@@ -134,7 +134,7 @@ fn a_login_fails_if_its_password_ends_while_it_is_under_way() {
         let ((scram, challenge), plain) = (node.challenged("ann"), node.shaken(PLAIN));
         node.held_checks = Some(Vec::new());
         node.send(plain, &frame(2, &token(format!("\0ann\0{PASSWORD}"))));
-        node.settle();
+        node.run_until_idle();
         node.must(&change);
         node.release_checks();
         node.send(scram, &frame(2, &token(challenge.prove(PASSWORD).0)));

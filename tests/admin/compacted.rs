@@ -1,9 +1,9 @@
 //! What clients are told about compacted topics: their settings, and what they refuse.
 
-use hutong::kafka::record_batch::{BATCH_HEADER_BYTES, Producer, build_batch, set_max_timestamp};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::*;
+use hutong::kafka::record_batch::{BATCH_HEADER_BYTES, Producer, build_batch, set_max_timestamp};
 
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
@@ -112,7 +112,7 @@ fn a_topic_changes_its_policy_at_any_time() {
 
 #[test]
 fn the_first_level_names_the_command_that_brings_compaction() {
-    let broker = &mut Broker::start_at(Level::FIRST);
+    let broker = &mut Broker::start_at(FeatureLevel::FIRST);
     let refused = create_with(broker, &[(POLICY, "compact")]);
     assert_eq!(refused.error_code, ErrorCode::INVALID_CONFIG.code());
     assert!(refused.error_message.unwrap().contains("hutong cluster upgrade"));

@@ -1,8 +1,8 @@
 //! Tests how the layout learns the nodes' numbers of shards, and when a balance is made.
 
 use hutong::metadata::Layout;
-use hutong::model::ids::{GroupId, NodeId};
-use hutong::model::release::Level;
+use hutong::model::ids::{NodeId, RaftGroupId};
+use hutong::model::release::FeatureLevel;
 use hutong::shard::output::Output;
 use hutong::shard::peers::visit::{BALANCE_FROM, Change, Visit};
 
@@ -28,9 +28,10 @@ fn leads(cluster: &Cluster) -> [usize; 3] {
 #[test]
 fn an_older_cluster_is_balanced_after_its_upgrade_and_only_when_asked() {
     let mut cluster = Cluster::start_with(3, |_, config| {
-        (config.groups, config.formed_level, config.marked_level) = (3, Level(2), Level(2));
+        (config.groups, config.formed_level, config.marked_level) =
+            (3, FeatureLevel(2), FeatureLevel(2));
     });
-    for group in [1, 2].map(GroupId) {
+    for group in [1, 2].map(RaftGroupId) {
         cluster.change(0, Change::Transfer { group, to: NodeId(0) }).expect("it may lead");
     }
     cluster.run_ms(4000);
@@ -38,7 +39,7 @@ fn an_older_cluster_is_balanced_after_its_upgrade_and_only_when_asked() {
     let refused = balance(&mut cluster).unwrap_err();
     assert!(refused.contains("'hutong cluster upgrade'"), "{refused}");
 
-    cluster.visit(0, &Visit::Raise { to: Level(3) }).expect("it rises");
+    cluster.visit(0, &Visit::Raise { to: FeatureLevel(3) }).expect("it rises");
     cluster.run_ms(4000);
     assert_eq!((shards(&layout(&mut cluster)), leads(&cluster)), (vec![1; 3], [3, 0, 0]));
     assert_eq!(cluster.said(0, "'hutong cluster balance' spreads them"), 1);

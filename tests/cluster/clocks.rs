@@ -1,12 +1,10 @@
 //! Tests that wrong clocks don't delete records.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::GroupId;
-use hutong::model::ids::NodeId;
-use hutong::shard::peers::visit::Change;
-
 use crate::rig::Cluster;
 use crate::rig::clients::Outcome;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::model::ids::{NodeId, RaftGroupId};
+use hutong::shard::peers::visit::Change;
 
 #[test]
 fn a_wrong_clock_deletes_nobodys_records() {
@@ -15,7 +13,7 @@ fn a_wrong_clock_deletes_nobodys_records() {
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     let leader = (cluster.leader() + 1) % 3;
     let to = NodeId(leader as u32);
-    cluster.change(0, Change::Transfer { group: GroupId(0), to }).expect("it may lead");
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(1000);
     assert_eq!(cluster.leader(), leader);
     // Records are kept for a week.

@@ -1,6 +1,6 @@
 //! Tests that a deleted value is gone soon after `max.compaction.lag.ms`, whatever else happens.
 
-use hutong::model::release::Level;
+use hutong::model::release::FeatureLevel;
 
 use crate::rig::Cluster;
 use crate::settled::{offsets, put};
@@ -17,7 +17,7 @@ fn wait(cluster: &mut Cluster, seconds: u64) {
 /// A topic with a lag of a minute. Its clean part is so large that the ratio makes no round due.
 /// The value at offset 0 has just been deleted, by the journal's last entry.
 fn deleted(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
-    let mut cluster = Cluster::start_with(nodes, |_, config| config.formed_level = Level(2));
+    let mut cluster = Cluster::start_with(nodes, |_, config| config.formed_level = FeatureLevel(2));
     cluster.create_topic("t", 1);
     cluster.configure(Some("t"), "cleanup.policy", "compact");
     cluster.configure(Some("t"), "max.compaction.lag.ms", "1");

@@ -5,7 +5,7 @@ use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong::model::position::Position;
 
-use hutong::shard::repair::at_start::Mended;
+use hutong::shard::repair::at_start::Repaired;
 
 use crate::rig::Cluster;
 use crate::rig::clients::Outcome;
@@ -67,7 +67,7 @@ fn a_consumer_gets_what_has_rotted_on_the_leader_from_another_node() {
 }
 
 #[test]
-fn what_the_disk_can_not_read_any_more_is_mended_for_who_asks_again() {
+fn what_the_disk_can_not_read_any_more_is_repaired_for_who_asks_again() {
     let mut cluster = filled(0);
     let leader = cluster.leader();
     for offset in [10, 20] {
@@ -145,7 +145,7 @@ fn a_whole_stretch_that_has_rotted_comes_back_entry_by_entry() {
 }
 
 #[test]
-fn what_has_rotted_on_all_nodes_is_an_error_and_one_that_comes_back_mends_it() {
+fn what_has_rotted_on_all_nodes_is_an_error_and_one_that_comes_back_repairs_it() {
     let mut cluster = filled(0);
     let leader = cluster.leader();
     let position = cluster.position_of(leader, 20);
@@ -163,7 +163,7 @@ fn what_has_rotted_on_all_nodes_is_an_error_and_one_that_comes_back_mends_it() {
 }
 
 #[test]
-fn without_other_nodes_the_damage_is_told_and_mended_once_they_are_back() {
+fn without_other_nodes_the_damage_is_told_and_repaired_once_they_are_back() {
     let mut cluster = filled(0);
     let leader = cluster.leader();
     let position = cluster.position_of(leader, 20);
@@ -207,7 +207,7 @@ fn the_scrub_finds_what_has_rotted_before_anybody_needs_it() {
 }
 
 #[test]
-fn what_was_mended_while_the_scrub_read_it_is_no_end_of_the_scrub() {
+fn what_was_repaired_while_the_scrub_read_it_is_no_end_of_the_scrub() {
     let mut cluster = filled(SCRUB);
     let leader = cluster.leader();
     let [first, second] = [20, 21].map(|offset| cluster.position_of(leader, offset));
@@ -352,9 +352,9 @@ fn a_node_does_not_start_without_what_is_damaged_behind_its_checkpoint() {
             cluster.rot(away, position, 60);
         }
         assert!(!cluster.opens(away));
-        let mended = cluster.mend_at_start(away, other).expect("it is damaged");
-        assert_eq!(mended, Ok(Mended::Entries((last - first + 1) as u64)));
-        assert_eq!(cluster.mend_at_start(away, other), None);
+        let repaired = cluster.repair_at_start(away, other).expect("it is damaged");
+        assert_eq!(repaired, Ok(Repaired::Entries((last - first + 1) as u64)));
+        assert_eq!(cluster.repair_at_start(away, other), None);
         cluster.restart(away);
         cluster.run_ms(1500);
         cluster.assert_journals_agree();
@@ -376,14 +376,14 @@ fn what_has_rotted_among_the_last_entries_is_told_from_what_never_was_on_disk() 
     let position = cluster.position_of(leader, 2);
     cluster.rot(away, position, 60);
     assert!(!cluster.opens(away));
-    assert_eq!(cluster.mend_at_start(away, leader), Some(Ok(Mended::Entries(1))));
+    assert_eq!(cluster.repair_at_start(away, leader), Some(Ok(Repaired::Entries(1))));
     cluster.restart(away);
     cluster.run_ms(1500);
     cluster.assert_journals_agree();
 }
 
 #[test]
-fn nodes_that_all_have_such_damage_mend_each_other_while_none_is_open() {
+fn nodes_that_all_have_such_damage_repair_each_other_while_none_is_open() {
     let mut cluster = filled(0);
     let places = [[10, 20, 21], [22, 30, 40], [11, 23, 39]];
     let positions = places.map(|offsets| offsets.map(|offset| cluster.position_of(0, offset)));
@@ -393,12 +393,12 @@ fn nodes_that_all_have_such_damage_mend_each_other_while_none_is_open() {
         assert!(!cluster.opens(node));
     }
     for node in 0..3 {
-        let mut mended = 0;
-        while let Some(told) = cluster.mend_at_start(node, (node + 1) % 3) {
-            let Ok(Mended::Entries(entries)) = told else { panic!("node {node}: {told:?}") };
-            mended += entries;
+        let mut repaired = 0;
+        while let Some(told) = cluster.repair_at_start(node, (node + 1) % 3) {
+            let Ok(Repaired::Entries(entries)) = told else { panic!("node {node}: {told:?}") };
+            repaired += entries;
         }
-        assert_eq!(mended, 3, "node {node}");
+        assert_eq!(repaired, 3, "node {node}");
     }
     (0..3).for_each(|node| cluster.restart(node));
     cluster.run_ms(5000);
@@ -418,7 +418,7 @@ fn a_node_that_knows_of_no_leader_gives_what_it_has_all_the_same() {
     // The node can't be elected alone, so it doesn't know which entries are committed.
     cluster.restart(whole);
     cluster.run_ms(3000);
-    assert_eq!(cluster.mend_at_start(damaged, whole), Some(Ok(Mended::Entries(1))));
+    assert_eq!(cluster.repair_at_start(damaged, whole), Some(Ok(Repaired::Entries(1))));
     cluster.restart(damaged);
     cluster.run_ms(5000);
     let leader = cluster.leader();
@@ -457,8 +457,8 @@ fn what_nobody_else_has_is_waited_for_and_what_was_never_committed_is_let_go_of(
     let (mut cluster, old) = damaged_in_what_nobody_else_has();
     assert!(!cluster.opens(old));
     let others = [(old + 1) % 3, (old + 2) % 3];
-    let mended = cluster.mend_at_start(old, others[0]);
-    assert_eq!(mended, Some(Ok(Mended::Nothing)), "it has nothing there yet");
+    let repaired = cluster.repair_at_start(old, others[0]);
+    assert_eq!(repaired, Some(Ok(Repaired::Nothing)), "it has nothing there yet");
     cluster.run_ms(2000);
     let new = others.into_iter().find(|node| cluster.leads(*node)).expect("a new leader");
     for offset in 1..9 {
@@ -468,11 +468,11 @@ fn what_nobody_else_has_is_waited_for_and_what_was_never_committed_is_let_go_of(
     // A node that isn't open can't know that the other node's entry is committed. So it doesn't
     // replace its own one.
     cluster.kill(new);
-    assert_eq!(cluster.mend_at_start(old, new), Some(Ok(Mended::Nothing)));
+    assert_eq!(cluster.repair_at_start(old, new), Some(Ok(Repaired::Nothing)));
     cluster.restart(new);
     cluster.run_ms(3000);
-    assert!(matches!(cluster.mend_at_start(old, new), Some(Ok(Mended::Entries(1..)))));
-    assert_eq!(cluster.mend_at_start(old, new), None);
+    assert!(matches!(cluster.repair_at_start(old, new), Some(Ok(Repaired::Entries(1..)))));
+    assert_eq!(cluster.repair_at_start(old, new), None);
     cluster.cut_off(old, false);
     cluster.restart(old);
     cluster.run_ms(2000);
@@ -492,8 +492,8 @@ fn a_leader_that_needs_who_is_damaged_gives_it_what_it_can_not_commit_without() 
     cluster.kill(third);
     cluster.run_ms(20);
     assert!(cluster.is_elected(new) && !cluster.leads(new), "it has no majority");
-    assert!(matches!(cluster.mend_at_start(old, new), Some(Ok(Mended::Entries(1..)))));
-    assert_eq!(cluster.mend_at_start(old, new), None);
+    assert!(matches!(cluster.repair_at_start(old, new), Some(Ok(Repaired::Entries(1..)))));
+    assert_eq!(cluster.repair_at_start(old, new), None);
     cluster.cut_off(old, false);
     cluster.restart(old);
     cluster.run_ms(3000);
@@ -509,7 +509,7 @@ fn a_leader_that_needs_who_is_damaged_gives_it_what_it_can_not_commit_without() 
 }
 
 #[test]
-fn a_leader_whose_damage_nobody_else_can_mend_gives_way_to_one_that_can_lead() {
+fn a_leader_whose_damage_nobody_else_can_repair_gives_way_to_one_that_can_lead() {
     let (mut cluster, old) = cut_off_with(5, 0);
     let others = [(old + 1) % 3, (old + 2) % 3];
     others.into_iter().for_each(|node| cluster.kill(node));
@@ -546,9 +546,9 @@ fn a_leader_that_was_replaced_has_nothing_for_who_knows_a_later_term() {
     cluster.rot(new, position, 60);
     assert!(!cluster.opens(new));
     assert!(cluster.is_elected(old), "it doesn't know that it was replaced");
-    assert_eq!(cluster.mend_at_start(new, old), Some(Ok(Mended::Nothing)));
+    assert_eq!(cluster.repair_at_start(new, old), Some(Ok(Repaired::Nothing)));
     let third = others[usize::from(new == others[0])];
-    assert_eq!(cluster.mend_at_start(new, third), Some(Ok(Mended::Entries(1))));
+    assert_eq!(cluster.repair_at_start(new, third), Some(Ok(Repaired::Entries(1))));
     cluster.cut_off(old, false);
     cluster.restart(new);
     cluster.run_ms(3000);
@@ -600,7 +600,7 @@ fn what_only_a_node_has_that_waits_is_given_to_one_that_runs() {
         assert_eq!(cluster.said(runs, &said) as u64, had, "{case}");
 
         cluster.restart(away);
-        assert_eq!(cluster.mend_at_start(waits, away), Some(Ok(Mended::Entries(1))));
+        assert_eq!(cluster.repair_at_start(waits, away), Some(Ok(Repaired::Entries(1))));
         cluster.restart(waits);
         cluster.run_ms(3000);
         // After a while, the node asks the others again.

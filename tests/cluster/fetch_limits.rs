@@ -24,7 +24,7 @@ fn fetch(cluster: &mut Cluster, topics: [&str; 2], limits: (i32, i32)) -> Vec<us
 
 #[test]
 fn the_first_partition_gets_a_large_batch_from_the_disk_beside_one_from_the_cache() {
-    for (journal_bytes, is_settled) in [(u64::MAX, false), (0, true)] {
+    for (journal_bytes, is_drained) in [(u64::MAX, false), (0, true)] {
         // The limits of a partition and of the response.
         for limits in [(1000, 1 << 20), (1 << 20, 1000)] {
             let mut cluster = Cluster::start_with(1, |_, config| {
@@ -38,7 +38,7 @@ fn the_first_partition_gets_a_large_batch_from_the_disk_beside_one_from_the_cach
             }
             assert_eq!(cluster.produce(0, "new", -1), Outcome::At(0));
             cluster.run_ms(100);
-            assert_eq!(!cluster.dense_files(0).is_empty(), is_settled);
+            assert_eq!(!cluster.dense_files(0).is_empty(), is_drained);
             let bytes = fetch(&mut cluster, ["old", "new"], limits);
             assert_eq!(bytes[0] / LARGE_BYTES, 1, "{limits:?}: {bytes:?}");
             assert_eq!(bytes[1] > 0, limits.1 as usize > LARGE_BYTES, "{limits:?}: {bytes:?}");

@@ -3,15 +3,15 @@
 #[path = "../common/fetch_session.rs"]
 mod fetch_session;
 
-use fetch_session::{in_session, news};
-use hutong::model::ids::ConnectionId;
-use hutong::model::release::Level;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{FetchRequest, FetchResponse, IncrementalAlterConfigsRequest};
 
 use crate::rig::Cluster;
+use fetch_session::{in_session, news};
+use hutong::model::ids::ConnectionId;
+use hutong::model::release::FeatureLevel;
 
 fn answer(cluster: &mut Cluster, node: usize, connection: ConnectionId) -> FetchResponse {
     cluster.answer::<FetchRequest>(node, connection, 12, 5).expect("an answer")
@@ -46,7 +46,7 @@ fn idle_partitions_of_a_session_tell_that_their_leader_has_changed() {
 
 #[test]
 fn level_2_has_sessions_but_refuses_their_setting() {
-    let mut cluster = Cluster::start_with(1, |_, config| config.formed_level = Level(2));
+    let mut cluster = Cluster::start_with(1, |_, config| config.formed_level = FeatureLevel(2));
     cluster.create_topic("t", 1);
     let config = AlterableConfig::default()
         .with_name("max.incremental.fetch.session.cache.slots".into())

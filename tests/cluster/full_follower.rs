@@ -1,14 +1,14 @@
 //! Tests that a follower whose disk has run full comes back by itself once space can be freed.
 
-use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
-use hutong::model::ids::GroupId;
-use hutong::model::release::Level;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteTopicsRequest, ProduceRequest};
 
 use crate::rig::Cluster;
 use crate::rig::clients::{Outcome, produce_request, topic_name};
 use crate::settled::offsets;
+use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong::model::ids::RaftGroupId;
+use hutong::model::release::FeatureLevel;
 
 const SEGMENT_BYTES: u64 = 128 << 10;
 /// The node with the small disk.
@@ -20,7 +20,7 @@ const OFFERED: &str = "too full for it to learn what was deleted";
 const TOO_SMALL: &str = "the disk is too small";
 
 /// Three nodes with the topics "t" and "other", which lie in groups of their own if there are two.
-fn cluster(level: Level, groups: u32, journal_bytes: u64) -> Cluster {
+fn cluster(level: FeatureLevel, groups: u32, journal_bytes: u64) -> Cluster {
     let mut cluster = Cluster::boot(3, |_, config| {
         (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 64 << 10);
@@ -58,7 +58,7 @@ fn put(cluster: &mut Cluster, topic: &str, key: usize) -> i64 {
 }
 
 /// Whether the small node has applied all that the others have, in this group.
-fn has_all(cluster: &Cluster, group: GroupId) -> bool {
+fn has_all(cluster: &Cluster, group: RaftGroupId) -> bool {
     let applied = |node| cluster.shard(node).unwrap().groups().get(group).unwrap().applied();
     applied(SMALL) == applied(0)
 }
@@ -68,9 +68,9 @@ fn fill(cluster: &mut Cluster, group: u32, mut produce: impl FnMut(&mut Cluster)
     for _ in 0..300 {
         let offset = produce(cluster);
         cluster.run_ms(3);
-        if !has_all(cluster, GroupId(group)) {
+        if !has_all(cluster, RaftGroupId(group)) {
             wait(cluster, 5);
-            if !has_all(cluster, GroupId(group)) {
+            if !has_all(cluster, RaftGroupId(group)) {
                 return offset;
             }
         }
@@ -113,7 +113,7 @@ fn assert_comes_back(cluster: &mut Cluster) {
     for _ in 0..180 {
         wait(cluster, 1);
         let ready = cluster.shard(SMALL).unwrap().readiness();
-        let mut groups = (0..cluster.groups_of(0) as u32).map(GroupId);
+        let mut groups = (0..cluster.groups_of(0) as u32).map(RaftGroupId);
         let is_ready = ready.serving && ready.groups_full == 0 && ready.uncounted.is_empty();
         if is_ready && groups.all(|group| has_all(cluster, group)) {
             return;
@@ -137,10 +137,13 @@ fn offsets_of_small(cluster: &mut Cluster) -> Vec<i64> {
 
 #[test]
 fn a_deleted_topic_brings_a_full_follower_back_though_the_leader_has_trimmed_nothing() {
-    for (level, restarts) in
-        [(Level::FIRST, Some(0)), (Level(2), Some(SMALL)), (Level::NEWEST, None)]
-    {
-        let mut cluster = cluster(level, 1, if level == Level::FIRST { u64::MAX } else { 0 });
+    for (level, restarts) in [
+        (FeatureLevel::FIRST, Some(0)),
+        (FeatureLevel(2), Some(SMALL)),
+        (FeatureLevel::NEWEST, None),
+    ] {
+        let mut cluster =
+            cluster(level, 1, if level == FeatureLevel::FIRST { u64::MAX } else { 0 });
         fill(&mut cluster, 0, |it| put(it, "other", 0));
         restarts.into_iter().for_each(|node| restart(&mut cluster, node));
         wait(&mut cluster, 10);
@@ -157,10 +160,10 @@ fn a_deleted_topic_brings_a_full_follower_back_though_the_leader_has_trimmed_not
 #[test]
 fn deleted_records_bring_a_follower_back_whether_it_has_a_journal_or_half_a_snapshot() {
     for (level, is_in_snapshot, by_retention) in [
-        (Level(2), false, false),
-        (Level::NEWEST, false, true),
-        (Level::NEWEST, true, false),
-        (Level(2), true, true),
+        (FeatureLevel(2), false, false),
+        (FeatureLevel::NEWEST, false, true),
+        (FeatureLevel::NEWEST, true, false),
+        (FeatureLevel(2), true, true),
     ] {
         let mut cluster = cluster(level, 1, 0);
         let last = match is_in_snapshot {
@@ -180,7 +183,7 @@ fn deleted_records_bring_a_follower_back_whether_it_has_a_journal_or_half_a_snap
 
 #[test]
 fn a_snapshot_gets_the_space_of_a_deleted_topic_that_shares_every_file_with_another() {
-    for level in [Level(2), Level::NEWEST] {
+    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
         let (mut cluster, mut count) = (cluster(level, 1, 0), 0);
         overfill(&mut cluster, |it| {
             count += 1;
@@ -195,7 +198,7 @@ fn a_snapshot_gets_the_space_of_a_deleted_topic_that_shares_every_file_with_anot
 
 #[test]
 fn compaction_on_the_other_nodes_brings_a_full_follower_back() {
-    for level in [Level(2), Level::NEWEST] {
+    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
         let (mut cluster, mut count) = (cluster(level, 1, 0), 0);
         // Only the records that the small node lacks replace those that it has.
         let last = overfill(&mut cluster, |it| {
@@ -218,7 +221,7 @@ fn compaction_on_the_other_nodes_brings_a_full_follower_back() {
 #[test]
 fn more_room_brings_a_follower_back_without_another_snapshot() {
     for is_in_snapshot in [false, true] {
-        let mut cluster = cluster(Level::NEWEST, 1, 0);
+        let mut cluster = cluster(FeatureLevel::NEWEST, 1, 0);
         let last = match is_in_snapshot {
             true => overfill(&mut cluster, |it| put(it, "t", 0)),
             false => fill(&mut cluster, 0, |it| put(it, "t", 0)),
@@ -234,14 +237,14 @@ fn more_room_brings_a_follower_back_without_another_snapshot() {
 fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too() {
     for (is_stuck_in_both, restarts) in [(true, false), (true, true), (false, false), (false, true)]
     {
-        let mut cluster = cluster(Level::NEWEST, 2, u64::MAX);
+        let mut cluster = cluster(FeatureLevel::NEWEST, 2, u64::MAX);
         if is_stuck_in_both {
             fill(&mut cluster, 1, |it| put(it, "other", 0));
         } else {
             (0..60).for_each(|_| _ = put(&mut cluster, "other", 0));
         }
         fill(&mut cluster, 0, |it| put(it, "t", 0));
-        assert_eq!(has_all(&cluster, GroupId(1)), !is_stuck_in_both);
+        assert_eq!(has_all(&cluster, RaftGroupId(1)), !is_stuck_in_both);
         // Group 0's snapshot doesn't fit into the space of its old journal.
         (0..16).for_each(|_| _ = put(&mut cluster, "t", 0));
         if restarts {
@@ -258,7 +261,7 @@ fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too()
 
 #[test]
 fn a_disk_that_is_too_small_gets_few_snapshots_and_one_line_in_the_log() {
-    let mut cluster = cluster(Level::NEWEST, 1, 0);
+    let mut cluster = cluster(FeatureLevel::NEWEST, 1, 0);
     let mut last = overfill(&mut cluster, |it| put(it, "t", 0));
     let (lines, received) = (cluster.log_of(SMALL).len(), cluster.sent(0, SMALL).bytes);
     wait(&mut cluster, 90);

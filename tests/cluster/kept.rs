@@ -1,18 +1,18 @@
 //! Tests that a busy journal keeps its segments, and copies only what pays.
 
-use hutong::dense::{Job, Lane};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch;
-use hutong::model::ids::GroupId;
-use hutong::model::release::Level;
-use hutong::shard::input::{Input, IoFailure};
-use hutong::shard::output::Output;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use crate::rig::Cluster;
 use crate::rig::clients::{Outcome, topic_name};
 use crate::settled::{bring_back, put};
+use hutong::dense::{Job, Lane};
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch;
+use hutong::model::ids::RaftGroupId;
+use hutong::model::release::FeatureLevel;
+use hutong::shard::input::{Input, IoFailure};
+use hutong::shard::output::Output;
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 const VALUE_BYTES: usize = 16_000;
@@ -20,7 +20,7 @@ const VALUE_BYTES: usize = 16_000;
 const PER_SEGMENT: usize = 63;
 
 /// Nodes with the topics "a", "b" and "t", whose journals keep one segment.
-fn cluster_at(level: Level, nodes: usize) -> Cluster {
+fn cluster_at(level: FeatureLevel, nodes: usize) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
         (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 256 << 10);
@@ -31,7 +31,7 @@ fn cluster_at(level: Level, nodes: usize) -> Cluster {
 }
 
 fn cluster(nodes: usize) -> Cluster {
-    cluster_at(Level::NEWEST, nodes)
+    cluster_at(FeatureLevel::NEWEST, nodes)
 }
 
 /// Produces a record whose bytes are the low byte of its offset.
@@ -110,7 +110,7 @@ fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
 
 #[test]
 fn below_level_3_and_without_hard_links_the_records_are_copied() {
-    for (level, complaints) in [(Level(2), 0), (Level::NEWEST, 1)] {
+    for (level, complaints) in [(FeatureLevel(2), 0), (FeatureLevel::NEWEST, 1)] {
         let mut cluster = cluster_at(level, 1);
         cluster.forbid_links(0);
         let count = fill(&mut cluster, 6, |_, _| ());
@@ -168,7 +168,7 @@ fn a_kept_segment_is_rewritten_once_less_than_half_of_it_counts() {
 
 #[test]
 fn on_a_full_disk_a_file_is_rewritten_to_free_a_third_of_it() {
-    for level in [Level(2), Level::NEWEST] {
+    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
         let mut cluster = cluster_at(level, 1);
         let count = fill(&mut cluster, 4, |cluster, at| produce(cluster, "t", at, VALUE_BYTES));
         let bytes = |it: &mut Cluster| it.dense_files(0).values().map(Vec::len).sum::<usize>();
@@ -205,7 +205,7 @@ fn no_kept_segment_holds_on_to_the_values_of_a_compacted_topic() {
         let count = fill(&mut cluster, 8, |cluster, _| put(cluster, "key", true));
         (setting == "later").then(|| compact(&mut cluster));
         cluster.run_ms(25_000);
-        let group = cluster.shard(0).unwrap().groups().get(GroupId(0)).unwrap();
+        let group = cluster.shard(0).unwrap().groups().get(RaftGroupId(0)).unwrap();
         assert_eq!(group.settled.metrics.kept_bytes == 0, setting == "deadline");
         // The small runs had left before the topic became a compacted one.
         assert_eq!(kept(&mut cluster, 0) == 0, setting != "later", "{setting}");
@@ -231,7 +231,7 @@ fn producers_do_not_wait_for_copies_that_cannot_keep_up() {
 }
 
 #[test]
-fn each_flipped_bit_of_a_kept_run_or_its_list_is_noticed_and_mended_from_another_node() {
+fn each_flipped_bit_of_a_kept_run_or_its_list_is_noticed_and_repaired_from_another_node() {
     // The base offset, the length, the leader epoch, the magic, the checksum and the value of a
     // batch, and then the list behind the segment.
     for byte in [7, 11, 15, 16, 18, 5000, usize::MAX] {

@@ -1,7 +1,7 @@
 //! Tests that silent idempotent producers are forgotten, and that no others are.
 
 use hutong::kafka::record_batch::Producer;
-use hutong::model::release::Level;
+use hutong::model::release::FeatureLevel;
 use hutong::shard::log::checkpoint;
 
 use crate::rig::Cluster;
@@ -44,7 +44,7 @@ fn all_members_forget_a_silent_producer_and_it_may_go_on() {
 
 #[test]
 fn a_day_is_a_day_at_level_2_whatever_timestamps_and_the_clock_say() {
-    let mut cluster = Cluster::start_with(1, |_, config| config.formed_level = Level(2));
+    let mut cluster = Cluster::start_with(1, |_, config| config.formed_level = FeatureLevel(2));
     cluster.create_topic("t", 1);
     cluster.configure(None, "producer.id.expiration.ms", "1");
     assert!(cluster.shard(0).unwrap().catalog().broker_config().raw.is_empty());

@@ -1,6 +1,6 @@
 //! Tests when a node's replicas count, so that a rolling update may stop the next node.
 
-use hutong::model::ids::GroupId;
+use hutong::model::ids::RaftGroupId;
 use hutong::shard::report::readiness::Uncounted;
 
 use crate::rig::Cluster;
@@ -9,7 +9,7 @@ use crate::rig::clients::Outcome;
 /// The replicas of a node that don't count.
 pub fn uncounted(cluster: &Cluster, node: usize) -> Vec<(u32, Uncounted)> {
     let readiness = cluster.shard(node).expect("it runs").readiness();
-    readiness.uncounted.into_iter().map(|(GroupId(group), why)| (group, why)).collect()
+    readiness.uncounted.into_iter().map(|(RaftGroupId(group), why)| (group, why)).collect()
 }
 
 pub fn is_ready(cluster: &Cluster, node: usize) -> bool {

@@ -2,17 +2,17 @@
 //! release. Once the level has risen, no node can do that any more.
 
 use hutong::model::ids::NodeId;
-use hutong::model::release::{Level, Release};
+use hutong::model::release::{FeatureLevel, Release};
 use hutong::shard::ShardConfig;
 use hutong::shard::peers::visit::{Change, Visit};
 
 use crate::rig::Cluster;
 use crate::rig::clients::Outcome;
 
-const RAISE: Visit = Visit::Raise { to: Level::NEWEST };
+const RAISE: Visit = Visit::Raise { to: FeatureLevel::NEWEST };
 
 fn of_first_level(config: &mut ShardConfig) {
-    (config.formed_level, config.marked_level) = (Level::FIRST, Level::FIRST);
+    (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
 }
 
 /// A cluster of the release without levels.
@@ -34,7 +34,7 @@ fn restart_as(cluster: &mut Cluster, node: usize, release: Release) {
 #[test]
 fn a_cluster_is_upgraded_node_by_node_and_goes_back_as_long_as_its_level_has_not_risen() {
     upgrade_from(&Release::without_levels());
-    upgrade_from(&Release { name: "0.2.0".into(), protocol: 8, level: Level(2) });
+    upgrade_from(&Release { name: "0.2.0".into(), protocol: 8, level: FeatureLevel(2) });
 }
 
 fn upgrade_from(older: &Release) {
@@ -58,7 +58,7 @@ fn upgrade_from(older: &Release) {
     assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
     cluster.run_ms(200);
     for node in 0..3 {
-        assert_eq!(cluster.config_of(node).marked_level, Level::NEWEST, "node {node}");
+        assert_eq!(cluster.config_of(node).marked_level, FeatureLevel::NEWEST, "node {node}");
     }
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(records));
     // The level is already reached, so asking again does no harm.
@@ -80,7 +80,11 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
     let refused = cluster.visit(leader, &RAISE).unwrap_err();
     assert!(refused.contains("node 2 can't be reached"), "{refused}");
     for node in 0..3 {
-        assert_eq!(cluster.config_of(node).marked_level, Level::FIRST, "nobody was asked to mark");
+        assert_eq!(
+            cluster.config_of(node).marked_level,
+            FeatureLevel::FIRST,
+            "nobody was asked to mark"
+        );
     }
     let other = 1 - leader;
     let refused = cluster.visit(other, &RAISE).unwrap_err();
@@ -118,7 +122,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
     cluster.run_ms(100);
     // The others are marked. They tell that to each node that connects.
     for node in (0..3).filter(|node| *node != full) {
-        assert_eq!(cluster.config_of(node).marked_level, Level::NEWEST, "node {node}");
+        assert_eq!(cluster.config_of(node).marked_level, FeatureLevel::NEWEST, "node {node}");
         restart_as(&mut cluster, node, Release::this());
     }
     // Without the leader, the other marked node needs the full one for a majority, even after a
@@ -136,7 +140,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
 
     cluster.fill_disk(full, false);
     assert_eq!(cluster.visit(now, &RAISE), Ok(()));
-    assert_eq!(cluster.config_of(full).marked_level, Level::NEWEST);
+    assert_eq!(cluster.config_of(full).marked_level, FeatureLevel::NEWEST);
     cluster.run_ms(200);
     cluster.assert_journals_agree();
 }
@@ -153,7 +157,7 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
     cluster.stall_disk(slow, false);
     cluster.run_ms(200);
     // Now all directories are marked, but the marks were asked for by an earlier layout.
-    assert_eq!(cluster.config_of(slow).marked_level, Level::NEWEST);
+    assert_eq!(cluster.config_of(slow).marked_level, FeatureLevel::NEWEST);
     assert_eq!(cluster.said(leader, "the cluster is at level 3"), 0);
     assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
     cluster.run_ms(100);
@@ -168,10 +172,10 @@ fn a_node_with_an_unmarked_directory_marks_it_before_it_takes_part() {
     assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
     let node = (leader + 1) % 3;
     cluster.kill(node);
-    cluster.reconfigure(node, |config| config.marked_level = Level::FIRST);
+    cluster.reconfigure(node, |config| config.marked_level = FeatureLevel::FIRST);
     cluster.restart(node);
     cluster.run_ms(4000);
-    assert_eq!(cluster.config_of(node).marked_level, Level::NEWEST);
+    assert_eq!(cluster.config_of(node).marked_level, FeatureLevel::NEWEST);
     cluster.create_topic("t", 1);
     cluster.run_ms(200);
     cluster.assert_journals_agree();
@@ -183,10 +187,10 @@ fn a_node_that_is_alone_marks_its_directory_again() {
     let mut cluster = Cluster::start_with(1, |_, config| of_first_level(config));
     assert_eq!(cluster.visit(0, &RAISE), Ok(()));
     cluster.kill(0);
-    cluster.reconfigure(0, |config| config.marked_level = Level::FIRST);
+    cluster.reconfigure(0, |config| config.marked_level = FeatureLevel::FIRST);
     cluster.restart(0);
     cluster.run_ms(1000);
-    assert_eq!(cluster.config_of(0).marked_level, Level::NEWEST);
+    assert_eq!(cluster.config_of(0).marked_level, FeatureLevel::NEWEST);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use hutong::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;
 use hutong::model::position::Position;
-use hutong::shard::repair::at_start::Mended;
+use hutong::shard::repair::at_start::Repaired;
 
 use crate::rig::Cluster;
 use crate::rig::clients::Outcome;
@@ -79,7 +79,7 @@ fn what_was_cut_off_is_not_taken_for_what_came_in_its_place() {
 }
 
 #[test]
-fn where_it_was_left_in_the_way_another_node_mends_that() {
+fn where_it_was_left_in_the_way_another_node_repairs_that() {
     let Replaced { mut cluster, first, second, end, cut, mut offset, .. } = replaced();
     // Enough entries after it to prove that there was another entry at this place.
     for _ in 0..JOURNAL_ENTRIES_IN_FLIGHT_MAX + 2 {
@@ -92,8 +92,8 @@ fn where_it_was_left_in_the_way_another_node_mends_that() {
     assert!(cluster.block(second, end).iter().all(|byte| *byte == 0));
     cluster.put_block(second, end, &cut);
     assert!(!cluster.opens(second));
-    assert_eq!(cluster.mend_at_start(second, first), Some(Ok(Mended::Entries(1))));
-    assert_eq!(cluster.mend_at_start(second, first), None);
+    assert_eq!(cluster.repair_at_start(second, first), Some(Ok(Repaired::Entries(1))));
+    assert_eq!(cluster.repair_at_start(second, first), None);
     cluster.restart(second);
     cluster.run_ms(2000);
     cluster.assert_tails_agree();

@@ -1,17 +1,17 @@
 //! Tests records that have left the journal, and tombstones that all members must have passed.
 
-use hutong::dense::Lane;
-use hutong::kafka::compact;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
-use hutong::limits::JOURNAL_TIMES_MAX;
-use hutong::model::release::Level;
-use hutong::shard::output::Output;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
 
 use crate::rig::Cluster;
 use crate::rig::clients::{Outcome, produce_request, topic_name};
+use hutong::dense::Lane;
+use hutong::kafka::compact;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use hutong::limits::JOURNAL_TIMES_MAX;
+use hutong::model::release::FeatureLevel;
+use hutong::shard::output::Output;
 
 const COMPACTED: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
@@ -22,10 +22,14 @@ const COMPACTED: &[(&str, &str)] = &[
 
 /// Nodes with the topic "t". Their journals keep one segment of fifteen small entries.
 fn cluster(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
-    cluster_at(Level::NEWEST, nodes, settings)
+    cluster_at(FeatureLevel::NEWEST, nodes, settings)
 }
 
-fn cluster_at(level: Level, nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
+fn cluster_at(
+    level: FeatureLevel,
+    nodes: usize,
+    settings: &[(&'static str, &'static str)],
+) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
         (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (64 << 10, 16 << 10);
@@ -115,7 +119,7 @@ fn a_journal_stays_short_and_small_files_are_merged() {
 
 #[test]
 fn below_level_3_a_producer_that_is_faster_than_settling_is_slowed_and_loses_nothing() {
-    let mut cluster = cluster_at(Level(2), 1, &[]);
+    let mut cluster = cluster_at(FeatureLevel(2), 1, &[]);
     // A segment is filled in about 6 ms, and settled in 20 ms.
     cluster.slow_reads(0, 20);
     for offset in 0..400 {

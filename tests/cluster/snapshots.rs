@@ -3,7 +3,7 @@
 use hutong::kafka::record_batch::Producer;
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
-use hutong::shard::repair::at_start::Mended;
+use hutong::shard::repair::at_start::Repaired;
 use hutong::shard::report::readiness::Uncounted;
 
 use crate::readiness::{assert_stays, is_ready, uncounted};
@@ -345,8 +345,8 @@ fn a_node_whose_damage_lies_where_the_others_have_trimmed_gets_a_snapshot() {
     assert!(!cluster.opens(0));
     // Only the leader can tell that the entry isn't needed any more, because it can send a
     // snapshot.
-    assert_eq!(cluster.mend_at_start(0, other), Some(Ok(Mended::Nothing)));
-    assert_eq!(cluster.mend_at_start(0, leader), Some(Ok(Mended::Trimmed)));
+    assert_eq!(cluster.repair_at_start(0, other), Some(Ok(Repaired::Nothing)));
+    assert_eq!(cluster.repair_at_start(0, leader), Some(Ok(Repaired::Trimmed)));
     // The node takes no part in the group, but it keeps its journal until it is offered a snapshot.
     cluster.kill(leader);
     cluster.restart_without_journal(0);
@@ -371,7 +371,7 @@ fn a_node_whose_damage_lies_where_the_others_have_trimmed_gets_a_snapshot() {
 }
 
 #[test]
-fn what_has_rotted_is_mended_before_it_is_sent() {
+fn what_has_rotted_is_repaired_before_it_is_sent() {
     // The damage is in the middle of the journal, or in its first entry, which has no known
     // predecessor. It is in the data, or in the size, which is then larger than the rest of the
     // segment.

@@ -1,9 +1,5 @@
 //! Tests work that time alone asks for. Neither load nor restarts may put it off.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::Producer;
-use hutong::model::ids::{GroupId, NodeId};
-use hutong::shard::peers::visit::Change;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -11,6 +7,10 @@ use kafka_protocol::messages::{GroupId as ConsumerGroupId, OffsetCommitRequest};
 
 use crate::rig::Cluster;
 use crate::rig::clients::{Outcome, produce_request, topic_name};
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::Producer;
+use hutong::model::ids::{NodeId, RaftGroupId};
+use hutong::shard::peers::visit::Change;
 
 #[test]
 fn records_without_a_response_outlast_their_timeout_in_the_queue() {
@@ -66,7 +66,7 @@ fn offsets_expire_although_no_leader_stays_for_ten_minutes() {
     cluster.run_ms(3000);
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), 7);
     let to = NodeId((cluster.leader() as u32 + 1) % 3);
-    cluster.change(0, Change::Transfer { group: GroupId(0), to }).expect("it may lead");
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(12_000);
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), -1);
 }

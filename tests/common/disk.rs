@@ -6,7 +6,7 @@ use hutong::dense::{Report, Storage};
 use hutong::journal::format::SegmentHeader;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::model::ids::{DenseId, GroupId, SegmentId};
+use hutong::model::ids::{DenseId, RaftGroupId, SegmentId};
 use hutong::model::time::Wallclock;
 use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::output::Output;
@@ -41,7 +41,7 @@ pub struct Disk {
 impl SegmentSource for Disk {
     fn read(
         &mut self,
-        _group: GroupId,
+        _group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -57,7 +57,7 @@ impl SegmentSource for Disk {
 
     fn read_dense(
         &mut self,
-        _: GroupId,
+        _: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],
@@ -76,7 +76,7 @@ struct ForJobs<'a>(&'a mut Disk);
 impl Storage for ForJobs<'_> {
     fn read_journal(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -87,7 +87,7 @@ impl Storage for ForJobs<'_> {
 
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],
@@ -98,7 +98,7 @@ impl Storage for ForJobs<'_> {
 
     fn create(
         &mut self,
-        _: GroupId,
+        _: RaftGroupId,
         file: DenseId,
         bytes: u64,
         frees_space: bool,
@@ -111,19 +111,19 @@ impl Storage for ForJobs<'_> {
         Ok(())
     }
 
-    fn append(&mut self, _: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+    fn append(&mut self, _: RaftGroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
         self.0.job_bytes.1 += bytes.len() as u64;
         self.0.dense.get_mut(&file).expect("it was created").extend_from_slice(bytes);
         Ok(())
     }
 
-    fn finish(&mut self, _: GroupId, _: DenseId) -> Result<(), IoFailure> {
+    fn finish(&mut self, _: RaftGroupId, _: DenseId) -> Result<(), IoFailure> {
         Ok(())
     }
 
     fn keep(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         file: DenseId,
         end: &[u8],
@@ -140,7 +140,7 @@ impl Storage for ForJobs<'_> {
         Ok(())
     }
 
-    fn discard(&mut self, _: GroupId, file: DenseId) {
+    fn discard(&mut self, _: RaftGroupId, file: DenseId) {
         self.0.dense.remove(&file);
     }
 }
@@ -206,7 +206,7 @@ impl Disk {
             vote: self.vote.clone(),
             vote_copy: self.vote_copy.clone(),
             checkpoint: self.checkpoint.clone(),
-            ..GroupFiles::new(GroupId(0))
+            ..GroupFiles::new(RaftGroupId(0))
         }
     }
 

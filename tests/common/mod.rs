@@ -8,24 +8,25 @@ mod request_frame;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::journal::source::{GroupFiles, SegmentSource};
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, ENTRY_BYTES_MAX, MemorySizes, PRODUCER_EPOCH_MAX};
-use hutong::model::ids::{ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId};
-use hutong::model::position::Term;
-use hutong::model::release::{Level, Release};
-use hutong::model::time::{Now, Time, Wallclock};
-use hutong::shard::boundary::access::AccessConfig;
-use hutong::shard::input::{DiskSpace, Input};
-use hutong::shard::message::{Leader, ShardMessage};
-use hutong::shard::output::{Output, Part};
-use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     CreateTopicsRequest, MetadataRequest, MetadataResponse, RequestHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+
+use hutong::journal::page::{MemoryPage, Page};
+use hutong::journal::source::{GroupFiles, SegmentSource};
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, ENTRY_BYTES_MAX, MemorySizes, PRODUCER_EPOCH_MAX};
+use hutong::model::ids::{ConnectionId, ListenerId, NodeId, RaftGroupId, SegmentId, ShardId};
+use hutong::model::position::Term;
+use hutong::model::release::{FeatureLevel, Release};
+use hutong::model::time::{Now, Time, Wallclock};
+use hutong::shard::boundary::access::AccessConfig;
+use hutong::shard::input::{DiskSpace, Input};
+use hutong::shard::message::{Leader, ShardMessage};
+use hutong::shard::output::{Output, ResponseSlice};
+use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 
 /// The total and free space that the broker's disk reports.
 pub const DISK: DiskSpace = DiskSpace { total: 1 << 40, free: 1 << 39 };
@@ -34,7 +35,7 @@ pub const DISK: DiskSpace = DiskSpace { total: 1 << 40, free: 1 << 39 };
 pub struct NoFiles;
 
 impl SegmentSource for NoFiles {
-    fn read(&mut self, _: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
+    fn read(&mut self, _: RaftGroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
         Err("there are no files".into())
     }
 }
@@ -79,8 +80,8 @@ pub fn config() -> ShardConfig {
         connections_max_idle: None,
         seed: 1,
         release: Release::this(),
-        formed_level: Level::NEWEST,
-        marked_level: Level::NEWEST,
+        formed_level: FeatureLevel::NEWEST,
+        marked_level: FeatureLevel::NEWEST,
         access: AccessConfig::default(),
     }
 }
@@ -97,27 +98,27 @@ impl Broker {
     }
 
     /// Starts the only node of a cluster that was formed at this release level.
-    pub fn start_at(level: Level) -> Broker {
+    pub fn start_at(level: FeatureLevel) -> Broker {
         Broker::start_with(ShardConfig { formed_level: level, marked_level: level, ..config() })
     }
 
     fn start_with(config: ShardConfig) -> Broker {
         let shards = config.shards;
         let now = Now { time: Time(1_000_000_000), wallclock: Wallclock(1_700_000_000_000) };
-        let files = GroupFiles::new(GroupId(0));
+        let files = GroupFiles::new(RaftGroupId(0));
         let mut shard = Shard::open(config, vec![files], &mut NoFiles, now).unwrap();
         for other in 1..shards {
             let leader = Leader { node: NodeId(0), term: Term(1) };
-            let message = ShardMessage::Leads { group: GroupId(other.into()), leader };
+            let message = ShardMessage::Leads { group: RaftGroupId(other.into()), leader };
             shard.handle(now, Input::FromShard { from: ShardId(other), message });
         }
         let mut broker = Broker { shard, now, connections: 0, answers: Vec::new() };
-        broker.settle();
+        broker.run_until_idle();
         broker
     }
 
     /// Runs turns until the shard has nothing left to do. Every I/O completes at once.
-    pub fn settle(&mut self) {
+    pub fn run_until_idle(&mut self) {
         for _ in 0..100 {
             self.shard.advance(self.now);
             let mut busy = false;
@@ -154,8 +155,8 @@ impl Broker {
                 let mut bytes = Vec::new();
                 for part in parts {
                     match part {
-                        Part::Bytes(part) => bytes.extend_from_slice(&part),
-                        Part::Page { page, start, end } => {
+                        ResponseSlice::Bytes(part) => bytes.extend_from_slice(&part),
+                        ResponseSlice::Page { page, start, end } => {
                             bytes.extend_from_slice(&page.bytes()[start..end]);
                         }
                     }
@@ -190,9 +191,9 @@ impl Broker {
     pub fn ask(&mut self, connection: ConnectionId, frame: Vec<u8>) -> Option<Bytes> {
         self.answers.clear();
         self.shard.handle(self.now, Input::Frames { connection, frames: frame.into() });
-        self.settle();
+        self.run_until_idle();
         self.now.time = self.now.time + Duration::from_secs(1);
-        self.settle();
+        self.run_until_idle();
         let at = self.answers.iter().position(|(id, _)| *id == connection)?;
         Some(self.answers.swap_remove(at).1)
     }
@@ -200,7 +201,7 @@ impl Broker {
     /// Returns the answer to an earlier request, if it arrives within this many seconds.
     pub fn wait_for(&mut self, connection: ConnectionId, seconds: u64) -> Option<Bytes> {
         for _ in 0..=seconds {
-            self.settle();
+            self.run_until_idle();
             if let Some(at) = self.answers.iter().position(|(id, _)| *id == connection) {
                 return Some(self.answers.swap_remove(at).1);
             }

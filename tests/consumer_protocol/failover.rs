@@ -1,15 +1,15 @@
 //! When a coordinator's node dies, its consumer groups continue on the node that leads next.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::metadata::placement::home_of_consumer_group;
-use hutong::model::ids::{GroupId, NodeId};
-use hutong::shard::peers::visit::Change;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{GroupId as ConsumerGroupId, JoinGroupRequest, ListGroupsRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::rig::Cluster;
 use super::script::check_on;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::metadata::placement::coordinator_of;
+use hutong::model::ids::{NodeId, RaftGroupId};
+use hutong::shard::peers::visit::Change;
 
 #[test]
 fn a_group_of_the_new_protocol_goes_on_elsewhere() {
@@ -237,14 +237,14 @@ fn a_list_is_given_when_it_is_whole() {
 #[test]
 fn a_group_that_goes_takes_no_other_coordinator_with_it() {
     let mut cluster = Cluster::start_with(3, |_, config| config.groups = 3);
-    let stays = GroupId(2);
+    let stays = RaftGroupId(2);
     // Each node leads one group, so that no leader has to change when a fourth node joins.
-    for (group, to) in [(stays, NodeId(0)), (GroupId(0), NodeId(2))] {
+    for (group, to) in [(stays, NodeId(0)), (RaftGroupId(0), NodeId(2))] {
         cluster.change(0, Change::Transfer { group, to }).expect("it may lead");
     }
     cluster.run_ms(2000);
     let names = (0..).map(|number| format!("readers-{number}"));
-    let name = { names }.find(|name| home_of_consumer_group(name, 3) == stays).expect("a name");
+    let name = { names }.find(|name| coordinator_of(name, 3) == stays).expect("a name");
     let join = |member: &str| {
         let protocol =
             JoinGroupRequestProtocol::default().with_name(StrBytes::from_static_str("range"));

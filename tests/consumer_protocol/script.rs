@@ -33,8 +33,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::ConnectionId;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Given;
 use kafka_protocol::messages::consumer_protocol_subscription::TopicPartition as Kept;
@@ -59,6 +57,8 @@ use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 use uuid::Uuid;
 
 use super::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::model::ids::ConnectionId;
 
 const GROUP: &str = "g";
 
@@ -192,7 +192,7 @@ impl Run {
             "die" => self.members.get_mut(args[0]).expect("it has joined").has.clear(),
             "leave" => self.leave(args[0], -1),
             "away" => self.leave(args[0], -2),
-            "settle" => self.settle(args),
+            "settle" => self.converge(args),
             "user-data" => self.user_data = args.concat(),
             "old-join" => self.old_join(args),
             "old-ask" => self.old_ask(args[0], args[1]),
@@ -362,21 +362,21 @@ impl Run {
         self.say(format!("{name}: {outcome}"));
     }
 
-    fn settle(&mut self, names: &[&str]) {
+    fn converge(&mut self, names: &[&str]) {
         for _ in 0..10 {
-            let before = self.settled(names);
+            let before = self.converged(names);
             let told: Vec<String> = names.iter().map(|name| self.stay(name, None)).collect();
             self.check_owners();
             let quiet = told.iter().all(|line| !line.contains(','));
-            if quiet && before == self.settled(names) {
-                let all = self.settled(names);
+            if quiet && before == self.converged(names) {
+                let all = self.converged(names);
                 return all.into_iter().for_each(|line| self.say(line));
             }
         }
         panic!("the group does not come to rest: {}", self.said.join("\n"));
     }
 
-    fn settled(&self, names: &[&str]) -> Vec<String> {
+    fn converged(&self, names: &[&str]) -> Vec<String> {
         let line = |name: &&str| {
             let member = &self.members[*name];
             format!("{name}: epoch {}, {}", member.epoch, told(&member.has))

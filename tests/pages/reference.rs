@@ -12,7 +12,7 @@ use clap::{Arg, Command};
 use hutong::kafka::api::APIS;
 use hutong::limits;
 use hutong::metadata::{BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, TopicConfig};
-use hutong::model::release::Level;
+use hutong::model::release::FeatureLevel;
 use hutong::runtime::metrics::families::FAMILIES;
 use hutong::shard::clients::access::needs::NEEDS;
 
@@ -151,13 +151,13 @@ fn cluster_settings() -> Vec<DescribedConfig> {
         initial_rebalance_delay_ms: 3000,
         auto_create_topics: true,
     };
-    let mut all = BrokerConfig::default().describe(&facts, Level::NEWEST);
+    let mut all = BrokerConfig::default().describe(&facts, FeatureLevel::NEWEST);
     all.retain(|setting| !setting.read_only);
     all
 }
 
 fn topic_settings(has_effect: bool) -> Vec<DescribedConfig> {
-    let for_all = ForAllTopics { level: Level::NEWEST, defaults: &BTreeMap::new() };
+    let for_all = ForAllTopics { level: FeatureLevel::NEWEST, defaults: &BTreeMap::new() };
     let mut all = TopicConfig::default().describe(for_all);
     all.retain(|it| it.documentation.starts_with("Accepted for compatibility") != has_effect);
     all
@@ -211,8 +211,8 @@ fn limit(name: &str) -> String {
         PARTITIONS_FRAME_BYTES_MAX PARTITIONS_MAX PRODUCERS_PER_PARTITION_MAX
         PRODUCE_DECOMPRESSED_BYTES_MAX QUOTAS_MAX RECORD_BATCH_BYTES_MAX
         REQUEST_QUEUE_BYTES_MAX SHARDS_MAX SHARD_MAIL_BYTES_FULL SHARD_MAIL_BYTES_MAX
-        SHARD_UNSENT_BYTES_MAX SMALL_FRAME_BYTES_MAX STAGED_OFFSETS_BYTES_MAX STRANGERS_MAX
-        STRANGER_FRAME_BYTES_MAX TLS_FIRST_MESSAGE_BYTES_MAX TLS_MESSAGE_BYTES_MAX
+        SHARD_UNSENT_BYTES_MAX SMALL_FRAME_BYTES_MAX STAGED_OFFSETS_BYTES_MAX UNAUTHENTICATED_MAX
+        UNAUTHENTICATED_FRAME_BYTES_MAX TLS_FIRST_MESSAGE_BYTES_MAX TLS_MESSAGE_BYTES_MAX
         TOPIC_PARTITIONS_MAX TOPIC_REGEX_BYTES_MAX TOPIC_REGEX_COMPILED_BYTES_MAX
         TRANSACTIONAL_IDS_MAX TRANSACTIONAL_ID_BYTES_MAX TRANSACTION_PARTS_MAX
         UNCOMMITTED_BYTES_MAX USERS_MAX

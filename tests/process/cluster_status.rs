@@ -121,10 +121,11 @@ fn at_rest(nodes: &Nodes, bootstrap: &str, well: &str) -> Value {
     loop {
         let (code, told) = report(bootstrap);
         let mut leaders = groups(&told).iter().zip(1..);
-        let are_home = leaders.all(|(group, home)| group["leader_node"] == home);
+        let are_coordinator =
+            leaders.all(|(group, coordinator)| group["leader_node"] == coordinator);
         let differs = groups(&told).iter().flat_map(|group| differs_by_metrics(nodes, group));
         let differs: Vec<String> = differs.collect();
-        if code == 0 && verdict(&told) == well && are_home && differs.is_empty() {
+        if code == 0 && verdict(&told) == well && are_coordinator && differs.is_empty() {
             return told;
         }
         assert!(Instant::now() < by, "{told}: {differs:?}");

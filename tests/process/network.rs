@@ -37,7 +37,7 @@ pub struct Namespace(Arc<File>);
 pub struct Network {
     nodes: Vec<Namespace>,
     /// The commands that undo the cuts.
-    mends: Vec<String>,
+    repairs: Vec<String>,
 }
 
 impl Namespace {
@@ -77,11 +77,12 @@ impl Network {
     }
 
     fn try_new(nodes: usize) -> Result<Network, String> {
-        let home = File::open("/proc/thread-self/ns/net").map_err(|error| error.to_string())?;
+        let coordinator =
+            File::open("/proc/thread-self/ns/net").map_err(|error| error.to_string())?;
         unshare(CloneFlags::CLONE_NEWNET)
             .map_err(|error| format!("no network namespace can be made: {error}"))?;
         Network::around_this_thread(nodes).inspect_err(|_| {
-            Namespace(Arc::new(home)).enter().expect("it came from there");
+            Namespace(Arc::new(coordinator)).enter().expect("it came from there");
         })
     }
 
@@ -91,7 +92,7 @@ impl Network {
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")
             .map_err(|error| format!("packets can't be passed on: {error}"))?;
         let nodes = (0..nodes).map(connect).collect::<Result<_, _>>()?;
-        Ok(Network { nodes, mends: Vec::new() })
+        Ok(Network { nodes, repairs: Vec::new() })
     }
 
     /// The namespace in which this node's process is to run.
@@ -119,14 +120,14 @@ impl Network {
 
     /// Undoes all cuts.
     pub fn mend(&mut self) {
-        for mend in self.mends.drain(..) {
+        for mend in self.repairs.drain(..) {
             ip(&mend).unwrap();
         }
     }
 
     fn break_by(&mut self, line: String, mend: String) {
         ip(&line).unwrap();
-        self.mends.push(mend);
+        self.repairs.push(mend);
     }
 }
 
@@ -170,10 +171,10 @@ fn ip(line: &str) -> Result<(), String> {
 fn what_is_cut_lets_nothing_through_in_that_direction_and_nothing_else_is_cut() {
     // `Network::new` moves its thread into another network namespace. Other tests may run on this
     // thread later, so the test gets one of its own.
-    std::thread::spawn(|| Network::new(3).map(cut_and_mend)).join().unwrap();
+    std::thread::spawn(|| Network::new(3).map(cut_and_repair)).join().unwrap();
 }
 
-fn cut_and_mend(mut network: Network) {
+fn cut_and_repair(mut network: Network) {
     // The last socket is that of a client.
     let sockets: Vec<UdpSocket> = (0..4)
         .map(|at| {

@@ -5,11 +5,6 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use hutong::kafka::record_batch::batches;
-use hutong::model::ids::NodeId;
-use hutong::runtime::node_connection::{Dialer, NodeConnection};
-use hutong::runtime::tls::client::{ClientStream, ClientTls};
-use hutong::shard::peers::hello::Hello;
 use nix::sys::signal::Signal;
 
 use crate::broker::{Broker, Scratch, wait_until};
@@ -19,6 +14,11 @@ use crate::scrape::Scrape;
 use crate::tls::{
     Ca, Issued, PATIENCE, assert_no_start, assert_refused, connect, ssl_flags, wait_for_line,
 };
+use hutong::kafka::record_batch::batches;
+use hutong::model::ids::NodeId;
+use hutong::runtime::node_connection::{Dialer, NodeConnection};
+use hutong::runtime::tls::client::{ClientStream, ClientTls};
+use hutong::shard::peers::hello::Hello;
 
 /// More than may be in flight, so that the first ones are known to have been on disk.
 const RECORDS: i64 = 110;
@@ -136,7 +136,7 @@ fn a_follower_catches_up_on_more_than_the_leaders_cache_holds() {
 }
 
 #[test]
-fn damaged_nodes_mend_each_other_and_answer_no_stranger() {
+fn damaged_nodes_repair_each_other_and_answer_no_stranger() {
     let dir = Scratch::new();
     let (ca, other) = (Ca::new(&dir.path, "nodes"), Ca::new(&dir.path, "other"));
     let own = ca.issue("node");

@@ -155,7 +155,7 @@ fn repaired(broker: &Broker) -> f64 {
 }
 
 #[test]
-fn the_scrub_of_a_node_that_comes_back_mends_what_has_rotted() {
+fn the_scrub_of_a_node_that_comes_back_repairs_what_has_rotted() {
     let flags = ["--metrics", "127.0.0.1:0", "--scrub-per-second", "1GiB"];
     let (mut nodes, leads) = filled(&flags);
     let away = (leads + 1) % 3;
@@ -288,7 +288,7 @@ fn a_copy_of_a_node_is_compared_as_well() {
 }
 
 #[test]
-fn a_node_that_finds_damage_at_its_start_takes_part_when_another_has_mended_it() {
+fn a_node_that_finds_damage_at_its_start_takes_part_when_another_has_repaired_it() {
     let flags = ["--metrics", "127.0.0.1:0", "--scrub-per-second", "0"];
     let (mut nodes, leads) = filled(&flags);
     let (away, other) = ((leads + 1) % 3, (leads + 2) % 3);
@@ -328,7 +328,7 @@ fn of_applied() -> &'static [(&'static str, &'static str)] {
 }
 
 #[test]
-fn nodes_that_are_all_damaged_after_a_loss_of_power_mend_each_other() {
+fn nodes_that_are_all_damaged_after_a_loss_of_power_repair_each_other() {
     let flags = ["--metrics", "127.0.0.1:0", "--scrub-per-second", "0"];
     let (mut nodes, leads) = filled(&flags);
     wait_until("all have all on disk", CHANGE_TIMEOUT, || {
@@ -378,7 +378,7 @@ fn a_node_that_waits_gives_what_it_has_to_one_that_runs() {
     nodes.all.iter_mut().for_each(Broker::kill);
     lose_checkpoints(&nodes.all[waits]);
     flip(&find(&nodes.all[waits].data_dir(), 20));
-    // A search is slow. Between two of them, the scrub would mend one node from the other.
+    // A search is slow. Between two of them, the scrub would repair one node from the other.
     let dirs = [leads, runs].map(|node| nodes.all[node].data_dir());
     let places = [20, 25].map(|number| dirs.each_ref().map(|dir| find(dir, number)));
     for node in [leads, runs] {

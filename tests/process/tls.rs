@@ -8,11 +8,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use hutong::limits::{STRANGER_FRAME_BYTES_MAX, STRANGERS_MAX};
-use hutong::runtime::host::raise_open_files;
-use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls, is_tls_record};
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest, ProduceRequest};
 use nix::sys::signal::Signal;
+
+use hutong::limits::{UNAUTHENTICATED_FRAME_BYTES_MAX, UNAUTHENTICATED_MAX};
+use hutong::runtime::host::raise_open_files;
+use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls, is_tls_record};
 
 use crate::broker::{Broker, Scratch, free_ports, wait_until};
 use crate::raw::{
@@ -224,7 +225,7 @@ fn silent_strangers_make_room_for_clients() {
     let mut known = connect(&broker, &ca.client(None)).unwrap();
     let mut oldest = RawClient::connect(&broker.address());
     let _crowd: Vec<TcpStream> =
-        (0..STRANGERS_MAX).map(|_| TcpStream::connect(broker.address()).unwrap()).collect();
+        (0..UNAUTHENTICATED_MAX).map(|_| TcpStream::connect(broker.address()).unwrap()).collect();
     assert_eq!(oldest.answer(), Answer::Closed);
     wait_for_line(&broker, "connections are in their handshake or login");
     connect(&broker, &ca.client(None)).unwrap();
@@ -261,7 +262,7 @@ fn large_frames_need_a_login_where_the_listener_has_one() {
     let user = ["--bootstrap-user", "admin", "--bootstrap-password-file", &password];
     let broker = start(&ca.issue("node"), &[&sasl[..], &user].concat());
     let mut stranger = connect(&broker, &ca.client(None)).unwrap();
-    stranger.send(&(STRANGER_FRAME_BYTES_MAX as u32 + 1).to_be_bytes());
+    stranger.send(&(UNAUTHENTICATED_FRAME_BYTES_MAX as u32 + 1).to_be_bytes());
     assert_eq!(stranger.answer(), Answer::Closed);
     wait_for_line(&broker, "before its login, a frame of");
 
@@ -274,5 +275,5 @@ fn large_frames_need_a_login_where_the_listener_has_one() {
     let (stream, _) = login.connect(&broker.address().parse().unwrap(), PATIENCE).unwrap();
     let mut client = RawClient::over(stream);
     client.create_topic("t", 1, &[]);
-    assert_eq!(client.produce("t", 0, one_record(4 * STRANGER_FRAME_BYTES_MAX)), (0, 0));
+    assert_eq!(client.produce("t", 0, one_record(4 * UNAUTHENTICATED_FRAME_BYTES_MAX)), (0, 0));
 }

@@ -18,7 +18,8 @@ use crate::group_members::PATIENCE;
 use crate::records::{config, consumer, create_topic};
 use crate::released::{check, unpack};
 
-/// It has a partition on each of two shards. So one of them is away from any transaction's home.
+/// It has a partition on each of two shards. So one of them is away from any transaction's
+/// coordinator.
 const TOPIC: &str = "t";
 const GROUP: &str = "readers";
 

@@ -4,9 +4,6 @@
 #[path = "../common/fetch_session.rs"]
 mod fetch_session;
 
-use fetch_session::{in_session, news};
-use hutong::kafka::fetch::next_session_epoch;
-use hutong::limits::FETCH_SESSION_PARTITIONS_MAX;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -17,6 +14,9 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::{Awaited, Rig, decode};
+use fetch_session::{in_session, news};
+use hutong::kafka::fetch::next_session_epoch;
+use hutong::limits::FETCH_SESSION_PARTITIONS_MAX;
 
 const NOT_FOUND: &str = "FETCH_SESSION_ID_NOT_FOUND";
 const WRONG_EPOCH: &str = "INVALID_FETCH_SESSION_EPOCH";
@@ -49,7 +49,7 @@ impl Rig {
     fn run(&mut self, commands: &str) {
         for command in commands.split(';') {
             self.command(command);
-            self.settle();
+            self.run_until_idle();
         }
     }
 
@@ -98,7 +98,7 @@ impl Rig {
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![brokers.with_configs(vec![config])]);
         self.send(1, 44, 1, Awaited::Other, &request);
-        self.settle();
+        self.run_until_idle();
     }
 
     fn topic_id(&self) -> Uuid {

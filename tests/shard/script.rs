@@ -48,23 +48,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use disk::Disk;
-use hutong::journal::page::{MemoryPage, Page};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::frame::next_frame;
-use hutong::kafka::record_batch::{self, Producer, build_batch};
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes};
-use hutong::model::ids::{
-    ConnectionId, GroupId, ListenerId, NodeId, SegmentId, ShardId, WriteFor, WriteId,
-};
-use hutong::model::position::Term;
-use hutong::model::release::{Level, Release};
-use hutong::model::time::{Now, Time, Wallclock};
-use hutong::shard::boundary::access::AccessConfig;
-use hutong::shard::input::{Input, IoFailure};
-use hutong::shard::message::{Leader, ShardMessage};
-use hutong::shard::output::{Output, Part};
-use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{
@@ -87,6 +70,24 @@ use kafka_protocol::messages::{
     TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+
+use disk::Disk;
+use hutong::journal::page::{MemoryPage, Page};
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::frame::next_frame;
+use hutong::kafka::record_batch::{self, Producer, build_batch};
+use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes};
+use hutong::model::ids::{
+    ConnectionId, ListenerId, NodeId, RaftGroupId, SegmentId, ShardId, WriteFor, WriteId,
+};
+use hutong::model::position::Term;
+use hutong::model::release::{FeatureLevel, Release};
+use hutong::model::time::{Now, Time, Wallclock};
+use hutong::shard::boundary::access::AccessConfig;
+use hutong::shard::input::{Input, IoFailure};
+use hutong::shard::message::{Leader, ShardMessage};
+use hutong::shard::output::{Output, ResponseSlice};
+use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use request_frame::request_frame;
 
 const SEGMENT_BYTES: u64 = 32 << 20;
@@ -185,11 +186,11 @@ impl Rig {
             lines,
             quiet: true,
         };
-        rig.settle();
+        rig.run_until_idle();
         rig.lead_elsewhere();
         rig.command("connect 1");
         rig.create_topic();
-        rig.settle();
+        rig.run_until_idle();
         rig.quiet = false;
         rig
     }
@@ -199,7 +200,7 @@ impl Rig {
         for other in 1..self.shards {
             let from = ShardId(other);
             let leader = Leader { node: NodeId(0), term: Term(1) };
-            let message = ShardMessage::Leads { group: GroupId(other.into()), leader };
+            let message = ShardMessage::Leads { group: RaftGroupId(other.into()), leader };
             self.handle(Input::FromShard { from, message });
         }
         self.turn();
@@ -217,7 +218,7 @@ impl Rig {
         let request =
             CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
         self.send(1, 19, 7, Awaited::Other, &request);
-        self.settle();
+        self.run_until_idle();
         // The other shards acknowledge the new version of the catalog.
         for other in 1..self.shards {
             let message = ShardMessage::Acknowledged { version: 1 };
@@ -230,7 +231,7 @@ impl Rig {
         let request =
             DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(60_000);
         self.send(1, 20, 5, Awaited::Other, &request);
-        self.settle();
+        self.run_until_idle();
         self.create_topic();
     }
 
@@ -255,7 +256,7 @@ impl Rig {
             "disconnect" => self.handle(Input::ConnectionClosed { connection }),
             "produce" => self.produce(client, value),
             "fetch" => self.fetch(client, value),
-            "written" if words[1] == "all" => return self.settle(),
+            "written" if words[1] == "all" => return self.run_until_idle(),
             "written" => {
                 for write in &words[1..] {
                     self.complete(write.parse().expect("a write"), Ok(()));
@@ -400,7 +401,7 @@ impl Rig {
             .with_topics(vec![topic]);
         for _ in 0..times {
             self.send(client, 8, 8, Awaited::Commit, &request);
-            self.settle();
+            self.run_until_idle();
         }
         for (answer, count) in std::mem::take(&mut self.commits) {
             self.say(format!("{client}: {count} commits: {answer}"));
@@ -411,7 +412,7 @@ impl Rig {
         self.quiet = true;
         for partition in (0..records).flat_map(|_| 0..partitions) {
             self.command(&format!("produce 1 bytes=10000 partition={partition}"));
-            self.settle();
+            self.run_until_idle();
         }
         self.quiet = false;
     }
@@ -484,12 +485,12 @@ impl Rig {
             self.disk.write(out.segment, out.at, out.page.bytes());
         }
         let write = WriteId { purpose: WriteFor::Append, number: write };
-        let group = GroupId(0);
+        let group = RaftGroupId(0);
         self.handle(Input::JournalWritten { group, write, result });
     }
 
     /// Completes all journal writes, and those that follow from them.
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         self.turn();
         while !self.writes.is_empty() {
             for write in self.writes.keys().copied().collect::<Vec<u64>>() {
@@ -505,7 +506,7 @@ impl Rig {
         self.quiet = true;
         let now = self.clocks();
         self.shard = open(self.shards, &mut self.disk, now);
-        self.settle();
+        self.run_until_idle();
         self.lead_elsewhere();
         self.command("connect 1");
         self.quiet = false;
@@ -589,12 +590,12 @@ impl Rig {
         true
     }
 
-    fn respond(&mut self, client: u64, parts: &[Part<MemoryPage>]) {
+    fn respond(&mut self, client: u64, parts: &[ResponseSlice<MemoryPage>]) {
         let mut bytes = Vec::new();
         for part in parts {
             match part {
-                Part::Bytes(part) => bytes.extend_from_slice(part),
-                Part::Page { page, start, end } => {
+                ResponseSlice::Bytes(part) => bytes.extend_from_slice(part),
+                ResponseSlice::Page { page, start, end } => {
                     bytes.extend_from_slice(&page.bytes()[*start..*end]);
                 }
             }
@@ -748,8 +749,8 @@ fn open(shards: u16, disk: &mut Disk, now: Now) -> Shard<MemoryPage> {
         connections_max_idle: Some(Duration::from_secs(3600)),
         seed: 1,
         release: Release::this(),
-        formed_level: Level::NEWEST,
-        marked_level: Level::NEWEST,
+        formed_level: FeatureLevel::NEWEST,
+        marked_level: FeatureLevel::NEWEST,
         access: AccessConfig::default(),
     };
     Shard::open(config, vec![disk.files()], disk, now).expect("it opens")

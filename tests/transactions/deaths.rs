@@ -1,17 +1,17 @@
-//! Tests transactions whose home or member loses its leader.
+//! Tests transactions whose coordinator or member loses its leader.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::shard::input::{Input, IoFailure};
-use hutong::shard::output::Output;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{EndTxnRequest, MetadataRequest};
 
 use crate::calls::{PATIENCE_MS, text};
-use crate::faults::{HOME, MEMBER};
+use crate::faults::{COORDINATOR, MEMBER};
 use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, THIRD, in_each};
 use crate::producer::{Producer, Protocol, produced, record};
 use crate::reader::{ABORT, COMMIT, Isolation, NOTHING};
 use crate::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::shard::input::{Input, IoFailure};
+use hutong::shard::output::Output;
 
 /// Whether a client asks again, because it has no answer or this one.
 fn is_retried(code: Option<i16>) -> bool {
@@ -29,10 +29,10 @@ fn trap_03_a_new_leader_gives_a_repeated_end_the_same_answer() {
         in_each(&[Layout::Nodes], |cluster, mut producer| {
             producer.send(cluster, FAR, "a");
             let request = producer.end_request(commit);
-            let lost = producer.ask_home(cluster, &request).answer(cluster);
+            let lost = producer.ask_coordinator(cluster, &request).answer(cluster);
             assert_eq!(lost.error_code, 0);
-            cluster.kill(HOME);
-            assert_eq!(producer.ask_home(cluster, &request).answer(cluster), lost);
+            cluster.kill(COORDINATOR);
+            assert_eq!(producer.ask_coordinator(cluster, &request).answer(cluster), lost);
             assert_eq!(producer.try_end(cluster, !commit), Err(ErrorCode::INVALID_TXN_STATE));
             cluster.until(1000, |cluster| cluster.written(FAR) == ["a", marker]);
         });
@@ -40,13 +40,13 @@ fn trap_03_a_new_leader_gives_a_repeated_end_the_same_answer() {
 }
 
 #[test]
-fn the_home_dies_before_an_enrolment_is_durable() {
+fn the_coordinator_dies_before_an_enrolment_is_durable() {
     let cluster = &mut Layout::Nodes.start();
     let mut producer = Producer::start(cluster, Protocol::V2);
     cluster.stall_everywhere(Some(NEAR));
     let batch = producer.begin_send(cluster, FAR, &[record("a")]);
     assert_eq!(batch.within(cluster, 100), None);
-    cluster.kill(HOME);
+    cluster.kill(COORDINATOR);
     cluster.stall_everywhere(None);
     assert_eq!(produced(&batch.answer(cluster)), Ok(0));
     assert_eq!(producer.send(cluster, FAR, "a"), 0, "a duplicate");
@@ -55,12 +55,12 @@ fn the_home_dies_before_an_enrolment_is_durable() {
 }
 
 #[test]
-fn trap_05_a_new_home_sends_the_outcomes_that_no_member_has_confirmed() {
+fn trap_05_a_new_coordinator_sends_the_outcomes_that_no_member_has_confirmed() {
     in_each(&[Layout::Nodes], |cluster, mut producer| {
         producer.send(cluster, FAR, "a");
         cluster.pause(MEMBER, true);
         producer.commit(cluster);
-        [HOME, MEMBER].into_iter().for_each(|node| cluster.kill(node));
+        [COORDINATOR, MEMBER].into_iter().for_each(|node| cluster.kill(node));
         cluster.pause(MEMBER, false);
         cluster.restart(MEMBER);
         cluster.elect();
@@ -136,13 +136,17 @@ fn die_within(
     cluster.run_ms(step.min(STEPS / 2));
     let end = step.checked_sub(STEPS / 2).map(|rest| {
         producer.send(cluster, FAR, "a");
-        producer.ask_home(cluster, &producer.end_request(true)).within(cluster, rest).is_some()
+        producer
+            .ask_coordinator(cluster, &producer.end_request(true))
+            .within(cluster, rest)
+            .is_some()
     });
     victims.iter().for_each(|node| cluster.kill(*node));
     cluster.run_ms(1000);
     victims.iter().for_each(|node| cluster.restart(*node));
     cluster.run_ms(3000);
-    cluster.until(30_000, |cluster| ALL.map(|of| cluster.leader_of(of)) == [0, HOME, MEMBER]);
+    cluster
+        .until(30_000, |cluster| ALL.map(|of| cluster.leader_of(of)) == [0, COORDINATOR, MEMBER]);
     if returns {
         if end.is_none() {
             producer.send(cluster, FAR, "a");
@@ -166,7 +170,7 @@ const STEPS: u64 = 20;
 #[test]
 #[ignore = "240 failovers; tests/full runs it"]
 fn trap_05_a_transaction_ends_as_a_whole_whoever_dies_at_whichever_step() {
-    for victims in [&[HOME][..], &[MEMBER], &[0, HOME, MEMBER]] {
+    for victims in [&[COORDINATOR][..], &[MEMBER], &[0, COORDINATOR, MEMBER]] {
         in_each(&[Layout::Nodes], |cluster, producer| {
             for step in 0..STEPS {
                 die_within(cluster, producer.protocol, victims, step, true);
@@ -181,23 +185,23 @@ fn trap_06_a_commit_that_reaches_no_majority_is_neither_answered_nor_told_to_mem
     in_each(&[Layout::Nodes], |cluster, mut producer| {
         assert_eq!(ALL.map(|to| producer.send(cluster, to, "a")), [0; 3]);
         cluster.stall_everywhere(Some(NEAR));
-        let end = producer.ask_home(cluster, &producer.end_request(true));
+        let end = producer.ask_coordinator(cluster, &producer.end_request(true));
         assert_eq!(end.within(cluster, 600), None);
         assert_eq!(ALL.map(|of| cluster.ends(of)), [(0, 1); 3]);
         cluster.stall_everywhere(None);
         cluster.restart_all();
-        assert_eq!(cluster.leader_of(NEAR), HOME);
+        assert_eq!(cluster.leader_of(NEAR), COORDINATOR);
 
-        cluster.cut_off(HOME, true);
-        let ends = [(); 2].map(|()| producer.ask_home(cluster, &producer.end_request(true)));
+        cluster.cut_off(COORDINATOR, true);
+        let ends = [(); 2].map(|()| producer.ask_coordinator(cluster, &producer.end_request(true)));
         for end in ends {
             assert!(is_retried(end.within(cluster, 2000).map(|answer| answer.error_code)));
         }
         cluster.elect();
         producer.abort(cluster);
         // The old leader gives up its entry, and leads again.
-        cluster.cut_off(HOME, false);
-        cluster.until(20_000, |cluster| cluster.leader_of(NEAR) == HOME);
+        cluster.cut_off(COORDINATOR, false);
+        cluster.until(20_000, |cluster| cluster.leader_of(NEAR) == COORDINATOR);
         assert_eq!(ALL.map(|of| cluster.written(of)), [["a", ABORT]; 3]);
         assert_eq!(cluster.state_of(&producer), "CompleteAbort");
         cluster.assert_replicas_agree();
@@ -206,21 +210,21 @@ fn trap_06_a_commit_that_reaches_no_majority_is_neither_answered_nor_told_to_mem
 
 /// From its old state, it would call the commit a retry in version 1, and fence it in version 2.
 #[test]
-fn a_deposed_home_that_does_not_know_it_answers_nothing_final() {
+fn a_deposed_coordinator_that_does_not_know_it_answers_nothing_final() {
     in_each(&[Layout::Nodes], |cluster, mut producer| {
         producer.send(cluster, FAR, "a");
         producer.commit(cluster);
-        cluster.cut_off(HOME, true);
-        cluster.pause(HOME, true);
+        cluster.cut_off(COORDINATOR, true);
+        cluster.pause(COORDINATOR, true);
         cluster.elect();
         producer.send(cluster, FAR, "b");
         producer.commit(cluster);
         producer.send(cluster, FAR, "c");
-        cluster.pause(HOME, false);
+        cluster.pause(COORDINATOR, false);
         let version = producer.protocol.version::<EndTxnRequest>();
-        let ends =
-            [true, false].map(|it| cluster.begin_call(HOME, version, &producer.end_request(it)));
-        let init = cluster.begin_call(HOME, 4, &producer.init_request());
+        let ends = [true, false]
+            .map(|it| cluster.begin_call(COORDINATOR, version, &producer.end_request(it)));
+        let init = cluster.begin_call(COORDINATOR, 4, &producer.init_request());
         assert_eq!(init.within(cluster, 5), None, "it believes that it leads");
         assert!(is_retried(init.within(cluster, 2000).map(|answer| answer.error_code)));
         for end in ends {
@@ -239,7 +243,7 @@ fn a_member_confirms_an_outcome_only_if_a_majority_still_follows_it() {
     cluster.stall_everywhere(Some(FAR));
     producer.try_add(cluster, &[FAR, THIRD]).expect("they are added");
     producer.commit(cluster);
-    let init = producer.ask_home(cluster, &producer.init_request());
+    let init = producer.ask_coordinator(cluster, &producer.init_request());
     assert_eq!(init.within(cluster, 1000), None);
     cluster.stall_everywhere(None);
     assert_eq!(init.answer(cluster).error_code, 0);
@@ -249,18 +253,21 @@ fn a_member_confirms_an_outcome_only_if_a_majority_still_follows_it() {
 fn trap_24_a_commit_on_a_failing_disk_gets_no_answer_that_may_be_wrong() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         producer.send(cluster, FAR, "a");
-        cluster.hang(HOME, |it| matches!(it, Output::WriteJournal { .. } | Output::Fatal { .. }));
-        let end = producer.ask_home(cluster, &producer.end_request(true));
+        cluster.hang(COORDINATOR, |it| {
+            matches!(it, Output::WriteJournal { .. } | Output::Fatal { .. })
+        });
+        let end = producer.ask_coordinator(cluster, &producer.end_request(true));
         cluster.run_ms(10);
         cluster.skip_ms(PATIENCE_MS);
         assert!(is_retried(end.within(cluster, 100).map(|answer| answer.error_code)));
-        let Output::WriteJournal { group, write, .. } = cluster.take_hanging(HOME).remove(0) else {
+        let Output::WriteJournal { group, write, .. } = cluster.take_hanging(COORDINATOR).remove(0)
+        else {
             panic!("the decision is being written");
         };
         let result = Err(IoFailure::Failed("a bad sector".into()));
-        cluster.tell(HOME, Input::JournalWritten { group, write, result });
+        cluster.tell(COORDINATOR, Input::JournalWritten { group, write, result });
         assert!(is_retried(end.within(cluster, 100).map(|answer| answer.error_code)));
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         cluster.restart_all();
         assert_eq!(cluster.ends(FAR), (0, 1));
         producer.commit(cluster);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::PRODUCER_EPOCH_MAX;
 
-use crate::faults::HOME;
+use crate::faults::COORDINATOR;
 use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, in_each};
 use crate::producer::{Producer, Protocol};
 use crate::reader::{ABORT, COMMIT};
@@ -96,7 +96,7 @@ fn trap_08_the_request_that_changed_the_producer_id_may_be_repeated_after_a_fail
             before = producer.clone();
             assert_eq!(raise(&mut producer, cluster), Ok(()));
         }
-        cluster.kill(HOME);
+        cluster.kill(COORDINATOR);
         assert_eq!(raise(&mut before, cluster), Ok(()));
         assert_eq!((before.id, before.epoch), (producer.id, 0));
         cluster.until(1000, Cluster::is_stable);
@@ -109,7 +109,7 @@ fn trap_09_ten_attempts_without_a_majority_raise_the_epoch_like_one() {
         producer.send(cluster, FAR, "a");
         cluster.stall_everywhere(Some(NEAR));
         let attempts = [(); 10].map(|()| {
-            let attempt = producer.ask_home(cluster, &producer.init_request());
+            let attempt = producer.ask_coordinator(cluster, &producer.init_request());
             assert_eq!(attempt.within(cluster, 30), None);
             attempt
         });
@@ -124,11 +124,11 @@ fn trap_09_ten_attempts_without_a_majority_raise_the_epoch_like_one() {
 fn trap_09_of_new_instances_that_wait_together_only_the_last_gets_the_epoch() {
     in_each(&[Layout::Shards], |cluster, mut old| {
         old.send(cluster, FAR, "a");
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         let request = Producer::new(&old.name, old.protocol).init_request();
-        let attempts = [(); 3].map(|()| old.ask_home(cluster, &request));
+        let attempts = [(); 3].map(|()| old.ask_coordinator(cluster, &request));
         cluster.run_ms(20);
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         let answers = attempts.map(|attempt| attempt.answer(cluster));
         let busy = (ErrorCode::CONCURRENT_TRANSACTIONS.0, -1);
         assert_eq!(answers.map(|it| (it.error_code, it.producer_epoch)), [busy, busy, (0, 1)]);
@@ -153,13 +153,13 @@ fn trap_09_a_fenced_instance_cannot_abort_its_successors_transaction() {
 fn an_instance_cannot_come_back_while_its_successor_waits_for_the_members() {
     in_each(&[Layout::Shards], |cluster, mut old| {
         old.send(cluster, FAR, "a");
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         let new = Producer::new(&old.name, old.protocol);
-        let init = new.ask_home(cluster, &new.init_request());
+        let init = new.ask_coordinator(cluster, &new.init_request());
         assert_eq!(init.within(cluster, 20), None);
         assert_eq!(old.try_end(cluster, false), Err(ErrorCode::PRODUCER_FENCED));
         assert_eq!(old.try_init(cluster), Err(ErrorCode::PRODUCER_FENCED));
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         assert_eq!(init.answer(cluster).error_code, 0);
     });
 }

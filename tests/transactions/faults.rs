@@ -1,7 +1,8 @@
-//! What the tests do to a cluster: hold messages between home and member, and change leaders.
+//! What the tests do to a cluster: hold messages between coordinator and member, and change
+//! leaders.
 
 use hutong::journal::page::MemoryPage;
-use hutong::model::ids::{GroupId, NodeId};
+use hutong::model::ids::{NodeId, RaftGroupId};
 use hutong::shard::message::ShardMessage;
 use hutong::shard::output::Output;
 use hutong::shard::peers::visit::Change;
@@ -9,8 +10,8 @@ use hutong::shard::peers::visit::Change;
 use crate::layouts::{ALL, Partition};
 use crate::rig::Cluster;
 
-/// The shard or node that leads the home at first, if there are three groups.
-pub const HOME: usize = 1;
+/// The shard or node that leads the coordinator at first, if there are three groups.
+pub const COORDINATOR: usize = 1;
 /// The one that leads the member with the partition `FAR`.
 pub const MEMBER: usize = 2;
 
@@ -98,7 +99,7 @@ impl Cluster {
     #[track_caller]
     pub fn assert_replicas_agree(&mut self) {
         self.until(3000, |cluster| {
-            (0..3).map(GroupId).all(|group| {
+            (0..3).map(RaftGroupId).all(|group| {
                 let logs = cluster.shards().filter_map(|(_, shard)| shard.groups().get(group));
                 let stores: Vec<_> = logs.map(|log| &log.transactions.store).collect();
                 stores.windows(2).all(|pair| pair[0] == pair[1])

@@ -1,27 +1,30 @@
 //! Tests requests of clients and messages between groups that come late, twice or never.
 
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::EndTxnRequest;
 
-use crate::faults::{HOME, MEMBER};
+use crate::faults::{COORDINATOR, MEMBER};
 use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, THIRD, in_each};
 use crate::producer::{Producer, Protocol, produced, record};
 use crate::reader::{ABORT, COMMIT, NOTHING};
+use hutong::kafka::error_code::ErrorCode;
 
 #[test]
 fn trap_01_a_late_end_does_not_end_the_next_transaction() {
     in_each(&LAYOUTS, |cluster, mut producer| {
-        let home = cluster.leader_of(NEAR);
+        let coordinator = cluster.leader_of(NEAR);
         for commit in [true, false] {
             producer.send(cluster, FAR, "a");
-            let (slow, late) = (cluster.new_connection(home), producer.end_request(commit));
+            let (slow, late) = (cluster.new_connection(coordinator), producer.end_request(commit));
             assert_eq!(producer.try_end(cluster, commit), Ok(()));
             producer.send(cluster, FAR, "b");
             let version = producer.protocol.version::<EndTxnRequest>();
-            let answer = cluster.begin_call_on(home, slow, version, &late).within(cluster, 50);
+            let answer =
+                cluster.begin_call_on(coordinator, slow, version, &late).within(cluster, 50);
             let code = answer.map(|answer| ErrorCode(answer.error_code));
             match producer.protocol {
-                Protocol::V1 => assert!(code.is_none() && cluster.hung_up(home, slow), "{code:?}"),
+                Protocol::V1 => {
+                    assert!(code.is_none() && cluster.hung_up(coordinator, slow), "{code:?}")
+                }
                 Protocol::V2 => assert_eq!(code, Some(ErrorCode::PRODUCER_FENCED)),
             }
             assert_eq!(producer.try_end(cluster, !commit), Ok(()));
@@ -35,13 +38,13 @@ fn trap_01_a_late_end_does_not_end_the_next_transaction() {
 fn trap_01_a_late_add_begins_no_transaction() {
     let cluster = &mut Layout::Shards.start();
     let mut producer = Producer::start(cluster, Protocol::V1);
-    let slow = [(); 2].map(|()| cluster.new_connection(HOME));
+    let slow = [(); 2].map(|()| cluster.new_connection(COORDINATOR));
     producer.send(cluster, FAR, "a");
     producer.commit(cluster);
-    cluster.send_on(HOME, slow[0], 3, &producer.add_request(&[FAR]));
-    cluster.send_on(HOME, slow[1], 3, &producer.add_offsets_request("readers"));
+    cluster.send_on(COORDINATOR, slow[0], 3, &producer.add_request(&[FAR]));
+    cluster.send_on(COORDINATOR, slow[1], 3, &producer.add_offsets_request("readers"));
     cluster.run_ms(20);
-    assert_eq!(slow.map(|connection| cluster.hung_up(HOME, connection)), [true; 2]);
+    assert_eq!(slow.map(|connection| cluster.hung_up(COORDINATOR, connection)), [true; 2]);
     assert_eq!(cluster.state_of(&producer), "CompleteCommit");
 }
 
@@ -51,13 +54,13 @@ fn trap_01_a_late_end_is_refused_by_a_leader_that_was_away_meanwhile() {
     let mut producer = Producer::start(cluster, Protocol::V1);
     producer.send(cluster, FAR, "a");
     // The client has given up two attempts.
-    let slow = [(); 2].map(|()| cluster.new_connection(HOME));
+    let slow = [(); 2].map(|()| cluster.new_connection(COORDINATOR));
     cluster.hand_over(NEAR, 0);
     producer.commit(cluster);
     producer.send(cluster, FAR, "b");
-    cluster.hand_over(NEAR, HOME);
+    cluster.hand_over(NEAR, COORDINATOR);
     for connection in slow {
-        cluster.send_on(HOME, connection, 3, &producer.end_request(true));
+        cluster.send_on(COORDINATOR, connection, 3, &producer.end_request(true));
         cluster.run_ms(20);
     }
     producer.abort(cluster);
@@ -81,9 +84,9 @@ fn a_client_may_end_an_inherited_transaction_over_its_old_connection() {
 fn trap_02_an_outcome_that_comes_again_leaves_the_next_transaction_open() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         producer.send(cluster, FAR, "a");
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         producer.commit(cluster);
-        let outcome = cluster.unmute(HOME);
+        let outcome = cluster.unmute(COORDINATOR);
         assert_eq!(cluster.ends(FAR), (0, 1));
         outcome.deliver(cluster);
         producer.send(cluster, FAR, "b");
@@ -103,10 +106,10 @@ fn trap_02_an_old_confirmation_does_not_count_for_the_next_outcome() {
         producer.commit(cluster);
         let confirmation = cluster.unmute(MEMBER);
         producer.send(cluster, FAR, "b");
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         producer.commit(cluster);
         confirmation.deliver(cluster);
-        assert!(!confirmation.is_empty() && !cluster.unmute(HOME).is_empty());
+        assert!(!confirmation.is_empty() && !cluster.unmute(COORDINATOR).is_empty());
         cluster.until(1000, |cluster| cluster.committed(FAR) == ["a", "b"]);
     });
 }
@@ -117,7 +120,7 @@ fn trap_04_a_lost_confirmation_is_given_again() {
         producer.send(cluster, FAR, "a");
         cluster.mute(MEMBER);
         producer.commit(cluster);
-        let init = producer.ask_home(cluster, &producer.init_request());
+        let init = producer.ask_coordinator(cluster, &producer.init_request());
         assert_eq!(init.within(cluster, 1000), None, "a new epoch waits for all members");
         cluster.unmute(MEMBER);
         assert_eq!(init.within(cluster, 1000).map(|answer| answer.error_code), Some(0));
@@ -130,19 +133,19 @@ fn trap_13_an_outcome_is_written_once_however_often_it_comes() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         for commit in [true, false] {
             producer.send(cluster, FAR, "a");
-            cluster.mute(HOME);
+            cluster.mute(COORDINATOR);
             assert_eq!(producer.try_end(cluster, commit), Ok(()));
             cluster.run_ms(600);
-            let outcomes = cluster.unmute(HOME);
+            let outcomes = cluster.unmute(COORDINATOR);
             for stalled in [Some(FAR), Some(FAR), None, None] {
                 cluster.stall_everywhere(stalled);
                 outcomes.deliver(cluster);
             }
         }
         assert_eq!(cluster.written(FAR), ["a", COMMIT, "a", ABORT]);
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         cluster.run_ms(1000);
-        assert!(cluster.unmute(HOME).is_empty(), "the home has stopped sending");
+        assert!(cluster.unmute(COORDINATOR).is_empty(), "the home has stopped sending");
     });
 }
 
@@ -171,11 +174,11 @@ fn trap_12_a_batch_that_races_with_the_abort_never_stands_behind_the_marker() {
             producer.try_add(cluster, &[FAR]).expect("it is added");
             producer.send(cluster, if is_first { NEAR } else { FAR }, "a");
             let abort = producer.end_request(false);
-            let end = (lead < 0).then(|| producer.ask_home(cluster, &abort));
+            let end = (lead < 0).then(|| producer.ask_coordinator(cluster, &abort));
             cluster.run_ms((-1 - lead).max(0) as u64);
             let batch = producer.begin_send(cluster, FAR, &[record("racing")]);
             cluster.run_ms(lead.max(0) as u64);
-            let end = end.unwrap_or_else(|| producer.ask_home(cluster, &abort));
+            let end = end.unwrap_or_else(|| producer.ask_coordinator(cluster, &abort));
             assert_eq!(end.answer(cluster).error_code, 0);
             batch.within(cluster, 1000).expect("the batch is answered");
             cluster.run_ms(20);
@@ -189,21 +192,21 @@ fn trap_12_a_batch_that_races_with_the_abort_never_stands_behind_the_marker() {
 #[test]
 fn trap_12_a_permission_that_the_outcome_has_overtaken_opens_no_transaction() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         producer.try_add(cluster, &[FAR]).expect("it is added");
         let mut late = producer.clone();
         let batch = late.begin_send(cluster, FAR, &[record("late")]);
         assert_eq!(batch.within(cluster, 20), None);
-        let permission = cluster.unmute(HOME);
+        let permission = cluster.unmute(COORDINATOR);
         producer.abort(cluster);
         permission.deliver(cluster);
         assert!(produced(&batch.answer(cluster)).is_err());
         // Now it arrives while the member waits for the answer to another question.
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         let batch = late.begin_send(cluster, FAR, &[record("late")]);
         cluster.run_ms(20);
         permission.deliver(cluster);
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         assert!(produced(&batch.answer(cluster)).is_err());
         assert!(late.try_send(cluster, FAR, "late").is_err());
         assert_eq!(cluster.ends(FAR), (0, 0));
@@ -214,9 +217,9 @@ fn trap_12_a_permission_that_the_outcome_has_overtaken_opens_no_transaction() {
 fn the_next_transaction_stands_behind_a_marker_whose_outcome_was_lost() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         producer.send(cluster, FAR, "a");
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         producer.abort(cluster);
-        assert!(!cluster.unmute(HOME).is_empty());
+        assert!(!cluster.unmute(COORDINATOR).is_empty());
         producer.send(cluster, FAR, "b");
         producer.commit(cluster);
         assert_eq!(cluster.written(FAR), ["a", ABORT, "b", COMMIT]);

@@ -1,8 +1,8 @@
-//! The clusters that the tests run on. They differ in how far a member is from the home.
+//! The clusters that the tests run on. They differ in how far a member is from the coordinator.
 
 use hutong::journal::page::MemoryPage;
 use hutong::metadata::Catalog;
-use hutong::model::ids::GroupId;
+use hutong::model::ids::RaftGroupId;
 use hutong::shard::{Shard, ShardConfig};
 
 use crate::producer::{Producer, Protocol};
@@ -11,7 +11,7 @@ use crate::rig::Cluster;
 /// A topic's name and a partition's number.
 pub type Partition = (&'static str, i32);
 
-/// The partition in the home of [`Producer::start`]. Of three groups, that is group 1.
+/// The partition in the coordinator of [`Producer::start`]. Of three groups, that is group 1.
 pub const NEAR: Partition = ("t", 1);
 /// A partition in another group, if there are several.
 pub const FAR: Partition = ("t", 2);
@@ -35,7 +35,7 @@ pub enum Layout {
     Nodes,
 }
 
-/// Each distance between home and member.
+/// Each distance between coordinator and member.
 pub const LAYOUTS: [Layout; 4] =
     [Layout::OneGroup, Layout::OneShard, Layout::Shards, Layout::Nodes];
 
@@ -91,19 +91,20 @@ impl Cluster {
     }
 
     /// The group that has a partition.
-    pub fn group_of(&self, (topic, number): Partition) -> GroupId {
+    pub fn group_of(&self, (topic, number): Partition) -> RaftGroupId {
         self.catalog().topic(topic.as_bytes()).expect("a topic").partitions[number as usize].group
     }
 
-    /// A transactional id or a consumer group's id whose home is the group of this partition.
+    /// A transactional id or a consumer group's id whose coordinator is the group of this
+    /// partition.
     pub fn id_beside(&self, partition: Partition, prefix: &str) -> String {
         let mut ids = (0..).map(|number| format!("{prefix}-{number}"));
         let group = self.group_of(partition);
-        ids.find(|id| self.catalog().home_of_consumer_group(id) == group).expect("one fits")
+        ids.find(|id| self.catalog().coordinator_of(id) == group).expect("one fits")
     }
 
     /// The node that serves a group. This waits until exactly one does.
-    pub fn leader_of_group(&mut self, group: GroupId) -> usize {
+    pub fn leader_of_group(&mut self, group: RaftGroupId) -> usize {
         for _ in 0..20_000 {
             let serving = self.shards().filter_map(|(node, shard)| {
                 shard.groups().get(group)?.is_serving().then_some(node)
@@ -123,7 +124,7 @@ impl Cluster {
 
     /// The node that serves a transactional id or a consumer group.
     pub fn coordinator_of(&mut self, id: &str) -> usize {
-        self.leader_of_group(self.catalog().home_of_consumer_group(id))
+        self.leader_of_group(self.catalog().coordinator_of(id))
     }
 
     /// Kills all nodes, starts them again, and waits until their leaders stay.
@@ -137,7 +138,7 @@ impl Cluster {
     fn wait_for_preferred_leaders(&mut self) {
         let (until, count) = (self.now_ms() + 5000, self.node_count());
         for group in 0..self.config_of(0).groups {
-            while self.leader_of_group(GroupId(group)) != group as usize % count
+            while self.leader_of_group(RaftGroupId(group)) != group as usize % count
                 && self.now_ms() < until
             {
                 self.run_ms(10);

@@ -1,7 +1,7 @@
 //! Tests of transactions, through the inputs and outputs of shards.
 //!
-//! The *home* of a transactional id is the group that decides its transactions. A *member* is a
-//! group with records or offsets of a transaction. A test named `trap_…` shows that a mistake
+//! The *coordinator* of a transactional id is the group that decides its transactions. A *member*
+//! is a group with records or offsets of a transaction. A test named `trap_…` shows that a mistake
 //! which brokers are known to make isn't made here.
 
 mod bad_input;

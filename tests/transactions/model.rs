@@ -2,7 +2,6 @@
 //!
 //! The broker gets no time between two requests, so each one meets outcomes that are under way.
 
-use hutong::kafka::error_code::ErrorCode;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -10,6 +9,7 @@ use crate::layouts::{ALL, Layout};
 use crate::producer::{Producer, Protocol};
 use crate::reader::{ABORT, COMMIT};
 use crate::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -72,7 +72,7 @@ impl Model {
 
     fn end_twice(&mut self, cluster: &mut Cluster, id: &mut Id, commits: [bool; 2]) {
         let is_v2 = id.producer.protocol == Protocol::V2;
-        let first = id.producer.ask_home(cluster, &id.producer.end_request(commits[0]));
+        let first = id.producer.ask_coordinator(cluster, &id.producer.end_request(commits[0]));
         let second = id.producer.end_request(commits[1]);
         cluster.send_on(first.node, first.connection, if is_v2 { 5 } else { 3 }, &second);
         for commit in commits {

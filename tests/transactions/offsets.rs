@@ -1,7 +1,5 @@
 //! Offsets of consumer groups within transactions.
 
-use hutong::coordinator::Store;
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 
 use crate::calls::text;
@@ -9,6 +7,8 @@ use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, THIRD, in_each};
 use crate::producer::{Producer, Protocol};
 use crate::rig::Cluster;
 use consumers::{Consumers, Member};
+use hutong::coordinator::Store;
+use hutong::kafka::error_code::ErrorCode;
 
 mod consumers;
 
@@ -16,9 +16,9 @@ const UNSTABLE: Result<i64, ErrorCode> = Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
 
 /// Checks that all replicas have the same consumer groups, also after a crash and after a stop.
 fn assert_stores_last(cluster: &mut Cluster) {
-    let home = cluster.group_of(FAR);
+    let coordinator = cluster.group_of(FAR);
     let stores = |cluster: &Cluster| -> Vec<Store> {
-        let groups = cluster.shards().filter_map(|(_, shard)| shard.groups().get(home));
+        let groups = cluster.shards().filter_map(|(_, shard)| shard.groups().get(coordinator));
         groups.map(|group| group.consumer_groups.clone()).collect()
     };
     cluster.run_ms(500);
@@ -78,7 +78,9 @@ fn each_version_stages_the_good_partitions_of_a_request() {
                 _ => ErrorCode::INVALID_TXN_STATE,
             };
             assert_eq!(codes(cluster)[0], not_added);
-            producer.ask_home(cluster, &producer.add_offsets_request(&group.0)).answer(cluster);
+            producer
+                .ask_coordinator(cluster, &producer.add_offsets_request(&group.0))
+                .answer(cluster);
         }
         let expected = [
             ErrorCode::NONE,
@@ -159,18 +161,18 @@ fn a_member_may_use_its_previous_epoch_for_partitions_that_it_has_kept() {
 }
 
 #[test]
-fn a_member_that_is_replaced_while_its_request_waits_for_the_home_stages_nothing() {
+fn a_member_that_is_replaced_while_its_request_waits_for_the_coordinator_stages_nothing() {
     let cluster = &mut Layout::Shards.start();
     let producer = Producer::start(cluster, Protocol::V2);
     let group = Consumers::beside(cluster, FAR);
     let member = Member::from(group.join(cluster, "a", "").answer(cluster));
-    let (home, coordinator) = (cluster.leader_of(NEAR), cluster.leader_of(FAR));
-    cluster.pause(home, true);
+    let (paused, coordinator) = (cluster.leader_of(NEAR), cluster.leader_of(FAR));
+    cluster.pause(paused, true);
     let request = member.signs(producer.offset_request(&group.0, NEAR, 5));
     let call = cluster.begin_call(coordinator, 5, &request);
     assert!(call.within(cluster, 50).is_none());
     group.join(cluster, "a", "").answer(cluster);
-    cluster.pause(home, false);
+    cluster.pause(paused, false);
     let code = call.answer(cluster).topics[0].partitions[0].error_code;
     assert_eq!(ErrorCode(code), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(group.stable(cluster, NEAR), Ok(-1));

@@ -1,6 +1,5 @@
 //! Tests the requests by which operators find transactions and abort them.
 
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
@@ -13,14 +12,15 @@ use kafka_protocol::messages::{
 };
 
 use crate::calls::{text, unless};
-use crate::faults::{HOME, MEMBER};
+use crate::faults::{COORDINATOR, MEMBER};
 use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, Partition, in_each};
 use crate::producer::{Producer, Protocol};
 use crate::reader::{ABORT, COMMIT};
 use crate::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
 
 impl Cluster {
-    /// What the home says about a transactional id.
+    /// What the coordinator says about a transactional id.
     pub fn describe(&mut self, id: &str) -> TransactionState {
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id)]);
         let node = self.coordinator_of(id);
@@ -95,7 +95,7 @@ fn an_abort_by_id_that_comes_after_the_commit_is_refused_and_fences_nobody() {
     });
 }
 
-/// Kafka's tool calls a transaction hanging if the home doesn't name its partition.
+/// Kafka's tool calls a transaction hanging if the coordinator doesn't name its partition.
 #[test]
 fn a_description_has_the_producer_the_times_and_the_partitions() {
     in_each(&[Layout::OneGroup, Layout::Shards], |cluster, mut producer| {
@@ -165,11 +165,11 @@ fn a_partition_tells_where_the_open_transaction_of_each_producer_begins() {
             (state.last_sequence, state.current_txn_start_offset)
         });
         assert_eq!(told, [(1, 1), (0, -1)]);
-        assert_eq!(cluster.producers(HOME, NEAR), Ok(vec![]));
-        assert_eq!(cluster.producers(HOME, FAR), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+        assert_eq!(cluster.producers(COORDINATOR, NEAR), Ok(vec![]));
+        assert_eq!(cluster.producers(COORDINATOR, FAR), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         for unknown in [("t", 3), ("t", -1), ("unknown", 0)] {
             assert_eq!(
-                cluster.producers(HOME, unknown),
+                cluster.producers(COORDINATOR, unknown),
                 Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
             );
         }
@@ -224,9 +224,9 @@ fn an_operators_marker_cannot_undo_a_commit_that_the_member_has_not_heard_of() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         producer.send(cluster, FAR, "a");
         let abort = marker_request(&producer, FAR, false);
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         producer.commit(cluster);
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         producer.send(cluster, NEAR, "next");
         cluster.call(MEMBER, 1, &abort);
         cluster.until(1000, |cluster| cluster.written(FAR) == ["a", COMMIT]);

@@ -1,29 +1,32 @@
 //! Tests transactions whose groups have no node in common, move, or are lost.
 
-use hutong::model::ids::NodeId;
-use hutong::shard::peers::visit::Change;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 
 use crate::calls::text;
-use crate::faults::HOME;
+use crate::faults::COORDINATOR;
 use crate::layouts::{ALL, FAR, Layout, NEAR, Partition, in_each};
 use crate::producer::{Producer, Protocol};
 use crate::reader::{ABORT, COMMIT};
 use crate::rig::Cluster;
+use hutong::model::ids::NodeId;
+use hutong::shard::peers::visit::Change;
 
-/// A partition whose only replica is on another node than the home's leader.
+/// A partition whose only replica is on another node than the coordinator's leader.
 fn lone_partition(cluster: &mut Cluster) -> Partition {
     let topic = CreatableTopic::default().with_name(text("lone")).with_num_partitions(3);
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic.with_replication_factor(1)]);
     assert_eq!(cluster.call(0, 7, &request.with_timeout_ms(5000)).topics[0].error_code, 0);
     cluster.run_ms(500);
-    (0..3).map(|number| ("lone", number)).find(|it| cluster.leader_of(*it) != HOME).expect("one")
+    (0..3)
+        .map(|number| ("lone", number))
+        .find(|it| cluster.leader_of(*it) != COORDINATOR)
+        .expect("one")
 }
 
 #[test]
-fn a_member_that_was_away_gets_its_outcome_from_a_home_that_has_no_replica_of_it() {
+fn a_member_that_was_away_gets_its_outcome_from_a_coordinator_that_has_no_replica_of_it() {
     in_each(&[Layout::Nodes], |cluster, mut producer| {
         let lone = lone_partition(cluster);
         producer.send(cluster, lone, "a");
@@ -47,8 +50,14 @@ fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_node_is_remov
         cluster.kill(node);
         cluster.elect();
         let delete = DeleteTopicsRequest::default().with_topic_names(vec![text("lone")]);
-        assert_eq!(cluster.call(HOME, 5, &delete.with_timeout_ms(5000)).responses[0].error_code, 0);
-        assert_eq!(cluster.change(HOME, Change::Remove { node: NodeId(node as u32) }), Ok(()));
+        assert_eq!(
+            cluster.call(COORDINATOR, 5, &delete.with_timeout_ms(5000)).responses[0].error_code,
+            0
+        );
+        assert_eq!(
+            cluster.change(COORDINATOR, Change::Remove { node: NodeId(node as u32) }),
+            Ok(())
+        );
         assert_eq!(producer.try_init(cluster), Ok(()));
     });
 }
@@ -62,8 +71,8 @@ fn an_open_transaction_moves_to_a_new_node_with_its_groups() {
     assert_eq!(cluster.change(0, add), Ok(()));
     cluster.join(3);
     cluster.run_ms(3000);
-    assert_eq!(cluster.change(0, Change::Remove { node: NodeId(HOME as u32) }), Ok(()));
-    cluster.until(30_000, |cluster| cluster.groups_of(HOME) == 0);
+    assert_eq!(cluster.change(0, Change::Remove { node: NodeId(COORDINATOR as u32) }), Ok(()));
+    cluster.until(30_000, |cluster| cluster.groups_of(COORDINATOR) == 0);
     if cluster.leader_of(NEAR) != 3 {
         cluster.hand_over(NEAR, 3);
     }
@@ -72,13 +81,13 @@ fn an_open_transaction_moves_to_a_new_node_with_its_groups() {
     assert_eq!(ALL.map(|of| cluster.written(of)), [["a", "b", COMMIT]; 3]);
 }
 
-/// That happens if the journals of home and member are restored from different moments.
+/// That happens if the journals of coordinator and member are restored from different moments.
 #[test]
-fn a_transaction_that_its_home_does_not_know_is_aborted() {
+fn a_transaction_that_its_coordinator_does_not_know_is_aborted() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         producer.send(cluster, FAR, "orphan");
-        cluster.kill(HOME);
-        cluster.wipe(HOME);
+        cluster.kill(COORDINATOR);
+        cluster.wipe(COORDINATOR);
         cluster.restart_all();
         Producer::start(cluster, producer.protocol).send(cluster, NEAR, "new");
         cluster.until(6000, |cluster| cluster.written(FAR) == ["orphan", ABORT]);

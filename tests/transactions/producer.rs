@@ -5,9 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong::kafka::crc::crc32c;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::{self, NewRecord, build_timed_batch};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::txn_offset_commit_request::{
@@ -23,6 +20,9 @@ use uuid::Uuid;
 use crate::calls::{Call, text, unless};
 use crate::layouts::{NEAR, Partition};
 use crate::rig::Cluster;
+use hutong::kafka::crc::crc32c;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::{self, NewRecord, build_timed_batch};
 
 /// The value of `transaction.version` that a client follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,8 @@ impl Producer {
         Producer { name, protocol, timeout_ms: 60_000, id: -1, epoch: -1, sequences, added }
     }
 
-    /// Starts a producer whose home is the group of [`NEAR`]. It fences the last one of these.
+    /// Starts a producer whose coordinator is the group of [`NEAR`]. It fences the last one of
+    /// these.
     #[track_caller]
     pub fn start(cluster: &mut Cluster, protocol: Protocol) -> Producer {
         let name = cluster.id_beside(NEAR, "writer");
@@ -106,7 +107,7 @@ impl Producer {
 
     /// Asks for a new epoch. It names the one that it has, if any.
     pub fn try_init(&mut self, cluster: &mut Cluster) -> Result<(), ErrorCode> {
-        let answer = self.ask_home(cluster, &self.init_request()).answer(cluster);
+        let answer = self.ask_coordinator(cluster, &self.init_request()).answer(cluster);
         unless(answer.error_code, ())?;
         self.go_on_as(answer.producer_id.0, answer.producer_epoch);
         Ok(())
@@ -115,7 +116,7 @@ impl Producer {
     /// Adds partitions, if the protocol wants that and they aren't added yet.
     pub fn try_add(&mut self, cluster: &mut Cluster, all: &[Partition]) -> Result<(), ErrorCode> {
         if self.protocol == Protocol::V1 && !all.iter().all(|it| self.added.contains(it)) {
-            let answer = self.ask_home(cluster, &self.add_request(all)).answer(cluster);
+            let answer = self.ask_coordinator(cluster, &self.add_request(all)).answer(cluster);
             let topics = answer.results_by_topic_v3_and_below.iter();
             let mut results = topics.flat_map(|topic| &topic.results_by_partition);
             results.try_for_each(|result| unless(result.partition_error_code, ()))?;
@@ -166,7 +167,7 @@ impl Producer {
     ) -> Result<(), ErrorCode> {
         if self.protocol == Protocol::V1 {
             let add = self.add_offsets_request(&request.group_id);
-            unless(self.ask_home(cluster, &add).answer(cluster).error_code, ())?;
+            unless(self.ask_coordinator(cluster, &add).answer(cluster).error_code, ())?;
         }
         let node = cluster.coordinator_of(&request.group_id);
         let answer = cluster.call(node, self.protocol.version::<TxnOffsetCommitRequest>(), request);
@@ -176,7 +177,7 @@ impl Producer {
 
     /// Ends the transaction. Members may not have heard of it when this returns.
     pub fn try_end(&mut self, cluster: &mut Cluster, commit: bool) -> Result<(), ErrorCode> {
-        let answer = self.ask_home(cluster, &self.end_request(commit)).answer(cluster);
+        let answer = self.ask_coordinator(cluster, &self.end_request(commit)).answer(cluster);
         unless(answer.error_code, ())?;
         match self.protocol {
             Protocol::V1 => self.added.clear(),
@@ -192,8 +193,8 @@ impl Producer {
         self.added.clear();
     }
 
-    /// Sends a request to the home's leader, on a new connection.
-    pub fn ask_home<R: Request>(&self, cluster: &mut Cluster, request: &R) -> Call<R> {
+    /// Sends a request to the coordinator's leader, on a new connection.
+    pub fn ask_coordinator<R: Request>(&self, cluster: &mut Cluster, request: &R) -> Call<R> {
         let node = cluster.coordinator_of(&self.name);
         cluster.begin_call(node, self.protocol.version::<R>(), request)
     }

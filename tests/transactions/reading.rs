@@ -5,11 +5,6 @@ mod fetch_session;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fetch_session::{in_session, news};
-use hutong::kafka::control_batch::Marker;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::{NewRecord, batches};
-use hutong::model::ids::GroupId;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
@@ -22,6 +17,11 @@ use crate::producer::{Producer, Protocol, produced, record};
 use crate::reader::Isolation::{self, Committed, Uncommitted};
 use crate::reader::{NOTHING, fetch_request, values_in};
 use crate::rig::Cluster;
+use fetch_session::{in_session, news};
+use hutong::kafka::control_batch::Marker;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::{NewRecord, batches};
+use hutong::model::ids::RaftGroupId;
 
 /// The partition of all these tests. The rig's plain clients use it, too.
 const HERE: Partition = THIRD;
@@ -370,7 +370,7 @@ fn trap_19_both_kinds_of_readers_get_the_same_bytes_at_the_same_offsets() {
 fn trap_20_an_idle_reader_is_at_the_end_and_has_no_lag() {
     let cluster = &mut Source::Cache.start();
     let end_for_lag = |cluster: &Cluster| {
-        let ends = cluster.shard(0).expect("it runs").ends(GroupId(0), 0).expect("the group");
+        let ends = cluster.shard(0).expect("it runs").ends(RaftGroupId(0), 0).expect("the group");
         ends.ends.iter().map(|(_, ends)| ends.high_watermark).sum::<i64>()
     };
     let [mut first, mut second] = producers(cluster);

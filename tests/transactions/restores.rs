@@ -1,10 +1,5 @@
 //! Tests a node whose journals end at different moments, after a backup or as the last node.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch;
-use hutong::model::ids::NodeId;
-use hutong::model::release::Level;
-use hutong::shard::peers::visit::Change;
 use kafka_protocol::messages::{DeleteTopicsRequest, InitProducerIdRequest};
 
 use crate::calls::text;
@@ -14,6 +9,11 @@ use crate::reader::{ABORT, COMMIT, NOTHING};
 use crate::rig::Cluster;
 use crate::rig::clients::produce_request;
 use crate::rig::mending::GroupCopy;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch;
+use hutong::model::ids::NodeId;
+use hutong::model::release::FeatureLevel;
+use hutong::shard::peers::visit::Change;
 
 /// The first is backed up, and node 0 is the last node of the second.
 const BOTH_WAYS: [Layout; 2] = [Layout::OneShard, Layout::Nodes];
@@ -40,26 +40,26 @@ impl Cluster {
     fn offset_of(&self, group: &str, (topic, number): Partition) -> (Option<i64>, bool) {
         let (catalog, groups) = (self.catalog(), self.shard(0).expect("it runs").groups());
         let key = catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].key;
-        let store = &groups.get(catalog.home_of_consumer_group(group)).unwrap().consumer_groups;
+        let store = &groups.get(catalog.coordinator_of(group)).unwrap().consumer_groups;
         let offset = store.group(group).and_then(|group| group.offsets.get(&key));
         (offset.map(|it| it.offset), store.staged_bytes() > 0)
     }
 }
 
 #[test]
-fn a_home_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
+fn a_coordinator_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
     for (layout, level) in
-        BOTH_WAYS.into_iter().flat_map(|it| [(it, Level(2)), (it, Level::NEWEST)])
+        BOTH_WAYS.into_iter().flat_map(|it| [(it, FeatureLevel(2)), (it, FeatureLevel::NEWEST)])
     {
         let cluster =
             &mut layout.start_with(|it| (it.formed_level, it.marked_level) = (level, level));
         let mut old = Producer::start(cluster, Protocol::V2);
-        let home = cluster.copy_beside(NEAR);
+        let coordinator = cluster.copy_beside(NEAR);
         for _ in 0..3 {
             old.send(cluster, FAR, "old");
             old.commit(cluster);
         }
-        cluster.restore([home]);
+        cluster.restore([coordinator]);
         let mut new = Producer::start(cluster, Protocol::V2);
         for _ in 0..3 {
             new.send(cluster, FAR, "new");
@@ -73,12 +73,12 @@ fn a_home_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
 #[test]
 fn a_new_commit_does_not_commit_what_an_earlier_producer_has_aborted() {
     in_each(&BOTH_WAYS, |cluster, mut old| {
-        let (home, readers) = (cluster.copy_beside(NEAR), cluster.id_beside(FAR, "readers"));
+        let (coordinator, readers) = (cluster.copy_beside(NEAR), cluster.id_beside(FAR, "readers"));
         old.send(cluster, FAR, "aborted");
         assert_eq!(old.try_stage(cluster, &old.offset_request(&readers, FAR, 1)), Ok(()));
         let member = cluster.copy_beside(FAR);
         old.abort(cluster);
-        cluster.restore([home, member]);
+        cluster.restore([coordinator, member]);
         let mut new = Producer::start(cluster, Protocol::V1);
         new.try_add(cluster, &[FAR]).expect("it is added");
         new.send(cluster, NEAR, "new");
@@ -123,12 +123,12 @@ fn a_commit_that_any_journal_knows_of_is_completed() {
 }
 
 #[test]
-fn an_id_that_its_home_does_not_know_yet_starts_after_its_transaction_has_ended() {
+fn an_id_that_its_coordinator_does_not_know_yet_starts_after_its_transaction_has_ended() {
     for layout in BOTH_WAYS {
         let cluster = &mut layout.start();
-        let home = cluster.copy_beside(NEAR);
+        let coordinator = cluster.copy_beside(NEAR);
         Producer::start(cluster, Protocol::V2).send(cluster, FAR, "orphan");
-        cluster.restore([home]);
+        cluster.restore([coordinator]);
         Producer::start(cluster, Protocol::V2);
         assert_eq!(cluster.written(FAR), ["orphan", ABORT]);
     }

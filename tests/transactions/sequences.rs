@@ -1,13 +1,13 @@
 //! Tests that the batches of transactions are written once and in their order.
 
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::ProduceRequest;
 
-use crate::faults::{HOME, MEMBER};
+use crate::faults::{COORDINATOR, MEMBER};
 use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, in_each};
 use crate::producer::{Producer, Protocol, produced, record};
 use crate::reader::{COMMIT, NOTHING};
 use crate::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
 
 #[test]
 fn trap_31_a_replayed_marker_is_not_taken_for_a_sequence_number() {
@@ -43,7 +43,7 @@ fn the_loss_of_a_first_batch_is_noticed() {
 }
 
 #[test]
-fn batches_keep_their_order_while_the_first_one_waits_for_the_home() {
+fn batches_keep_their_order_while_the_first_one_waits_for_the_coordinator() {
     in_each(&LAYOUTS, |cluster, mut producer| {
         producer.try_add(cluster, &[FAR]).expect("it is added");
         let (node, version) =
@@ -73,14 +73,14 @@ fn assert_the_second_batch_waits_for_the_first(cluster: &mut Cluster, producer: 
 }
 
 #[test]
-fn no_batch_overtakes_one_that_has_waited_for_the_home_in_vain() {
+fn no_batch_overtakes_one_that_has_waited_for_the_coordinator_in_vain() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         let mut other = Producer::start_as(cluster, "other", producer.protocol);
         other.send(cluster, FAR, "earlier");
         other.commit(cluster);
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         assert_eq!(producer.try_send(cluster, FAR, "first"), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         assert_the_second_batch_waits_for_the_first(cluster, &mut producer);
     });
 }
@@ -100,7 +100,7 @@ fn no_batch_overtakes_one_that_a_change_of_leader_has_cut_off() {
 }
 
 #[test]
-fn a_batch_that_waits_for_the_home_is_answered_when_its_leader_changes() {
+fn a_batch_that_waits_for_the_coordinator_is_answered_when_its_leader_changes() {
     let cluster = &mut Layout::Nodes.start();
     let mut producer = Producer::start(cluster, Protocol::V2);
     cluster.stall_everywhere(Some(NEAR));

@@ -1,8 +1,5 @@
 //! The settings of transactions, the feature `transaction.version`, and the level that they need.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::metadata::Catalog;
-use hutong::model::release::Level;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -15,6 +12,9 @@ use crate::calls::{text, unless};
 use crate::layouts::{FAR, Layout, THIRD};
 use crate::producer::{Producer, Protocol};
 use crate::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::metadata::Catalog;
+use hutong::model::release::FeatureLevel;
 
 const VERSION: &str = "transaction.version";
 const TIMEOUT_MAX: &str = "transaction.max.timeout.ms";
@@ -24,7 +24,7 @@ const DOWNGRADE: i8 = 2;
 const BROKER: i8 = 4;
 const REFUSED: Result<(), ErrorCode> = Err(ErrorCode::INVALID_UPDATE_VERSION);
 /// The epoch of the features begins at the level.
-const FIRST_EPOCH: i64 = Level::NEWEST.0 as i64;
+const FIRST_EPOCH: i64 = FeatureLevel::NEWEST.0 as i64;
 
 /// The `transaction.version` and the epoch of the features, on which all nodes must agree.
 fn told(cluster: &mut Cluster) -> (i16, i64) {
@@ -134,7 +134,7 @@ fn the_version_outlasts_a_reset_of_all_settings_and_a_restart() {
 #[test]
 fn transactions_come_with_the_second_level() {
     let cluster = &mut Layout::Nodes.start_with(|config| {
-        (config.formed_level, config.marked_level) = (Level::FIRST, Level::FIRST);
+        (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
     });
     let id = cluster.id_beside(FAR, "writer");
     let of_group = FindCoordinatorRequest::default().with_key(text(&id));

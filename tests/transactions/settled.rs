@@ -3,10 +3,10 @@
 use hutong::journal::page::MemoryPage;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::NewRecord;
-use hutong::model::ids::GroupId;
+use hutong::model::ids::RaftGroupId;
 use hutong::shard::log::settled::Waits;
 use hutong::shard::output::Output;
-use hutong::shard::replication::Group;
+use hutong::shard::replication::RaftGroup;
 
 use crate::layouts::{FAR, Layout, NEAR};
 use crate::producer::{Producer, Protocol};
@@ -75,8 +75,8 @@ fn wait(cluster: &mut Cluster, milliseconds: u64) {
     cluster.run_ms(50);
 }
 
-fn group(cluster: &Cluster, node: usize) -> &Group<MemoryPage> {
-    cluster.shard(node).unwrap().groups().get(GroupId(0)).unwrap()
+fn group(cluster: &Cluster, node: usize) -> &RaftGroup<MemoryPage> {
+    cluster.shard(node).unwrap().groups().get(RaftGroupId(0)).unwrap()
 }
 
 fn aborted_kept(cluster: &Cluster, node: usize) -> usize {

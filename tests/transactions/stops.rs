@@ -1,15 +1,15 @@
 //! Tests what clients notice when a node of a cluster with transactions is stopped in order.
 
-use hutong::shard::input::Input;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use crate::calls::text;
-use crate::faults::{HOME, MEMBER};
+use crate::faults::{COORDINATOR, MEMBER};
 use crate::layouts::{FAR, Layout, NEAR};
 use crate::producer::{Producer, Protocol};
 use crate::reader::{ABORT, COMMIT};
 use crate::rig::Cluster;
+use hutong::shard::input::Input;
 
 /// The version of EndTxn that kafkajs sends, and never sends again.
 const KAFKAJS: i16 = 1;
@@ -23,7 +23,7 @@ fn the_first_commit_over_an_old_connection_to_a_new_coordinator_succeeds() {
         producer.send(cluster, FAR, "a");
         let first = cluster.leader_of(NEAR);
         // The second time, the first coordinator is back.
-        let next = if first == HOME { 0 } else { HOME };
+        let next = if first == COORDINATOR { 0 } else { COORDINATOR };
         cluster.hand_over(NEAR, next);
         let commit = cluster.begin_call_on(next, old[next], KAFKAJS, &producer.end_request(true));
         assert_eq!(commit.answer(cluster).error_code, 0);
@@ -38,14 +38,14 @@ fn a_late_commit_with_a_close_behind_it_does_not_end_the_next_transaction() {
     let cluster = &mut Layout::Nodes.start();
     let mut producer = Producer::start(cluster, Protocol::V1);
     producer.send(cluster, FAR, "a");
-    let connection = cluster.new_connection(HOME);
+    let connection = cluster.new_connection(COORDINATOR);
     cluster.hand_over(NEAR, 0);
     producer.commit(cluster);
     producer.send(cluster, FAR, "b");
-    cluster.hand_over(NEAR, HOME);
-    cluster.send_on(HOME, connection, KAFKAJS, &producer.end_request(true));
+    cluster.hand_over(NEAR, COORDINATOR);
+    cluster.send_on(COORDINATOR, connection, KAFKAJS, &producer.end_request(true));
     cluster.run_ms(300);
-    cluster.tell(HOME, Input::ConnectionClosed { connection });
+    cluster.tell(COORDINATOR, Input::ConnectionClosed { connection });
     cluster.run_ms(1000);
     producer.abort(cluster);
     assert_eq!(cluster.written(FAR), ["a", COMMIT, "b", ABORT]);

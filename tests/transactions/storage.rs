@@ -1,17 +1,17 @@
 //! Tests transactions in checkpoints and snapshots, on full disks, and across a raise of the level.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::release::Level;
-use hutong::shard::input::Input;
-use hutong::shard::peers::visit::Visit;
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use crate::faults::HOME;
+use crate::faults::COORDINATOR;
 use crate::layouts::{ALL, FAR, Layout, NEAR, THIRD, in_each};
 use crate::producer::{Producer, Protocol, produced, record};
 use crate::reader::{ABORT, COMMIT, Isolation};
 use crate::rig::Cluster;
 use crate::rig::clients::Outcome;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::model::release::FeatureLevel;
+use hutong::shard::input::Input;
+use hutong::shard::peers::visit::Visit;
 
 /// Stops all nodes cleanly, so that they start from checkpoints.
 fn restart_from_checkpoints(cluster: &mut Cluster) {
@@ -57,11 +57,11 @@ fn a_checkpoint_has_open_and_aborted_transactions() {
 fn a_checkpoint_has_the_last_outcome_and_who_has_not_confirmed_it() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         producer.send(cluster, FAR, "a");
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         producer.clone().commit(cluster);
         restart_from_checkpoints(cluster);
         assert_eq!(cluster.ends(FAR), (0, 1));
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         cluster.until(1000, |cluster| cluster.committed(FAR) == ["a"]);
         producer.commit(cluster);
     });
@@ -129,9 +129,9 @@ fn a_full_disk_can_be_emptied_however_often_producers_have_tried() {
             |at: &i64| cluster.produce_value(0, "t", -1, &[7; 10_000]) == Outcome::At(*at);
         let taken = (0..100).take_while(is_taken).count() as i64;
         for _ in 0..100 {
-            producer.ask_home(cluster, &producer.add_request(&[THIRD])).within(cluster, 5);
+            producer.ask_coordinator(cluster, &producer.add_request(&[THIRD])).within(cluster, 5);
             producer.begin_send(cluster, THIRD, &[record("a")]).within(cluster, 5);
-            producer.ask_home(cluster, &producer.end_request(false)).within(cluster, 5);
+            producer.ask_coordinator(cluster, &producer.end_request(false)).within(cluster, 5);
         }
         cluster.delete_records(0, "t", taken);
         cluster.run_ms(12_000);
@@ -153,9 +153,9 @@ fn offers_version_2(cluster: &mut Cluster, node: usize) -> bool {
 fn level_1_writes_nothing_of_transactions_and_the_raise_offers_them() {
     for layout in [Layout::Shards, Layout::Nodes] {
         let cluster = &mut layout.start_with(|config| {
-            (config.formed_level, config.marked_level) = (Level::FIRST, Level::FIRST);
+            (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
         });
-        assert!(!offers_version_2(cluster, HOME));
+        assert!(!offers_version_2(cluster, COORDINATOR));
         let before = ALL.map(|of| cluster.entries(of));
         for protocol in Protocol::BOTH {
             let mut producer = Producer::new(&cluster.id_beside(NEAR, "writer"), protocol);
@@ -171,9 +171,9 @@ fn level_1_writes_nothing_of_transactions_and_the_raise_offers_them() {
             assert!(cluster.write_marker(&producer, FAR, false).is_err());
         }
         assert_eq!(ALL.map(|of| cluster.entries(of)), before);
-        assert_eq!(cluster.visit(0, &Visit::Raise { to: Level::NEWEST }), Ok(()));
+        assert_eq!(cluster.visit(0, &Visit::Raise { to: FeatureLevel::NEWEST }), Ok(()));
         cluster.run_ms(200);
-        assert!(offers_version_2(cluster, HOME));
+        assert!(offers_version_2(cluster, COORDINATOR));
         let mut producer = Producer::start(cluster, Protocol::V2);
         leave_one_of_each(cluster, &mut producer);
         assert_the_open_one_commits(cluster, &mut producer);

@@ -1,13 +1,13 @@
 //! Tests the answer to each request in each state of a transactional id, and in each version.
 
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::AddPartitionsToTxnResponse;
 
 use crate::layouts::{FAR, Layout, NEAR, THIRD};
 use crate::producer::{Producer, Protocol, produced, record};
 use crate::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
 
-/// By how much a request raises the epoch that the home had, or its error.
+/// By how much a request raises the epoch that the coordinator had, or its error.
 type Cell = Result<i16, ErrorCode>;
 
 const FENCED: Cell = Err(ErrorCode::PRODUCER_FENCED);
@@ -208,7 +208,7 @@ fn only_produce_12_adds_its_partition() {
 }
 
 #[test]
-fn only_the_leader_of_the_home_answers() {
+fn only_the_leader_of_the_coordinator_answers() {
     for layout in [Layout::Shards, Layout::Nodes] {
         let cluster = &mut layout.start();
         let producer = Producer::start(cluster, Protocol::V1);

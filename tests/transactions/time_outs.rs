@@ -3,7 +3,7 @@
 use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::TRANSACTIONAL_IDS_MAX;
 
-use crate::faults::{HOME, MEMBER};
+use crate::faults::{COORDINATOR, MEMBER};
 use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, in_each};
 use crate::producer::{Producer, Protocol};
 use crate::reader::{ABORT, COMMIT};
@@ -57,7 +57,7 @@ fn trap_28_a_clock_that_is_set_forward_ends_no_transaction() {
         (0..3).for_each(|node| cluster.set_ahead(node, 1));
         cluster.run_ms(5000);
         // A new leader has only the time of day to go by, but it leaves the client some time.
-        cluster.kill(HOME);
+        cluster.kill(COORDINATOR);
         cluster.elect();
         cluster.run_ms(2000);
         producer.commit(cluster);
@@ -128,11 +128,11 @@ fn an_id_does_not_expire_while_its_transaction_is_open_or_unconfirmed() {
         set_timeout(cluster, &mut producer, 600_000);
         producer.send(cluster, FAR, "a");
         pass_minutes(cluster, 5);
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         producer.commit(cluster);
-        // The member now finds the transaction overdue, and asks the home about it.
+        // The member now finds the transaction overdue, and asks the coordinator about it.
         pass_minutes(cluster, 30);
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         pass_minutes(cluster, 5);
         assert_eq!(cluster.written(FAR), ["a", COMMIT]);
         let code = ErrorCode(cluster.describe(&producer.name).error_code);
@@ -170,21 +170,27 @@ fn trap_23_at_the_limit_the_new_id_is_refused_and_no_old_one_is_evicted() {
 }
 
 #[test]
-fn the_numbers_show_a_transaction_that_hangs_because_its_home_is_not_heard() {
+fn the_numbers_show_a_transaction_that_hangs_because_its_coordinator_is_not_heard() {
     in_each(&[Layout::Shards], |cluster, mut producer| {
         let numbers = |cluster: &Cluster| {
-            let [home, member] = [HOME, MEMBER].map(|shard| {
+            let [coordinator, member] = [COORDINATOR, MEMBER].map(|shard| {
                 let group = cluster.shard(shard).expect("it runs").groups().iter().next();
                 group.expect("a group").transaction_numbers(cluster.clocks().wallclock)
             });
-            [home.open, home.timed_out, home.unconfirmed, member.hanging, member.aborted_kept]
+            [
+                coordinator.open,
+                coordinator.timed_out,
+                coordinator.unconfirmed,
+                member.hanging,
+                member.aborted_kept,
+            ]
         };
         producer.send(cluster, FAR, "a");
         assert_eq!(numbers(cluster), [1, 0, 0, 0, 0]);
-        cluster.mute(HOME);
+        cluster.mute(COORDINATOR);
         pass_minutes(cluster, 2);
         assert_eq!(numbers(cluster), [0, 1, 1, 1, 0]);
-        cluster.unmute(HOME);
+        cluster.unmute(COORDINATOR);
         pass_minutes(cluster, 1);
         assert_eq!(numbers(cluster), [0, 1, 0, 0, 1]);
     });

@@ -120,11 +120,13 @@ impl Args {
     /// The folder in which the other systems are kept between runs.
     ///
     /// # Errors
-    /// A sentence: none was named, and there is no home directory.
+    /// A sentence: none was named, and there is no coordinator directory.
     pub fn kept_in(&self) -> anyhow::Result<PathBuf> {
         match (&self.kafka_dir, std::env::var_os("HOME")) {
             (Some(folder), _) => Ok(folder.clone()),
-            (None, Some(home)) => Ok(PathBuf::from(home).join(".cache/hutong-compare")),
+            (None, Some(coordinator)) => {
+                Ok(PathBuf::from(coordinator).join(".cache/hutong-compare"))
+            }
             (None, None) => bail!("there is no HOME: say where to keep Kafka with --kafka-dir"),
         }
     }

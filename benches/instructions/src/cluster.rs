@@ -14,7 +14,7 @@ use crate::support::rig::{TURN_NANOS, at, done_by_disk, open};
 use hutong_core::journal::page::Page;
 use hutong_core::shard::Shard;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 
 /// So small that entries leave it after a hundred batches.
@@ -193,10 +193,10 @@ fn opened(connection: ConnectionId) -> Input<BenchPage> {
 }
 
 /// The bytes of a response.
-pub fn bytes_of(parts: &[Part<BenchPage>]) -> Vec<u8> {
+pub fn bytes_of(parts: &[ResponseSlice<BenchPage>]) -> Vec<u8> {
     let slices = parts.iter().map(|part| match part {
-        Part::Bytes(bytes) => &bytes[..],
-        Part::Page { page, start, end } => &page.bytes()[*start..*end],
+        ResponseSlice::Bytes(bytes) => &bytes[..],
+        ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
     });
     slices.collect::<Vec<_>>().concat()
 }

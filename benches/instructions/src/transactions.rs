@@ -2,7 +2,7 @@
 //! partitions, and an EndTxn. All requests are written before the count begins.
 
 use bytes::Bytes;
-use hutong_core::shard::output::Part;
+use hutong_core::shard::output::ResponseSlice;
 use hutong_protocol::kafka::crc::crc32c;
 use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
@@ -19,7 +19,7 @@ pub struct Transactions {
     rig: Rig,
     reads: std::vec::IntoIter<Bytes>,
     /// The responses to the last read.
-    heard: Vec<Part<BenchPage>>,
+    heard: Vec<ResponseSlice<BenchPage>>,
     /// What they are when the last transaction of each producer has committed.
     expected: Vec<u8>,
 }

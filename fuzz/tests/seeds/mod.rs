@@ -278,20 +278,20 @@ pub fn groups() -> Vec<Vec<u8>> {
 pub fn transactions() -> Vec<Vec<u8>> {
     use hutong_core::transactions::{Envelope, Opened, Part, Producer, Record};
     use hutong_protocol::kafka::control_batch::Marker;
-    use hutong_protocol::model::ids::{GroupId, PartitionKey};
+    use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
     use hutong_protocol::model::time::Wallclock;
 
     let (id, producer) = (|| "".into(), Producer { id: 0, epoch: 1 });
-    let (home, since) = (GroupId(1), Wallclock(1000));
+    let (coordinator, since) = (RaftGroupId(1), Wallclock(1000));
     // Zeros are a valid value of nearly every field, so a kind and zeros make a whole item.
     let with_kind = |before: usize, kind: u8| [vec![0; before], vec![kind], vec![0; 64]].concat();
     let state = Record::decode_all(&with_kind(0, 1)).next().unwrap().unwrap();
-    let parts = vec![Part::Partition(PartitionKey(1)), Part::Offsets(home)];
+    let parts = vec![Part::Partition(PartitionKey(1)), Part::Offsets(coordinator)];
     let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
     for record in [
         state,
         Record::Added { id: id(), parts },
-        Record::Opened(Opened { id: id(), home, producer, number: 1, since, timeout_ms: 9 }),
+        Record::Opened(Opened { id: id(), coordinator, producer, number: 1, since, timeout_ms: 9 }),
         Record::Ended { producer_id: 0, commit: true },
         Record::Expired { id: id() },
     ] {

@@ -10,7 +10,7 @@ use crate::cli::output::{Table, plural, print};
 use hutong_core::metadata::layout::{Layout, NodeState, balance};
 use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_core::shard::peers::wire::{self, Request};
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 #[derive(Debug, Args)]
 #[command(
@@ -75,16 +75,16 @@ impl Cluster<'_> {
 
 impl Plan {
     /// The groups that get another leader or other replicas.
-    fn moved(&self) -> impl Iterator<Item = GroupId> {
+    fn moved(&self) -> impl Iterator<Item = RaftGroupId> {
         self.now.group_ids().filter(|group| self.changes_leader(*group) || self.copies(*group) > 0)
     }
 
-    fn changes_leader(&self, group: GroupId) -> bool {
+    fn changes_leader(&self, group: RaftGroupId) -> bool {
         self.now.first(group) != self.next.first(group)
     }
 
     /// The number of a group's replicas that are copied to another node.
-    fn copies(&self, group: GroupId) -> usize {
+    fn copies(&self, group: RaftGroupId) -> usize {
         let now = self.now.holders(group);
         self.next.holders(group).iter().filter(|node| !now.contains(node)).count()
     }
@@ -130,7 +130,7 @@ impl Plan {
 }
 
 /// The nodes that should hold a group, in ascending order.
-fn holders(layout: &Layout, group: GroupId) -> Vec<NodeId> {
+fn holders(layout: &Layout, group: RaftGroupId) -> Vec<NodeId> {
     let mut nodes = layout.holders(group).to_vec();
     nodes.sort_unstable();
     nodes

@@ -19,7 +19,7 @@ use hutong_core::shard::peers::visit::{Change, NO_MAJORITY, Visit};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;
-use hutong_protocol::model::ids::{GroupId, NodeId, ShardId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
 
 /// The pause between two checks of the progress, and before a change is repeated.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
@@ -273,7 +273,7 @@ impl Cluster<'_> {
     /// # Errors
     /// If the change is refused, or isn't complete in time.
     pub fn transfer(&self, args: &TransferArgs) -> anyhow::Result<()> {
-        let (group, to) = (GroupId(args.group), NodeId(args.node));
+        let (group, to) = (RaftGroupId(args.group), NodeId(args.node));
         self.change(Change::Transfer { group, to })?;
         print(&format!("node {to} shall lead group {group}\n"))?;
         self.wait(&args.wait, "it leads it", |found| {

@@ -4,7 +4,7 @@ use crate::cli::output::plural;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::NodeState;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
-use hutong_protocol::model::release::{Level, Release};
+use hutong_protocol::model::release::{FeatureLevel, Release};
 
 /// How many items of a list are named. The others are only counted.
 const NAMED_MAX: usize = 8;
@@ -14,7 +14,7 @@ const NAMED_MAX: usize = 8;
 pub struct Found {
     pub cluster_id: String,
     /// The cluster's level, if a node could tell it.
-    pub level: Option<Level>,
+    pub level: Option<FeatureLevel>,
     /// In ascending order.
     pub nodes: Vec<Node>,
     /// In ascending order, without gaps.
@@ -267,7 +267,7 @@ mod tests {
             program: Some(Release::this()),
             disk_full: false,
         });
-        let level = Some(Level::NEWEST);
+        let level = Some(FeatureLevel::NEWEST);
         Found { cluster_id: "c".into(), level, nodes: nodes.collect(), groups }
     }
 
@@ -334,7 +334,7 @@ mod tests {
     fn who_holds_the_level_up_is_named() {
         let mut all = found(vec![group(0, FINE)], None);
         assert_eq!(all.next_level(), None);
-        all.level = Some(Level::FIRST);
+        all.level = Some(FeatureLevel::FIRST);
         let said = all.next_level().unwrap();
         assert!(said.starts_with("level 3 is there for all nodes: 'hutong cluster upgr"), "{said}");
         all.nodes[1].program = Some(Release::without_levels());

@@ -20,7 +20,7 @@ use hutong_core::metadata::layout::NodeState;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
 
 /// The name of the topic whose partitions represent the groups.
@@ -102,7 +102,7 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
 
 /// Kafka's protocol has no fields for a node's state and release, so this asks for them in the
 /// nodes' own protocol. Returns the cluster's level, unless all nodes refuse visitors.
-fn tell_more(nodes: &mut [Node], login: &Login) -> Option<Level> {
+fn tell_more(nodes: &mut [Node], login: &Login) -> Option<FeatureLevel> {
     let dialer = login.dialer();
     let (mut layout, mut level) = (None, None);
     for node in nodes.iter_mut().filter(|node| node.problem.is_none()) {

@@ -61,12 +61,12 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
             alone.emptied_in_words()
         ))?;
     }
-    if !alone.emptied_homes.is_empty() {
+    if !alone.emptied_coordinators.is_empty() {
         print(&format!(
             "{owners} alone had {} of the {} journals that store consumer groups and \
              transactional ids: those that 'hutong group list' lacks have lost their offsets\n",
-            alone.emptied_homes.len(),
-            alone.homes
+            alone.emptied_coordinators.len(),
+            alone.coordinators
         ))?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use super::change::Cluster;
 use super::found::Found;
 use crate::cli::output::print;
 use hutong_core::shard::peers::visit::Visit;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The group whose leader decides on the level.
 const CATALOG_GROUP: i32 = 0;
@@ -70,7 +70,7 @@ impl Cluster<'_> {
 
 /// The newest level that all nodes know which answer, if it is later than this one; otherwise the
 /// newest that any of them knows, and whoever decides says who holds it up.
-fn next_level(found: &Found, level: Level) -> Option<Level> {
+fn next_level(found: &Found, level: FeatureLevel) -> Option<FeatureLevel> {
     let known = || found.nodes.iter().filter_map(|node| Some(node.program.as_ref()?.level));
     [known().min(), known().max()].into_iter().flatten().find(|known| *known > level)
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::found::{Found, Group, Led, Node, Replica, list};
 use crate::cli::output::{Table, human_bytes, plural};
 use hutong_core::metadata::layout::NodeState;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
 
 /// Lists nodes and groups. The last line says that the cluster is healthy. If it isn't, the caller
@@ -47,7 +47,7 @@ fn release(node: &Node) -> String {
     match &node.program {
         None => "?".to_string(),
         // The program didn't send its release.
-        Some(program) if program.name.is_empty() => format!("before {}", Level(2).release()),
+        Some(program) if program.name.is_empty() => format!("before {}", FeatureLevel(2).release()),
         Some(program) => printable(&program.name),
     }
 }

@@ -14,7 +14,7 @@ use hutong_client::connection::Endpoint;
 use hutong_client::login::Login;
 use hutong_core::shard::peers::repair_wire::{EntrySum, JournalPlace};
 use hutong_node::net::journal_client::JournalClient;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 /// The last lines of a comparison. Without them, "equal" would seem to cover all stored records.
@@ -59,7 +59,7 @@ pub fn check_kept<'a>(
 /// Compares one group's journal with that of another node.
 pub struct Against<'a> {
     remote: &'a mut JournalClient,
-    group: GroupId,
+    group: RaftGroupId,
     /// All entries before this position are committed on this side for sure.
     committed: Position,
     /// The next place to ask for. `None` before the first request.
@@ -106,7 +106,11 @@ enum Verdict {
 
 impl<'a> Against<'a> {
     /// Starts a comparison. All entries before `committed` are committed on this side for sure.
-    pub fn new(remote: &'a mut JournalClient, group: GroupId, committed: Position) -> Against<'a> {
+    pub fn new(
+        remote: &'a mut JournalClient,
+        group: RaftGroupId,
+        committed: Position,
+    ) -> Against<'a> {
         let compared = Compared {
             against: remote.address().to_owned(),
             entries: 0,

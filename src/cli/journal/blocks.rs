@@ -8,7 +8,7 @@ use super::settled::{Settled, missing_to_text};
 use super::walk::BadPlace;
 use hutong_core::dense::Block;
 use hutong_core::dense::gather::read_blocks;
-use hutong_core::dense::shelf::Flaw;
+use hutong_core::dense::manifest::Flaw;
 use hutong_core::journal::source::SegmentSource;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
@@ -46,7 +46,7 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Reads all files of a group, or `only` one. Damaged blocks are marked on the shelf.
+    /// Reads all files of a group, or `only` one. Damaged blocks are marked in the manifest.
     pub fn read(
         settled: &mut Settled<'_>,
         only: Option<DenseId>,
@@ -67,7 +67,7 @@ impl Blocks {
             read_blocks(blocks, &mut read, |key, block, found| {
                 let checked = found.and_then(|extent| check(&block, &extent).map(|()| extent));
                 if checked.is_err() {
-                    settled.shelf.set_flaw(key, &block, Flaw::Rotten);
+                    settled.manifest.set_flaw(key, &block, Flaw::Rotten);
                 }
                 all.add(settled, (key, block), checked);
             });
@@ -85,7 +85,7 @@ impl Blocks {
         extent: Result<Vec<u8>, String>,
     ) {
         self.blocks += 1;
-        let needed: Vec<&Block> = settled.shelf.parts_of(key, &block).collect();
+        let needed: Vec<&Block> = settled.manifest.parts_of(key, &block).collect();
         let (first, last, mut held) = (block.first.0, block.next.0 - 1, None::<Count>);
         match extent {
             Ok(extent) => {

@@ -17,7 +17,7 @@ use super::stopped::{CheckpointFacts, GroupState, Stopped};
 use super::walk::{BadPlace, walk};
 use hutong_client::command_line::UsageError;
 use hutong_core::metadata::Catalog;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::text::printable;
 
@@ -74,7 +74,7 @@ pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
         return Err(UsageError(message).into());
     }
     let groups = stopped.groups()?;
-    if let Some(group) = args.group.filter(|group| !groups.contains(&GroupId(*group))) {
+    if let Some(group) = args.group.filter(|group| !groups.contains(&RaftGroupId(*group))) {
         let here: Vec<String> = groups.iter().map(|group| group.to_string()).collect();
         let message = format!(
             "group {group} has its replicas on other nodes: the groups of this one are {}",
@@ -161,7 +161,7 @@ fn inspect_group(
 }
 
 /// A problem outside the journal that would keep the group from starting.
-fn problem(group: GroupId, state: &GroupState) -> Option<BadPlace> {
+fn problem(group: RaftGroupId, state: &GroupState) -> Option<BadPlace> {
     let checkpoint = state.checkpoint.iter().find_map(|facts| facts.as_ref().err());
     let why = match (&state.recovered, &state.vote, checkpoint) {
         (Err(why), ..) => why.clone(),
@@ -213,7 +213,7 @@ fn segments(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec<V
 }
 
 fn partitions(settled: &Settled<'_>, contents: &Contents) -> Vec<Value> {
-    let Settled { state, catalog, shelf, .. } = settled;
+    let Settled { state, catalog, manifest, .. } = settled;
     let mut partitions = state.sorted_partitions();
     partitions.sort_by_key(|partition| topic_partition(catalog, partition.key));
     let described = partitions.into_iter().map(|partition| {
@@ -228,8 +228,8 @@ fn partitions(settled: &Settled<'_>, contents: &Contents) -> Vec<Value> {
             "log_end": partition.log_end().0,
             "bytes": share.needed,
             "journal_from": partition.journal_from().0,
-            "settled_bytes": shelf.bytes(partition.key),
-            "compacted_until": shelf.cleaned(partition.key).map(|cleaned| cleaned.until().0),
+            "settled_bytes": manifest.bytes(partition.key),
+            "compacted_until": manifest.cleaned(partition.key).map(|cleaned| cleaned.until().0),
             "needed_from": oldest.map(|position| position.0),
             "needed_from_segment": oldest.map(|position| position.0 / contents.segment_bytes),
             "pins_bytes": contents.pinned_by(partition),

@@ -9,12 +9,12 @@ use super::against::{Against, Compared, SCOPE, check_kept, connect};
 use hutong_client::login::Login;
 use hutong_core::shard::peers::repair_wire::{EntrySum, JournalPlace};
 use hutong_node::net::journal_client::JournalClient;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 /// One group of the first node, and the result of comparing it.
 struct Walked {
-    group: GroupId,
+    group: RaftGroupId,
     /// The position where the first node has no valid entry.
     damaged: Option<Position>,
     compared: Compared,
@@ -32,7 +32,7 @@ pub fn compare(node: &str, against: &str, login: &Login, json: bool) -> Result<(
     let mut walked = Vec::new();
     // Groups may have been added since the cluster was formed.
     let groups = here.layout()?.map_or(here.hello().groups, |layout| layout.groups.len() as u32);
-    for group in (0..groups).map(GroupId) {
+    for group in (0..groups).map(RaftGroupId) {
         walked.extend(walk(&mut here, &mut there, group)?);
     }
     check_kept(&there, walked.iter().map(|group| &group.compared))?;
@@ -50,7 +50,7 @@ pub fn compare(node: &str, against: &str, login: &Login, json: bool) -> Result<(
 fn walk(
     here: &mut JournalClient,
     there: &mut JournalClient,
-    group: GroupId,
+    group: RaftGroupId,
 ) -> Result<Option<Walked>> {
     let mut place = JournalPlace { group, at: Position(0), previous_crc: None };
     // The first node tells only of committed entries.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::inspect::{full_name, topic_partition};
 use super::stopped::GroupState;
 use super::walk::BadPlace;
-use hutong_core::dense::{Block, Class, Shelf};
+use hutong_core::dense::{Block, Class, Manifest};
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::metadata::Catalog;
 use hutong_protocol::model::ids::PartitionKey;
@@ -18,7 +18,7 @@ pub struct Settled<'a> {
     pub state: &'a GroupState,
     pub catalog: &'a Catalog,
     /// Without the blocks that are no longer needed.
-    pub shelf: Shelf,
+    pub manifest: Manifest,
     /// All blocks, in the order in which they lie in the files.
     pub written: Vec<(PartitionKey, Block)>,
 }
@@ -31,18 +31,19 @@ impl<'a> Settled<'a> {
         source: &mut dyn SegmentSource,
     ) -> Settled<'a> {
         let mut written = Vec::new();
-        let mut shelf = Shelf::open_with(&state.files, source, |it| written.extend(&it.blocks));
+        let mut manifest =
+            Manifest::open_with(&state.files, source, |it| written.extend(&it.blocks));
         // Without its journal nobody knows where a group's partitions begin.
         if state.recovered.is_ok() {
-            shelf.trim(|key| Some(state.partitions.by_key(key)?.log_start()));
+            manifest.trim(|key| Some(state.partitions.by_key(key)?.log_start()));
         }
-        Settled { state, catalog, shelf, written }
+        Settled { state, catalog, manifest, written }
     }
 
     /// The offsets that neither the journal nor a block has.
     fn missing(&self) -> impl Iterator<Item = (PartitionKey, Range<Offset>)> {
         self.state.sorted_partitions().into_iter().flat_map(|it| {
-            let missing = self.shelf.missing(it.key, it.log_start()..it.journal_from());
+            let missing = self.manifest.missing(it.key, it.log_start()..it.journal_from());
             missing.into_iter().map(move |offsets| (it.key, offsets))
         })
     }
@@ -50,7 +51,7 @@ impl<'a> Settled<'a> {
     /// The first problem that shows without reading blocks.
     pub fn problem(&self) -> Option<BadPlace> {
         let group = self.state.files.group;
-        if let Some((file, why)) = self.shelf.unreadable.first_key_value() {
+        if let Some((file, why)) = self.manifest.unreadable.first_key_value() {
             return Some(BadPlace::in_dense(group, *file, why));
         }
         if let Some((key, offsets)) = self.missing().next() {
@@ -62,7 +63,7 @@ impl<'a> Settled<'a> {
             );
             return Some(BadPlace::of_group(group, problem));
         }
-        let (file, _) = self.shelf.files().iter().find(|(_, file)| file.is_frail)?;
+        let (file, _) = self.manifest.files().iter().find(|(_, file)| file.is_frail)?;
         let what = "one of its two directories or footers is damaged. Nothing is lost: the node \
                     writes the file anew when it runs";
         Some(BadPlace::in_dense(group, *file, what))
@@ -83,7 +84,7 @@ impl<'a> Settled<'a> {
     /// The files, for scripts. Of one without a readable directory only the size is known.
     pub fn files_to_json(&self) -> Vec<Value> {
         let told = self.state.files.dense.iter().map(|(id, bytes)| {
-            let file = self.shelf.files().get(id);
+            let file = self.manifest.files().get(id);
             json!({
                 "file": id.0,
                 "bytes": bytes,

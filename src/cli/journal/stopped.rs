@@ -17,7 +17,7 @@ use hutong_core::shard::start::loss::{Loss, loss_of};
 use hutong_core::shard::start::open::{Replayed, replay_group};
 use hutong_node::data_dir::{DataDir, DirFacts, group_dir};
 use hutong_node::disk::segment_source::DirSource;
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Chain;
 
 /// A data directory that no process uses. None can, as long as this value lives.
@@ -73,7 +73,7 @@ impl Stopped {
     ///
     /// # Errors
     /// A message, if the directory can't be listed.
-    pub fn groups(&self) -> anyhow::Result<Vec<GroupId>> {
+    pub fn groups(&self) -> anyhow::Result<Vec<RaftGroupId>> {
         self.dir.groups_here()
     }
 
@@ -82,13 +82,13 @@ impl Stopped {
     }
 
     /// A group's files.
-    pub fn files(&self, group: GroupId) -> anyhow::Result<GroupFiles> {
+    pub fn files(&self, group: RaftGroupId) -> anyhow::Result<GroupFiles> {
         self.dir.group_files(group)
     }
 
     /// The state of all groups and the catalog at the end of their journals. The journals of the
     /// groups in `senseless` aren't applied: their checksums are right, but not what they hold.
-    pub fn state(&self, senseless: &[GroupId]) -> anyhow::Result<(Vec<GroupState>, Catalog)> {
+    pub fn state(&self, senseless: &[RaftGroupId]) -> anyhow::Result<(Vec<GroupState>, Catalog)> {
         let mut groups = self
             .groups()?
             .into_iter()
@@ -109,7 +109,7 @@ impl Stopped {
         Ok((groups, catalog))
     }
 
-    fn group(&self, group: GroupId, is_senseless: bool) -> anyhow::Result<GroupState> {
+    fn group(&self, group: RaftGroupId, is_senseless: bool) -> anyhow::Result<GroupState> {
         let files = self.files(group)?;
         let segment_bytes = self.facts().segment_bytes;
         let replayed = match is_senseless {

@@ -35,7 +35,7 @@ fn record_to_json(record: &Record, catalog: &Catalog) -> Value {
         Record::Expired { id } => json!({ "transactional_id": **id, "record": "expired" }),
         Record::Opened(it) => json!({
             "transactional_id": *it.id, "record": "opens here", "number": it.number,
-            "producer_id": it.producer.id, "epoch": it.producer.epoch, "home": it.home.0,
+            "producer_id": it.producer.id, "epoch": it.producer.epoch, "home": it.coordinator.0,
         }),
         Record::Ended { producer_id, commit } => json!({
             "record": if *commit { "commits here" } else { "aborts here" },

@@ -28,7 +28,7 @@ use hutong_core::shard::peers::repair_wire::EntrySum;
 use hutong_core::transactions;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::record_batch;
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, PartitionKey, SegmentId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 #[derive(Debug, Args)]
@@ -137,7 +137,7 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
 
 /// The result of checking a group, with the first problem.
 struct Checked {
-    group: GroupId,
+    group: RaftGroupId,
     segment_bytes: u64,
     entries: u64,
     bytes: u64,
@@ -199,12 +199,12 @@ fn check_group(
     Ok(checked)
 }
 
-fn bad_checkpoint(group: GroupId, what: &str) -> BadPlace {
+fn bad_checkpoint(group: RaftGroupId, what: &str) -> BadPlace {
     BadPlace::of_group(group, format!("group {group}: the checkpoint is not the journal's: {what}"))
 }
 
 impl Checked {
-    fn new(group: GroupId, segment_bytes: u64) -> Checked {
+    fn new(group: RaftGroupId, segment_bytes: u64) -> Checked {
         Checked {
             group,
             segment_bytes,

@@ -7,13 +7,13 @@ use hutong_core::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::replica::vote::VoteFile;
-use hutong_protocol::model::ids::{DenseId, GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
 /// Where a problem is, and what it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadPlace {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub segment: Option<SegmentId>,
     pub position: Option<Position>,
     pub dense_file: Option<DenseId>,
@@ -23,7 +23,7 @@ pub struct BadPlace {
 
 impl BadPlace {
     /// A problem with an entry.
-    pub fn at(group: GroupId, segment: SegmentId, position: Position, what: &str) -> BadPlace {
+    pub fn at(group: RaftGroupId, segment: SegmentId, position: Position, what: &str) -> BadPlace {
         BadPlace {
             group,
             segment: Some(segment),
@@ -34,17 +34,17 @@ impl BadPlace {
     }
 
     /// A problem with one of the group's other files.
-    pub fn of_group(group: GroupId, problem: String) -> BadPlace {
+    pub fn of_group(group: RaftGroupId, problem: String) -> BadPlace {
         BadPlace { group, segment: None, position: None, dense_file: None, problem }
     }
 
     /// A problem with a dense file.
-    pub fn in_dense(group: GroupId, file: DenseId, what: &str) -> BadPlace {
+    pub fn in_dense(group: RaftGroupId, file: DenseId, what: &str) -> BadPlace {
         let problem = format!("group {group}, dense file {file}: {what}");
         BadPlace { dense_file: Some(file), ..BadPlace::of_group(group, problem) }
     }
 
-    fn of_recovery(group: GroupId, error: &RecoverError) -> BadPlace {
+    fn of_recovery(group: RaftGroupId, error: &RecoverError) -> BadPlace {
         let (segment, position) = error.place();
         let problem = error.to_string();
         BadPlace { group, segment: Some(segment), position, dense_file: None, problem }
@@ -121,7 +121,7 @@ mod tests {
     impl SegmentSource for Disk {
         fn read(
             &mut self,
-            _: GroupId,
+            _: RaftGroupId,
             segment: SegmentId,
             at: u64,
             into: &mut [u8],
@@ -137,7 +137,7 @@ mod tests {
         let append = Position(FIRST * SEGMENT_BYTES);
         let tail = JournalTail { append, last_crc: 77 };
         let mut journal: Journal<MemoryPage> =
-            Journal::new(GroupId(2), NODE, segments, tail, 1 << 20);
+            Journal::new(RaftGroupId(2), NODE, segments, tail, 1 << 20);
         let mut disk = Disk(BTreeMap::new());
         journal.prepare_segments();
         for index in 0..5 {
@@ -152,7 +152,7 @@ mod tests {
         }
         carry(&mut journal, &mut disk);
         let segments = disk.0.keys().copied().map(SegmentId).collect();
-        (disk, GroupFiles { segments, ..GroupFiles::new(GroupId(2)) })
+        (disk, GroupFiles { segments, ..GroupFiles::new(RaftGroupId(2)) })
     }
 
     fn carry(journal: &mut Journal<MemoryPage>, disk: &mut Disk) {

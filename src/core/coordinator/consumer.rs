@@ -115,14 +115,14 @@ impl Coordinator {
         } else {
             self.outbox.answer_after_last(caller, answer);
         }
-        self.groups.settle(id);
+        self.groups.finish_event(id);
     }
 
     fn append(&mut self, id: &str, records: Vec<ModernRecord>, then: Then) {
         let record = Record::Modern { group: id.to_owned(), records };
         let number = self.outbox.propose(record, then);
         self.groups.recorded(id, number);
-        self.groups.settle(id);
+        self.groups.finish_event(id);
     }
 
     /// Does everything that is due.
@@ -137,7 +137,7 @@ impl Coordinator {
                 continue;
             }
             if records.is_empty() {
-                self.groups.settle(&id);
+                self.groups.finish_event(&id);
             } else {
                 self.append(&id, records, Then::Nothing);
             }

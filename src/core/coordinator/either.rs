@@ -65,7 +65,7 @@ impl Coordinator {
         };
         let instance = member.instance_id.as_deref();
         let outcome = group.classic_heartbeat(&member.member_id, instance, member.generation, env);
-        self.groups.settle(&member.group);
+        self.groups.finish_event(&member.group);
         outcome.answer.map_err(Fault::from)
     }
 

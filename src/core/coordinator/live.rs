@@ -41,7 +41,7 @@ impl Coordinator {
                 }
             };
             coordinator.groups.put(id, group);
-            coordinator.groups.settle(id);
+            coordinator.groups.finish_event(id);
         }
         coordinator
     }
@@ -177,12 +177,12 @@ impl Coordinator {
     }
 
     /// Whether all decisions so far are applied.
-    pub fn is_settled(&self) -> bool {
-        self.outbox.is_settled()
+    pub fn is_drained(&self) -> bool {
+        self.outbox.is_drained()
     }
 
     /// Answers the caller once all decisions so far are applied.
-    pub fn answer_when_settled(&mut self, caller: Caller) {
+    pub fn answer_when_drained(&mut self, caller: Caller) {
         self.outbox.answer_after_last(caller, Answer::Done);
     }
 }

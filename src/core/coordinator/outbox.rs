@@ -126,7 +126,7 @@ impl Outbox {
     }
 
     /// Whether all records so far are applied.
-    pub fn is_settled(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.proposals.is_empty() && self.unapplied.is_empty()
     }
 }

@@ -93,7 +93,7 @@ impl Registry {
     }
 
     /// The same, to be changed. Unless it was only a heartbeat of a classic group,
-    /// [`Registry::settle`] must be called afterwards.
+    /// [`Registry::finish_event`] must be called afterwards.
     pub fn get_mut(&mut self, id: &str) -> Option<&mut LiveGroup> {
         self.groups.get_mut(id).map(|entry| &mut entry.group)
     }
@@ -136,7 +136,7 @@ impl Registry {
         self.held_bytes
     }
 
-    /// Adds a group, or replaces the one with this id. [`Registry::settle`] must be called
+    /// Adds a group, or replaces the one with this id. [`Registry::finish_event`] must be called
     /// afterwards. Returns the shared copy of the id.
     pub fn put(&mut self, id: &str, group: LiveGroup) -> Rc<str> {
         let id = self.id(id).unwrap_or_else(|| Rc::from(id));
@@ -156,7 +156,7 @@ impl Registry {
     pub fn delete(&mut self, id: &str, record: u64) {
         self.put(id, LiveGroup::Modern(ConsumerGroup::new()));
         self.recorded(id, record);
-        self.settle(id);
+        self.finish_event(id);
     }
 
     /// The record with this number describes the group's members.
@@ -177,13 +177,13 @@ impl Registry {
         while self.emptied.first().is_some_and(|(last, _)| *last <= record)
             && let Some((_, id)) = self.emptied.pop_first()
         {
-            self.settle(&id);
+            self.finish_event(&id);
         }
     }
 
     /// Ends each event of a group. Counts its memory. If it has no members, forgets it, or notes
     /// that it can be forgotten later.
-    pub fn settle(&mut self, id: &str) {
+    pub fn finish_event(&mut self, id: &str) {
         let Some(entry) = self.groups.get_mut(id) else { return };
         let bytes = entry.group.held_bytes();
         self.held_bytes -= std::mem::replace(&mut entry.counted_bytes, bytes);

@@ -9,7 +9,7 @@ use crate::journal::format::checksum;
 use crate::journal::page::align_up;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader};
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
 const MAGIC: [u8; 4] = *b"HTDF";
@@ -72,7 +72,7 @@ struct Footer {
 
 impl Directory {
     /// The bytes that follow the blocks, from an aligned place on.
-    pub fn encode(&self, group: GroupId) -> Vec<u8> {
+    pub fn encode(&self, group: RaftGroupId) -> Vec<u8> {
         let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());
         if is_kept {
             lines.extend(self.blocks.first().map_or(0, |it| it.1.first_byte()).to_le_bytes());
@@ -110,7 +110,7 @@ impl Directory {
     /// # Errors
     /// What is wrong with the file, as the end of a sentence.
     pub fn read(
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         file_bytes: u64,
         read: ReadAt<'_>,
@@ -175,7 +175,7 @@ fn either_copy<T>(
 }
 
 impl Footer {
-    fn decode(bytes: &[u8], group: GroupId, file: DenseId) -> Result<Footer, DecodeError> {
+    fn decode(bytes: &[u8], group: RaftGroupId, file: DenseId) -> Result<Footer, DecodeError> {
         let mut reader = Reader::new(bytes);
         if reader.array()? != MAGIC || reader.u32()? != checksum(reader.rest) {
             return Err(DecodeError::Inconsistent("its checksum doesn't match".into()));

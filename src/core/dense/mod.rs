@@ -2,7 +2,7 @@
 //!
 //! A dense file has *blocks*: batches of one partition, as they were in the journal. A file never
 //! changes. *Jobs* make new files from the journal, from other files, or from blocks of another
-//! node. The *shelf* of a group says which block has an offset.
+//! node. The *manifest* of a group says which block has an offset.
 //!
 //! A busy journal's records aren't copied. Their segment is *kept*: it gets lists of its blocks and
 //! a directory at its end, and is a dense file from then on.
@@ -12,7 +12,7 @@
 //!
 //! - `block`, `format`: the bytes on disk
 //! - `cleaned`: how far a partition is compacted, and since when
-//! - `shelf`: the files of a group, and which block has an offset
+//! - `manifest`: the files of a group, and which block has an offset
 //! - `storage`: the trait by which jobs reach files
 //! - `reader`, `writer`: read and write blocks for jobs
 //! - `outline`: the runs of each segment, noted while its entries are applied
@@ -28,9 +28,9 @@ pub mod cleaned;
 pub mod format;
 pub mod gather;
 pub mod jobs;
+pub mod manifest;
 pub mod outline;
 mod reader;
-pub mod shelf;
 pub mod storage;
 mod writer;
 
@@ -38,8 +38,11 @@ pub use block::Block;
 pub use cleaned::Cleaned;
 pub use format::{Class, Directory};
 pub use jobs::{Job, Lane, Report};
-pub use shelf::Shelf;
+pub use manifest::Manifest;
 pub use storage::Storage;
 
 #[cfg(test)]
 mod tests;
+
+#[doc(hidden)]
+pub use manifest as shelf;

@@ -6,7 +6,7 @@ use crate::dense::gather::Gather;
 use crate::dense::jobs::Stop;
 use crate::dense::{Block, Storage};
 use hutong_protocol::limits::DENSE_MERGE_FILES;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// A read of this size costs a disk hardly more than one of a small block. Jobs mostly need the
 /// blocks that follow, too.
@@ -36,7 +36,7 @@ impl BlockReader {
     pub fn prepare(
         &mut self,
         storage: &mut dyn Storage,
-        group: GroupId,
+        group: RaftGroupId,
         next: impl Iterator<Item = (PartitionKey, Block)>,
     ) -> Option<usize> {
         let mut next = next.peekable();
@@ -63,7 +63,7 @@ impl BlockReader {
     fn begin(
         &mut self,
         storage: &mut dyn Storage,
-        group: GroupId,
+        group: RaftGroupId,
         blocks: impl Iterator<Item = (PartitionKey, Block)>,
     ) -> Gather {
         self.gathered.clear();
@@ -86,7 +86,7 @@ impl BlockReader {
     pub fn read(
         &mut self,
         storage: &mut dyn Storage,
-        group: GroupId,
+        group: RaftGroupId,
         (key, block): (PartitionKey, Block),
     ) -> Result<&[u8], Stop> {
         let bytes = match block.bytes {
@@ -101,7 +101,7 @@ impl BlockReader {
     fn extent(
         &mut self,
         storage: &mut dyn Storage,
-        group: GroupId,
+        group: RaftGroupId,
         (key, block): (PartitionKey, Block),
     ) -> Option<&[u8]> {
         let (at, bytes) = block.extent();

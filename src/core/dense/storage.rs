@@ -1,7 +1,7 @@
 //! The files that jobs read and write. The runtime and the simulator provide them.
 
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
 /// The files of a data directory. All places and lengths are multiples of 4096, but the memory
 /// isn't aligned.
@@ -12,7 +12,7 @@ pub trait Storage {
     /// Why the disk has failed. The same is true for the other calls.
     fn read_journal(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -21,7 +21,7 @@ pub trait Storage {
     /// Fills `into` from byte `at` of a dense file. Bytes past the file's end read as zeros.
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],
@@ -31,30 +31,30 @@ pub trait Storage {
     /// `frees_space` may use the disk's reserve.
     fn create(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         bytes: u64,
         frees_space: bool,
     ) -> Result<(), IoFailure>;
 
     /// Adds bytes to a file that was begun. A failure may only show in a later call.
-    fn append(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure>;
+    fn append(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure>;
 
     /// Puts the file on disk under its name. After a crash it exists wholly or not at all.
-    fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure>;
+    fn finish(&mut self, group: RaftGroupId, file: DenseId) -> Result<(), IoFailure>;
 
     /// Makes a dense file of a segment, by writing `end` behind it and giving it a second name.
     /// After a crash the file exists wholly or not at all. The segment is never used again.
     fn keep(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         file: DenseId,
         end: &[u8],
     ) -> Result<(), IoFailure>;
 
     /// Removes what there is of a file whose job has failed.
-    fn discard(&mut self, group: GroupId, file: DenseId);
+    fn discard(&mut self, group: RaftGroupId, file: DenseId);
 
     /// Lets others have the CPU, if it is their time. A job calls this often while it computes.
     fn give_way(&mut self) {}

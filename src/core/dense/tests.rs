@@ -1,4 +1,4 @@
-//! Tests of jobs and the shelf, on files in memory.
+//! Tests of jobs and the manifest, on files in memory.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,11 +19,11 @@ use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::crc::crc32c;
 use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Wallclock;
 
-const GROUP: GroupId = GroupId(3);
+const GROUP: RaftGroupId = RaftGroupId(3);
 const KEY: PartitionKey = PartitionKey(5);
 /// Stands for the key of a marker.
 const MARKER: u8 = u8::MAX;
@@ -33,7 +33,7 @@ type Io = Result<(), IoFailure>;
 #[derive(Default)]
 struct Node {
     files: BTreeMap<DenseId, Vec<u8>>,
-    shelf: Shelf,
+    manifest: Manifest,
     aborted: Vec<Aborted>,
     /// How many files a round may write besides its first one.
     more_pieces: u32,
@@ -42,35 +42,35 @@ struct Node {
 }
 
 impl Storage for Node {
-    fn read_journal(&mut self, _: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Io {
+    fn read_journal(&mut self, _: RaftGroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Io {
         Err(IoFailure::Failed("there is no journal".into()))
     }
 
-    fn read(&mut self, _: GroupId, file: DenseId, at: u64, into: &mut [u8]) -> Io {
+    fn read(&mut self, _: RaftGroupId, file: DenseId, at: u64, into: &mut [u8]) -> Io {
         let mut rest = self.files[&file][at as usize..].to_vec();
         rest.resize(into.len(), 0);
         into.copy_from_slice(&rest);
         Ok(())
     }
 
-    fn create(&mut self, _: GroupId, _: DenseId, _: u64, _: bool) -> Io {
+    fn create(&mut self, _: RaftGroupId, _: DenseId, _: u64, _: bool) -> Io {
         Ok(())
     }
 
-    fn append(&mut self, _: GroupId, file: DenseId, bytes: &[u8]) -> Io {
+    fn append(&mut self, _: RaftGroupId, file: DenseId, bytes: &[u8]) -> Io {
         self.files.entry(file).or_default().extend_from_slice(bytes);
         Ok(())
     }
 
-    fn finish(&mut self, _: GroupId, _: DenseId) -> Io {
+    fn finish(&mut self, _: RaftGroupId, _: DenseId) -> Io {
         Ok(())
     }
 
-    fn keep(&mut self, _: GroupId, _: SegmentId, _: DenseId, _: &[u8]) -> Io {
+    fn keep(&mut self, _: RaftGroupId, _: SegmentId, _: DenseId, _: &[u8]) -> Io {
         Err(IoFailure::Failed("there is no journal".into()))
     }
 
-    fn discard(&mut self, _: GroupId, file: DenseId) {
+    fn discard(&mut self, _: RaftGroupId, file: DenseId) {
         self.files.remove(&file);
     }
 }
@@ -84,9 +84,9 @@ impl Node {
             assert!(report.outcome.is_ok(), "{report:?}");
             for file in &report.files {
                 assert_eq!(self.directory(file.file).as_ref(), Ok(file));
-                self.shelf.add(file.clone());
+                self.manifest.add(file.clone());
             }
-            self.shelf.take_dead().iter().for_each(|file| self.discard(GROUP, *file));
+            self.manifest.take_dead().iter().for_each(|file| self.discard(GROUP, *file));
             if report.is_last() {
                 return;
             }
@@ -103,32 +103,33 @@ impl Node {
         let offsets = Offset(offsets.start as i64)..Offset(offsets.end as i64);
         let (purged, dropped, batches) = (Offset(0), Offset(0), batches.into());
         let parcel = Parcel { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
-        let output = (self.shelf.next_file(), Class::Lasting);
+        let output = (self.manifest.next_file(), Class::Lasting);
         self.run(Task::Store(Store::new(output, vec![parcel], Vec::new())));
     }
 
     /// One round with room for seven keys. Returns how far it has come.
     fn compact(&mut self, until: Offset) -> Offset {
-        let cleaned = self.shelf.cleaned(KEY).cloned();
+        let cleaned = self.manifest.cleaned(KEY).cloned();
         let tombstones_before = cleaned.as_ref().map_or(Offset(0), Cleaned::until);
         let last = Offset(until.0 - 1);
         let round = Some(Round { until, tombstones_before, last, delete_retention_ms: 0 });
-        let blocks = self.shelf.blocks_from(KEY, Offset(0)).to_vec();
+        let blocks = self.manifest.blocks_from(KEY, Offset(0)).to_vec();
         let (key, period_ms, outcomes) = (KEY, i64::MAX, Outcomes::new(self.aborted.clone()));
         let source =
             Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
-        let output = (self.shelf.next_file(), Class::Compacted);
-        let pieces = Pieces { bytes: 200, last: self.shelf.skip_files(self.more_pieces), room: 0 };
+        let output = (self.manifest.next_file(), Class::Compacted);
+        let pieces =
+            Pieces { bytes: 200, last: self.manifest.skip_files(self.more_pieces), room: 0 };
         let task = Rewrite::new(output, vec![source], KeyMap::new(1, 7), false);
         self.run(Task::Rewrite(task.in_pieces(pieces, 0)));
-        self.shelf.cleaned(KEY).unwrap().until()
+        self.manifest.cleaned(KEY).unwrap().until()
     }
 
     /// The offset and the key of each record. `None` if a block is damaged.
     fn records(&mut self) -> Option<Vec<(usize, u8)>> {
         let (mut reader, mut records) = (BlockReader::default(), Vec::new());
-        let shelf = self.shelf.clone();
-        for block in shelf.blocks_from(KEY, Offset(0)) {
+        let manifest = self.manifest.clone();
+        for block in manifest.blocks_from(KEY, Offset(0)) {
             let batches = reader.read(self, GROUP, (KEY, *block)).ok()?;
             for (range, header) in record_batch::batches(batches) {
                 records
@@ -175,10 +176,10 @@ fn compacted_file(number: u32, offsets: Range<i64>) -> Directory {
     Directory { file, class: Class::Compacted, file_bytes: 0, blocks, cleaned, is_frail: false }
 }
 
-fn shelf_of(files: &[Directory]) -> Shelf {
-    let mut shelf = Shelf::default();
-    files.iter().for_each(|file| shelf.add(file.clone()));
-    shelf
+fn manifest_of(files: &[Directory]) -> Manifest {
+    let mut manifest = Manifest::default();
+    files.iter().for_each(|file| manifest.add(file.clone()));
+    manifest
 }
 
 #[test]
@@ -205,12 +206,12 @@ fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_piece() {
     let mut old = compacted_file(1, 0..20);
     old.cleaned[0].1.rounds[0].0 = Offset(20);
     let (first, second) = (compacted_file(2, 0..20), compacted_file(3, 20..50));
-    let until = |shelf: &Shelf| shelf.cleaned(KEY).unwrap().until();
-    let mut shelf = shelf_of(&[old.clone(), first, second.clone()]);
-    assert_eq!(until(&shelf), Offset(50));
-    assert!(shelf.outdated(KEY).eq([(DenseId(1), Offset(20))]));
-    assert_eq!((shelf.take_dead(), shelf.outdated(KEY).count()), (vec![DenseId(1)], 0));
-    assert_eq!(until(&shelf_of(&[old, second])), Offset(20));
+    let until = |manifest: &Manifest| manifest.cleaned(KEY).unwrap().until();
+    let mut manifest = manifest_of(&[old.clone(), first, second.clone()]);
+    assert_eq!(until(&manifest), Offset(50));
+    assert!(manifest.outdated(KEY).eq([(DenseId(1), Offset(20))]));
+    assert_eq!((manifest.take_dead(), manifest.outdated(KEY).count()), (vec![DenseId(1)], 0));
+    assert_eq!(until(&manifest_of(&[old, second])), Offset(20));
 }
 
 proptest! {
@@ -225,7 +226,7 @@ proptest! {
             let batches = offsets.clone().flat_map(|at| batch(at, &[(file, true)]));
             node.store(offsets, batches.collect());
         }
-        let missing = node.shelf.missing(KEY, Offset(0)..Offset(50));
+        let missing = node.manifest.missing(KEY, Offset(0)..Offset(50));
         let missing = missing.iter().flat_map(|it| it.start.0 as usize..it.end.0 as usize);
         prop_assert!(missing.eq((0..50).filter(|offset| !model.contains_key(offset))));
         prop_assert!(node.files.keys().all(|file| model.values().any(|it| *it == file.0 as u8)));
@@ -233,7 +234,7 @@ proptest! {
     }
 
     #[test]
-    fn a_pass_that_reports_early_or_late_leaves_the_shelf_that_a_start_finds(
+    fn a_pass_that_reports_early_or_late_leaves_the_manifest_that_a_start_finds(
         ranges in vec((0..20i64, 1..12i64), 2..6),
         pass in any::<prop::sample::Index>(),
         reports_at in any::<prop::sample::Index>(),
@@ -242,10 +243,10 @@ proptest! {
         let mut files: Vec<Directory> = files.collect();
         let (pass, reports_at) = (pass.index(files.len()), reports_at.index(files.len()));
         files[pass].cleaned.clear();
-        let at_start = shelf_of(&files);
+        let at_start = manifest_of(&files);
         let pass = files.remove(pass);
         files.insert(reports_at, pass.clone());
-        let running = shelf_of(&files);
+        let running = manifest_of(&files);
         let blocks = running.blocks_from(KEY, Offset(0));
         prop_assert_eq!(blocks, at_start.blocks_from(KEY, Offset(0)));
         prop_assert_eq!(running.cleaned(KEY), at_start.cleaned(KEY));
@@ -278,7 +279,7 @@ proptest! {
         node.store(0..steps.len(), batches);
         let until = Offset(steps.len() as i64);
         while node.compact(until) < until {
-            let dropped = node.shelf.cleaned(KEY).unwrap().dropped;
+            let dropped = node.manifest.cleaned(KEY).unwrap().dropped;
             node.aborted.retain(|it| it.marker >= dropped);
         }
         node.compact(until);
@@ -287,7 +288,7 @@ proptest! {
             expected.extend([(offset, key), (marker, MARKER)]);
         }
         prop_assert_eq!(node.records().unwrap(), Vec::from_iter(expected));
-        let waiting = node.shelf.cleaned(KEY).unwrap().tombstone;
+        let waiting = node.manifest.cleaned(KEY).unwrap().tombstone;
         prop_assert!(waiting.is_none_or(|at| at.0 == until.0 - 1), "no further round is due");
     }
 

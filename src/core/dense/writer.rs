@@ -7,13 +7,13 @@ use crate::journal::page::align_up;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, ENTRY_ALIGN_BYTES};
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
 /// A file that is being written.
 #[derive(Debug)]
 pub struct Writer {
-    group: GroupId,
+    group: RaftGroupId,
     /// Its `file_bytes` are those that were written so far.
     directory: Directory,
     /// The block that more batches may join. It is the end of `buffer`.
@@ -23,7 +23,7 @@ pub struct Writer {
 
 impl Writer {
     /// Writes to a file that was just created.
-    pub fn new(group: GroupId, file: DenseId, class: Class) -> Writer {
+    pub fn new(group: RaftGroupId, file: DenseId, class: Class) -> Writer {
         let (blocks, cleaned) = (Vec::new(), Vec::new());
         let directory = Directory { file, class, file_bytes: 0, blocks, cleaned, is_frail: false };
         Writer { group, directory, open: None, buffer: Vec::new() }

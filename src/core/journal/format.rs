@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::journal::page::align_up;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, SegmentId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Wallclock;
 
@@ -33,7 +33,7 @@ const ENTRY_MAGIC: [u8; 4] = *b"HTJE";
 /// The first block of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub segment: SegmentId,
     pub segment_bytes: u64,
     pub node: NodeId,
@@ -72,7 +72,7 @@ impl SegmentHeader {
             ));
         }
         Ok(SegmentHeader {
-            group: GroupId(u32_at(block, 12)),
+            group: RaftGroupId(u32_at(block, 12)),
             segment: SegmentId(u64_at(block, 16)),
             segment_bytes: u64_at(block, 24),
             node: NodeId(u32_at(block, 32)),

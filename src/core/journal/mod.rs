@@ -30,7 +30,7 @@ use crate::journal::format::{EntryHead, EntryHeader, Run, SegmentHeader, entry_b
 use crate::journal::page::Page;
 use crate::journal::segments::Segments;
 use hutong_protocol::limits::{JOURNAL_UNWRITTEN_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX};
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId, WriteFor, WriteId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteFor, WriteId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 use hutong_protocol::model::time::Wallclock;
 
@@ -47,7 +47,7 @@ mod writes;
 
 /// The journal of one group: its only writer, its cache, and the state of its files.
 pub struct Journal<P> {
-    group: GroupId,
+    group: RaftGroupId,
     node: NodeId,
     segments: Segments,
     cache: Cache<P>,
@@ -139,7 +139,7 @@ pub struct Appended {
 impl<P: Page> Journal<P> {
     /// A journal that continues at `tail`, in the given segments.
     pub fn new(
-        group: GroupId,
+        group: RaftGroupId,
         node: NodeId,
         segments: Segments,
         tail: JournalTail,

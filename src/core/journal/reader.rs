@@ -7,7 +7,7 @@
 use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES};
 use crate::journal::source::SegmentSource;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
 /// What lies behind the entries that a scan has accepted.
@@ -51,7 +51,7 @@ pub fn scan(
 /// A read has failed.
 #[derive(Clone, Debug)]
 pub struct Unreadable {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub segment: SegmentId,
     pub problem: String,
 }
@@ -59,7 +59,7 @@ pub struct Unreadable {
 /// The part of a journal that is in memory. It moves along with the reading.
 #[derive(Debug)]
 pub struct Window {
-    group: GroupId,
+    group: RaftGroupId,
     segment_bytes: u64,
     /// Nothing is read from here on.
     pub end: Position,
@@ -69,7 +69,7 @@ pub struct Window {
 
 impl Window {
     /// A window that hasn't read anything.
-    pub fn new(group: GroupId, segment_bytes: u64, end: Position) -> Window {
+    pub fn new(group: RaftGroupId, segment_bytes: u64, end: Position) -> Window {
         Window { group, segment_bytes, end, from: 0, bytes: Vec::new() }
     }
 

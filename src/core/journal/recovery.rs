@@ -22,13 +22,13 @@ use crate::journal::reader::{Unreadable, Window};
 use crate::journal::segments::Segments;
 use crate::journal::source::SegmentSource;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, JOURNAL_ENTRIES_IN_FLIGHT_MAX};
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 /// The journal to recover.
 #[derive(Clone, Debug)]
 pub struct JournalFiles<'a> {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub node: NodeId,
     pub segment_bytes: u64,
     /// The existing segments, in ascending order.
@@ -98,21 +98,21 @@ pub enum RecoverError {
          copy"
     )]
     Damaged {
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         position: Position,
         later: Position,
         later_index: LogIndex,
     },
     #[error("group {group}: segment {segment} is missing, though later segments are there")]
-    Missing { group: GroupId, segment: SegmentId },
+    Missing { group: RaftGroupId, segment: SegmentId },
     #[error("group {group}: segment {segment} can't be used: {problem}")]
-    Segment { group: GroupId, segment: SegmentId, problem: String },
+    Segment { group: RaftGroupId, segment: SegmentId, problem: String },
     #[error(
         "group {group}: the checkpoint is missing or damaged ({problem}), and the journal's \
          beginning has been trimmed, so what came before segment {first} is unknown"
     )]
-    Checkpoint { group: GroupId, first: SegmentId, problem: String },
+    Checkpoint { group: RaftGroupId, first: SegmentId, problem: String },
 }
 
 impl RecoverError {

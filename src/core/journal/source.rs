@@ -1,6 +1,6 @@
 //! How recovery and the offline tools read journal files.
 
-use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
 /// The journal files of a data directory, as they were before anything was started.
 pub trait SegmentSource {
@@ -10,7 +10,7 @@ pub trait SegmentSource {
     /// The system's error message.
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -22,7 +22,7 @@ pub trait SegmentSource {
     /// The system's error message.
     fn read_dense(
         &mut self,
-        _group: GroupId,
+        _group: RaftGroupId,
         _file: DenseId,
         _at: u64,
         _into: &mut [u8],
@@ -40,7 +40,7 @@ pub trait SegmentSource {
 /// The files of one group, as found on disk.
 #[derive(Clone, Debug)]
 pub struct GroupFiles {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// The segment files, in ascending order. There may be gaps, which recovery judges.
     pub segments: Vec<SegmentId>,
     /// How much of the last segment has space on disk, if not all of it.
@@ -61,7 +61,7 @@ pub struct GroupFiles {
 
 impl GroupFiles {
     /// The files of a group that doesn't exist yet.
-    pub fn new(group: GroupId) -> GroupFiles {
+    pub fn new(group: RaftGroupId) -> GroupFiles {
         let (segments, vote) = (Vec::new(), Vec::new());
         GroupFiles {
             group,

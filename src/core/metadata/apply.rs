@@ -14,8 +14,8 @@ use super::placement::place;
 use super::topic_config::TopicConfig;
 use super::{Applied, CatalogError, name};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
-use hutong_protocol::model::ids::{GroupId, PartitionKey, TopicId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The checked values of a topic that will be created.
 struct NewTopic {
@@ -24,7 +24,7 @@ struct NewTopic {
     /// The layout with new groups, if no group has the right number of replicas yet.
     layout: Option<Layout>,
     /// The groups that may get its partitions.
-    candidates: Vec<GroupId>,
+    candidates: Vec<RaftGroupId>,
     config: TopicConfig,
 }
 
@@ -127,7 +127,8 @@ impl Catalog {
     /// Places new partitions of an existing topic on groups like those that it already uses.
     fn place_more(&mut self, id: &TopicId, count: usize, down: &Down) -> Vec<PartitionPlacement> {
         let Some(topic) = self.topic_by_id(id) else { return Vec::new() };
-        let on: Vec<GroupId> = topic.partitions.iter().map(|partition| partition.group).collect();
+        let on: Vec<RaftGroupId> =
+            topic.partitions.iter().map(|partition| partition.group).collect();
         let mut candidates = groups_of(&self.layout, topic.replication_factor as usize, down);
         if candidates.is_empty() {
             // The topic's groups have other numbers of replicas by now, because nodes were added or
@@ -165,7 +166,7 @@ impl Catalog {
 
     /// A level that is already reached is always accepted. A higher one is refused if the layout
     /// has changed since its nodes were checked.
-    fn checked_level(&self, to: Level, epoch: u64) -> Result<(), CatalogError> {
+    fn checked_level(&self, to: FeatureLevel, epoch: u64) -> Result<(), CatalogError> {
         match to <= self.level || epoch == self.layout.epoch {
             true => Ok(()),
             false => Err(CatalogError::LayoutChanged),
@@ -180,7 +181,7 @@ impl Catalog {
 
     /// Assigns keys to new partitions in these groups. `checked_room` has made sure that there are
     /// enough.
-    fn give_keys(&mut self, groups: Vec<GroupId>) -> Vec<PartitionPlacement> {
+    fn give_keys(&mut self, groups: Vec<RaftGroupId>) -> Vec<PartitionPlacement> {
         let mut key = self.next_key;
         let give = |group| {
             let placement = PartitionPlacement { key: PartitionKey(key), group };
@@ -334,7 +335,7 @@ impl Catalog {
 }
 
 /// The groups that may get partitions with this many replicas.
-fn groups_of(layout: &Layout, copies: usize, down: &Down) -> Vec<GroupId> {
+fn groups_of(layout: &Layout, copies: usize, down: &Down) -> Vec<RaftGroupId> {
     match down {
         Some(down) => layout.groups_of(copies, down),
         None => layout.first_groups_of(copies),

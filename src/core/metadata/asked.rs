@@ -18,7 +18,7 @@ use super::topic_settings::{
 };
 use super::transaction_config::{NO_TRANSACTIONS, TRANSACTION_SETTINGS};
 use super::without_effect::{self, ALL_KEPT_FROM, COMPRESSION_TYPE};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The changes that a client has asked for, after the translation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Asked {
     ) -> Result<Asked, ConfigError> {
         let kept = topic_settings::at(all.level);
         let mut asked = Asked::sort(kept, without_effect::of_topics, changes)?;
-        if all.level == Level::FIRST {
+        if all.level == FeatureLevel::FIRST {
             asked.leave_compression_to_producers();
             asked.keep_for_ever_without_a_policy(config)?;
         } else if asked.changes.iter().any(|(name, _)| name == MIN_LAG_MS || name == MAX_LAG_MS) {
@@ -69,20 +69,21 @@ impl Asked {
     /// mistakes as [`Asked::of_topic`].
     pub fn of_brokers(
         changes: Vec<(String, ConfigChange)>,
-        level: Level,
+        level: FeatureLevel,
     ) -> Result<Asked, ConfigError> {
         for (name, change) in &changes {
             let is_set = *change != ConfigChange::Delete;
             // Nothing is compacted at the first level, so it can ignore the defaults for that.
             let counts = stands_for(name).is_some() && without_effect::of_brokers(name).is_none();
-            if level == Level::FIRST && is_set && counts {
+            if level == FeatureLevel::FIRST && is_set && counts {
                 return Err(ConfigError(format!(
                     "Configuration {name} can't be set for all topics at once at level 1 of the \
                      cluster: set it for each topic, or let 'hutong cluster upgrade' raise the \
                      cluster to level 2"
                 )));
             }
-            if level == Level::FIRST && is_set && find(&[TRANSACTION_SETTINGS], name).is_ok() {
+            if level == FeatureLevel::FIRST && is_set && find(&[TRANSACTION_SETTINGS], name).is_ok()
+            {
                 return Err(ConfigError(format!(
                     "Configuration {name} can't be set. {NO_TRANSACTIONS}"
                 )));
@@ -165,7 +166,7 @@ impl Asked {
         let Some(at) = self.changes.iter().position(|(name, _)| name == CLEANUP_POLICY) else {
             return Ok(());
         };
-        let policy = find(topic_settings::at(Level::FIRST), CLEANUP_POLICY)?;
+        let policy = find(topic_settings::at(FeatureLevel::FIRST), CLEANUP_POLICY)?;
         let current = config.raw.get(CLEANUP_POLICY);
         let changed = change_one(policy, current, &self.changes[at].1)?;
         if changed.is_none_or(|policy| !policy.trim().is_empty()) {
@@ -262,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_later_retention_deletes_nothing_without_a_cleanup_policy() {
-        let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
+        let all = ForAllTopics { level: FeatureLevel(2), ..ForAllTopics::NOTHING };
         let change = |config: &TopicConfig, name, change| {
             let asked = Asked::of_topic(config, owned(&[(name, change)]), all).unwrap();
             config.changed(&asked.changes, false, all).unwrap()
@@ -300,7 +301,8 @@ mod tests {
 
     #[test]
     fn brokers_take_what_kafka_lets_change_while_they_run() {
-        let brokers = |name, change| Asked::of_brokers(owned(&[(name, change)]), Level::FIRST);
+        let brokers =
+            |name, change| Asked::of_brokers(owned(&[(name, change)]), FeatureLevel::FIRST);
         assert_eq!(brokers("num.partitions", set("3")).unwrap().changes.len(), 1);
         for (name, value) in [
             ("num.io.threads", "16"),
@@ -324,13 +326,15 @@ mod tests {
     fn a_later_level_keeps_what_is_asked_for() {
         let settings = [("compression.type", "zstd"), ("local.retention.ms", "7")];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
+        let all = ForAllTopics { level: FeatureLevel(2), ..ForAllTopics::NOTHING };
         let (kept, without_effect) = Asked::of_new_topic(settings.to_vec(), all).unwrap();
         assert_eq!((kept.len(), without_effect.len()), (2, 2));
         let changes = owned(&[("log.retention.ms", set("5")), ("message.max.bytes", set("100"))]);
-        let asked = Asked::of_brokers(changes.clone(), Level(2)).unwrap();
+        let asked = Asked::of_brokers(changes.clone(), FeatureLevel(2)).unwrap();
         assert_eq!((asked.changes, asked.without_effect), (changes, vec![]));
         // One topic may have it, and all at once would be emptied.
-        assert!(Asked::of_brokers(owned(&[("log.retention.ms", set(" 0"))]), Level(2)).is_err());
+        assert!(
+            Asked::of_brokers(owned(&[("log.retention.ms", set(" 0"))]), FeatureLevel(2)).is_err()
+        );
     }
 }

@@ -20,7 +20,7 @@ use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, FETCH_SESSIONS_DEFAULT, RECORD_BATCH_BYTES_DEFAULT,
     TOPIC_PARTITIONS_MAX,
 };
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 const NUM_PARTITIONS: &str = "num.partitions";
 const AUTO_CREATE: &str = "auto.create.topics.enable";
@@ -55,9 +55,9 @@ const AT_START: Rule = Rule::ReadOnly { why: "It is set when the broker is start
 const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 
 /// The settings that brokers have at a level of their cluster.
-pub(super) fn at(level: Level) -> Tables<'static> {
+pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
-        Level::FIRST => &[BROKER_SETTINGS],
+        FeatureLevel::FIRST => &[BROKER_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS],
         _ => &[
             FOR_ALL_TOPICS,
@@ -295,7 +295,7 @@ impl BrokerConfig {
     /// Refuses unknown and read-only settings, and invalid values.
     pub fn from_map(
         raw: &BTreeMap<String, String>,
-        level: Level,
+        level: FeatureLevel,
     ) -> Result<BrokerConfig, ConfigError> {
         let mut config = BrokerConfig::default();
         for (name, text) in raw {
@@ -326,7 +326,7 @@ impl BrokerConfig {
         &self,
         changes: &[(String, ConfigChange)],
         replace_all: bool,
-        level: Level,
+        level: FeatureLevel,
     ) -> Result<BrokerConfig, ConfigError> {
         let raw = change_settings(at(level), &self.raw, changes, replace_all)?;
         let mut config = BrokerConfig::from_map(&raw, level)?;
@@ -351,7 +351,7 @@ impl BrokerConfig {
     }
 
     /// All settings of a broker, with their values. Those without effect only come if they are set.
-    pub fn describe(&self, facts: &BrokerFacts, level: Level) -> Vec<DescribedConfig> {
+    pub fn describe(&self, facts: &BrokerFacts, level: FeatureLevel) -> Vec<DescribedConfig> {
         let settings = BROKER_SETTINGS.iter().map(|setting| setting.name);
         let more = at(level).iter().copied().flatten().map(|setting| setting.name);
         let mut seen = BTreeSet::new();
@@ -464,7 +464,7 @@ mod tests {
 
     fn set(name: &str, value: &str) -> Result<BrokerConfig, ConfigError> {
         let changes = [(name.to_owned(), ConfigChange::Set(value.to_owned()))];
-        BrokerConfig::default().changed(&changes, false, Level::FIRST)
+        BrokerConfig::default().changed(&changes, false, FeatureLevel::FIRST)
     }
 
     fn facts() -> BrokerFacts {
@@ -517,7 +517,7 @@ mod tests {
     #[test]
     fn described_values_say_who_set_them() {
         let config = set("auto.create.topics.enable", "false").unwrap();
-        let described = config.describe(&facts(), Level::FIRST);
+        let described = config.describe(&facts(), FeatureLevel::FIRST);
         let of = |name: &str| described.iter().find(|config| config.name == name).unwrap();
         let seen = |name: &str| (of(name).value.as_str(), of(name).source, of(name).read_only);
         assert_eq!(seen("auto.create.topics.enable"), ("false", ConfigSource::Dynamic, false));
@@ -532,7 +532,7 @@ mod tests {
         );
         assert_eq!(below("num.partitions"), [(ConfigSource::Default, "1".to_owned())]);
         assert_eq!(below("broker.id"), []);
-        let described = set("num.partitions", "6").unwrap().describe(&facts(), Level::FIRST);
+        let described = set("num.partitions", "6").unwrap().describe(&facts(), FeatureLevel::FIRST);
         let altered = described.iter().find(|config| config.name == "num.partitions").unwrap();
         let values: Vec<&str> = altered.below.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!((altered.value.as_str(), values), ("6", vec!["4", "1"]));

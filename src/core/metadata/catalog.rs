@@ -13,10 +13,10 @@ use super::access::Access;
 use super::broker_config::BrokerConfig;
 use super::layout::Layout;
 use super::name::collision_form;
-use super::placement::home_of_consumer_group;
+use super::placement::coordinator_of;
 use super::topic_config::{ForAllTopics, TopicConfig};
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, TopicId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, TopicId};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The first partition key. 0 means that something belongs to no partition.
 const FIRST_KEY: u32 = 1;
@@ -45,7 +45,7 @@ pub struct PartitionPlacement {
     /// The key by which journals identify the partition.
     pub key: PartitionKey,
     /// The group whose journal contains the partition.
-    pub group: GroupId,
+    pub group: RaftGroupId,
 }
 
 /// All topics and settings of the cluster after a certain command.
@@ -56,7 +56,7 @@ pub struct Catalog {
     /// The number of commands so far, including refused ones. Catalogs with equal versions are
     /// equal.
     pub version: u64,
-    pub(super) level: Level,
+    pub(super) level: FeatureLevel,
     pub(super) layout: Layout,
     /// The number of partitions in each group.
     pub(super) loads: Vec<u32>,
@@ -77,14 +77,14 @@ pub struct Catalog {
 
 impl Catalog {
     /// The empty catalog of a new cluster. `nodes` must be in ascending order.
-    pub fn new(groups: u32, nodes: &[NodeId], level: Level) -> Catalog {
+    pub fn new(groups: u32, nodes: &[NodeId], level: FeatureLevel) -> Catalog {
         Catalog { level, ..Catalog::with_layout(Layout::formed(groups, nodes)) }
     }
 
     pub(super) fn with_layout(layout: Layout) -> Catalog {
         Catalog {
             version: 0,
-            level: Level::FIRST,
+            level: FeatureLevel::FIRST,
             loads: vec![0; layout.groups.len()],
             layout,
             next_key: FIRST_KEY,
@@ -174,8 +174,8 @@ impl Catalog {
     }
 
     /// The group that stores the offsets and members of a consumer group.
-    pub fn home_of_consumer_group(&self, id: &str) -> GroupId {
-        home_of_consumer_group(id, self.layout.formed_groups)
+    pub fn coordinator_of(&self, id: &str) -> RaftGroupId {
+        coordinator_of(id, self.layout.formed_groups)
     }
 
     /// The nodes of the cluster, and the groups that they hold.
@@ -184,7 +184,7 @@ impl Catalog {
     }
 
     /// The cluster's level, which decides what its nodes may write and send.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> FeatureLevel {
         self.level
     }
 
@@ -199,7 +199,7 @@ impl Catalog {
     }
 
     /// The topics that have partitions in a group.
-    pub fn topics_in(&self, group: GroupId) -> impl Iterator<Item = &Topic> {
+    pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
         self.topics().filter(move |topic| topic.partitions.iter().any(|it| it.group == group))
     }
 

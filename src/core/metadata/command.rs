@@ -17,7 +17,7 @@ use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_M
 use hutong_protocol::limits::{NODES_MAX, TOPIC_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
 use hutong_protocol::model::ids::{NodeId, TopicId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 const FORMAT_VERSION: u8 = 1;
 
@@ -93,7 +93,7 @@ pub enum Command {
     /// Raises the cluster's level. The data directories of all nodes must be marked for it.
     RaiseLevel {
         /// The new level.
-        to: Level,
+        to: FeatureLevel,
         /// The epoch of the layout whose nodes were checked. A node that was added later may not
         /// support the level.
         epoch: u64,
@@ -213,7 +213,7 @@ impl Command {
             },
             6 => Command::AllocateProducerIds { count: reader.u32()? },
             7 => Command::SetLayout { layout: Box::new(Layout::decode(reader)?) },
-            10 => Command::RaiseLevel { to: Level(reader.u16()?), epoch: reader.u64()? },
+            10 => Command::RaiseLevel { to: FeatureLevel(reader.u16()?), epoch: reader.u64()? },
             11 => Command::Access(AccessChange::decode(reader)?),
             12 => Command::SetTransactionVersion(reader.i16()?),
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),

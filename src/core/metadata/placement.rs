@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 /// The nodes that hold a group when a cluster is formed. The first one should lead it. `nodes` must
 /// be in ascending order.
@@ -16,7 +16,7 @@ use hutong_protocol::model::ids::{GroupId, NodeId};
 /// Group 0, which has the catalog, is on all nodes. Any other group is on up to
 /// [`REPLICAS_DEFAULT`] consecutive nodes, and each group begins with the next node. So all nodes
 /// hold and lead equally many groups.
-pub fn replicas(group: GroupId, nodes: &[NodeId]) -> Vec<NodeId> {
+pub fn replicas(group: RaftGroupId, nodes: &[NodeId]) -> Vec<NodeId> {
     let count = if group.0 == 0 { nodes.len() } else { nodes.len().min(REPLICAS_DEFAULT) };
     let first = group.0 as usize % nodes.len().max(1);
     nodes.iter().cycle().skip(first).take(count).copied().collect()
@@ -33,9 +33,14 @@ pub const REPLICAS_DEFAULT: usize = 3;
 /// partitions in total is chosen.
 ///
 /// `loads` has the number of partitions in each group. `candidates` must be in ascending order.
-pub fn place(loads: &[u32], candidates: &[GroupId], on: &[GroupId], count: usize) -> Vec<GroupId> {
+pub fn place(
+    loads: &[u32],
+    candidates: &[RaftGroupId],
+    on: &[RaftGroupId],
+    count: usize,
+) -> Vec<RaftGroupId> {
     let own = |group| on.iter().filter(|other| **other == group).count() as u32;
-    let load = |group: GroupId| loads.get(group.0 as usize).copied().unwrap_or(0);
+    let load = |group: RaftGroupId| loads.get(group.0 as usize).copied().unwrap_or(0);
     let mut heap: BinaryHeap<_> =
         candidates.iter().map(|group| Reverse((own(*group), load(*group), *group))).collect();
     let mut placed = Vec::with_capacity(count);
@@ -49,20 +54,20 @@ pub fn place(loads: &[u32], candidates: &[GroupId], on: &[GroupId], count: usize
 
 /// The group that keeps a consumer group: the FNV-1a hash of its id, modulo the number of groups.
 /// All releases and all shards must agree on it forever, so the hash function is written out here.
-pub fn home_of_consumer_group(id: &str, groups: u32) -> GroupId {
+pub fn coordinator_of(id: &str, groups: u32) -> RaftGroupId {
     const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(PRIME);
     let hash = id.bytes().fold(OFFSET_BASIS, step);
-    GroupId((hash % u64::from(groups.max(1))) as u32)
+    RaftGroupId((hash % u64::from(groups.max(1))) as u32)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn groups(count: u32) -> Vec<GroupId> {
-        (0..count).map(GroupId).collect()
+    fn groups(count: u32) -> Vec<RaftGroupId> {
+        (0..count).map(RaftGroupId).collect()
     }
 
     #[test]
@@ -74,7 +79,7 @@ mod tests {
             loads[group.0 as usize] += 1;
             placed.push(group);
         }
-        assert_eq!(placed, [0, 1, 2, 0, 1, 2].map(GroupId));
+        assert_eq!(placed, [0, 1, 2, 0, 1, 2].map(RaftGroupId));
     }
 
     #[test]
@@ -93,42 +98,43 @@ mod tests {
     #[test]
     fn a_topic_is_spread_before_groups_are_evened_out() {
         // Group 2 is new and empty. It gets one of three partitions, not all of them.
-        assert_eq!(place(&[9, 8, 0], &groups(3), &[], 3), [2, 1, 0].map(GroupId));
-        assert_eq!(place(&[9, 8, 0], &groups(3), &[], 4), [2, 1, 0, 2].map(GroupId));
+        assert_eq!(place(&[9, 8, 0], &groups(3), &[], 3), [2, 1, 0].map(RaftGroupId));
+        assert_eq!(place(&[9, 8, 0], &groups(3), &[], 4), [2, 1, 0, 2].map(RaftGroupId));
         assert_eq!(place(&[0, 0], &[], &[], 4), []);
     }
 
     #[test]
     fn every_node_has_its_share_of_the_groups() {
         let nodes = [1, 2, 3, 4, 5].map(NodeId);
-        assert_eq!(replicas(GroupId(0), &nodes), nodes);
-        assert_eq!(replicas(GroupId(4), &nodes), [5, 1, 2].map(NodeId));
-        assert_eq!(replicas(GroupId(1), &nodes[..1]), [NodeId(1)]);
+        assert_eq!(replicas(RaftGroupId(0), &nodes), nodes);
+        assert_eq!(replicas(RaftGroupId(4), &nodes), [5, 1, 2].map(NodeId));
+        assert_eq!(replicas(RaftGroupId(1), &nodes[..1]), [NodeId(1)]);
         for node in nodes {
-            let groups = (1..6).filter(|group| replicas(GroupId(*group), &nodes).contains(&node));
+            let groups =
+                (1..6).filter(|group| replicas(RaftGroupId(*group), &nodes).contains(&node));
             assert_eq!(groups.count(), 3);
         }
     }
 
     #[test]
-    fn consumer_groups_keep_their_homes() {
+    fn consumer_groups_keep_their_coordinators() {
         // The published test vectors of FNV-1a, modulo 1000.
         for (id, hash) in [
             ("", 0xcbf2_9ce4_8422_2325_u64),
             ("a", 0xaf63_dc4c_8601_ec8c),
             ("foobar", 0x8594_4171_f739_67e8),
         ] {
-            assert_eq!(home_of_consumer_group(id, 1000), GroupId((hash % 1000) as u32));
+            assert_eq!(coordinator_of(id, 1000), RaftGroupId((hash % 1000) as u32));
         }
-        let homes = (0..3000).map(|n| home_of_consumer_group(&format!("group-{n}"), 3));
+        let coordinators = (0..3000).map(|n| coordinator_of(&format!("group-{n}"), 3));
         let mut load = [0; 3];
-        homes.for_each(|home| load[home.0 as usize] += 1);
+        coordinators.for_each(|coordinator| load[coordinator.0 as usize] += 1);
         assert!(load.iter().all(|count| (800..1200).contains(count)), "{load:?}");
     }
 
     #[test]
     fn added_partitions_go_where_their_topic_isn_t_yet() {
-        let on = [0, 1].map(GroupId);
-        assert_eq!(place(&[1, 1, 5], &groups(3), &on, 3), [2, 0, 1].map(GroupId));
+        let on = [0, 1].map(RaftGroupId);
+        assert_eq!(place(&[1, 1, 5], &groups(3), &on, 3), [2, 0, 1].map(RaftGroupId));
     }
 }

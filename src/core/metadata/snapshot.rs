@@ -28,8 +28,8 @@ use super::setting::ConfigError;
 use super::topic_config::{ForAllTopics, TopicConfig};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The format without a level, which stands for the first level.
 const WITHOUT_LEVEL: u8 = 2;
@@ -45,7 +45,7 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let has_level = self.level > Level::FIRST;
+        let has_level = self.level > FeatureLevel::FIRST;
         let has_access = self.access.version > 0;
         let transactions = &self.broker_config.transactions;
         let has_features = transactions.version_changes > 0;
@@ -85,9 +85,10 @@ impl Catalog {
             return Err(DecodeError::UnknownVersion(format));
         }
         let version = reader.u64()?;
-        let level = if format >= WITH_LEVEL { Level(reader.u16()?) } else { Level::FIRST };
+        let level =
+            if format >= WITH_LEVEL { FeatureLevel(reader.u16()?) } else { FeatureLevel::FIRST };
         // Equal catalogs must have equal bytes, so the first level has only one form.
-        if format >= WITH_LEVEL && level <= Level::FIRST {
+        if format >= WITH_LEVEL && level <= FeatureLevel::FIRST {
             return inconsistent(format!("level {level} needs no place of its own"));
         }
         let mut catalog = Catalog::with_layout(Layout::decode(&mut reader)?);
@@ -174,7 +175,7 @@ fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, D
     }
     let mut partitions = Vec::with_capacity(count);
     for _ in 0..count {
-        let (key, group) = (PartitionKey(reader.u32()?), GroupId(reader.u32()?));
+        let (key, group) = (PartitionKey(reader.u32()?), RaftGroupId(reader.u32()?));
         partitions.push(PartitionPlacement { key, group });
     }
     Ok(Topic { name, id, id_bytes: Rc::from(id.0), partitions, config, replication_factor })

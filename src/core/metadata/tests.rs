@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{Applied, Catalog, CatalogError, Command};
 use hutong_protocol::model::ids::{NodeId, TopicId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 fn id(number: u8) -> TopicId {
     TopicId([number; 16])

@@ -19,14 +19,14 @@ use super::topic_settings::{
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_DEFAULT;
-use hutong_protocol::model::qos::Qos;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::ack_level::AckLevel;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The cluster's settings that apply to all topics.
 #[derive(Clone, Copy, Debug)]
 pub struct ForAllTopics<'a> {
     /// Decides which settings a topic can have.
-    pub level: Level,
+    pub level: FeatureLevel,
     /// Values for topics that don't have a setting themselves, by the names of the topic settings.
     pub defaults: &'a BTreeMap<&'static str, String>,
 }
@@ -34,7 +34,7 @@ pub struct ForAllTopics<'a> {
 impl ForAllTopics<'_> {
     /// A cluster at the first level without defaults for topics.
     pub const NOTHING: ForAllTopics<'static> =
-        ForAllTopics { level: Level::FIRST, defaults: &BTreeMap::new() };
+        ForAllTopics { level: FeatureLevel::FIRST, defaults: &BTreeMap::new() };
 
     /// Refuses a topic's own settings if its shortest lag of compaction is above its longest.
     pub(super) fn check_lags(&self, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
@@ -124,10 +124,10 @@ pub struct TopicConfig {
     pub timestamp_before_max_ms: i64,
     /// How far a record's timestamp may be ahead of the broker's clock, in milliseconds.
     pub timestamp_after_max_ms: i64,
-    /// The level that `acks=1` stands for. It is never [`Qos::OneWay`].
-    pub acks_one: Qos,
-    /// The level that `acks=-1` stands for. It is never [`Qos::OneWay`].
-    pub acks_all: Qos,
+    /// The level that `acks=1` stands for. It is never [`AckLevel::OneWay`].
+    pub acks_one: AckLevel,
+    /// The level that `acks=-1` stands for. It is never [`AckLevel::OneWay`].
+    pub acks_all: AckLevel,
     /// Whether the records of compressed batches are counted before the batches are accepted.
     pub check_compressed: bool,
     /// The topic's own settings, with their values as they were written.
@@ -145,8 +145,8 @@ impl Default for TopicConfig {
             append_time: false,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: TIMESTAMP_AFTER_MAX_MS_DEFAULT,
-            acks_one: Qos::Flushed,
-            acks_all: Qos::Durable,
+            acks_one: AckLevel::Flushed,
+            acks_all: AckLevel::Durable,
             check_compressed: true,
             raw: BTreeMap::new(),
         }
@@ -246,10 +246,10 @@ impl TopicConfig {
             (TIMESTAMP_BEFORE_MAX_MS, Value::Number(ms)) => self.timestamp_before_max_ms = ms,
             (TIMESTAMP_AFTER_MAX_MS, Value::Number(ms)) => self.timestamp_after_max_ms = ms,
             (ACKS_ONE, Value::Text(level)) => {
-                self.acks_one = Qos::from_name(level).unwrap_or(self.acks_one);
+                self.acks_one = AckLevel::from_name(level).unwrap_or(self.acks_one);
             }
             (ACKS_ALL, Value::Text(level)) => {
-                self.acks_all = Qos::from_name(level).unwrap_or(self.acks_all);
+                self.acks_all = AckLevel::from_name(level).unwrap_or(self.acks_all);
             }
             (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
             // The other settings belong to the cleanup policy, or have no effect.

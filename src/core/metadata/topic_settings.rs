@@ -7,7 +7,7 @@ use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables};
 use super::topic_config::Compaction;
 use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
@@ -39,14 +39,14 @@ pub(super) const RETENTION_MS_DEFAULT: i64 = 604_800_000;
 /// The default of [`TIMESTAMP_AFTER_MAX_MS`], which is an hour.
 pub(super) const TIMESTAMP_AFTER_MAX_MS_DEFAULT: i64 = 3_600_000;
 
-/// The names of [`Qos::WITH_RESPONSE`](hutong_protocol::model::qos::Qos::WITH_RESPONSE). A test compares
-/// them.
+/// The names of [`AckLevel::WITH_RESPONSE`](hutong_protocol::model::qos::Qos::WITH_RESPONSE). A
+/// test compares them.
 const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 
 /// The settings that topics can have at a level of their cluster.
-pub(super) fn at(level: Level) -> Tables<'static> {
+pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     match level {
-        Level::FIRST => &[TOPIC_SETTINGS],
+        FeatureLevel::FIRST => &[TOPIC_SETTINGS],
         _ if level < ALL_KEPT_FROM => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS],
         _ => &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, KEPT_LATER, TOPIC_SETTINGS],
     }

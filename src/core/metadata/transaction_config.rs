@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting};
 use super::{Catalog, CatalogError};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The first level of a cluster that has transactions.
-const TRANSACTIONS_FROM: Level = Level(2);
+const TRANSACTIONS_FROM: FeatureLevel = FeatureLevel(2);
 /// The error message for clients below that level.
 pub const NO_TRANSACTIONS: &str = "Transactions need cluster level 2, and this cluster is at level \
      1: run 'hutong cluster upgrade'.";

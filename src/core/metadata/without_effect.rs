@@ -11,13 +11,13 @@
 use super::setting::ConfigKind::{self, Boolean, Double, Int, List, Long};
 use super::setting::{DefaultValue, Rule, Setting, find};
 use super::topic_settings::ONLY_DELETE;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// Kafka hides this setting when a client asks for all settings.
 pub(super) const HIDDEN: &str = "internal.segment.bytes";
 
 /// The first level of a cluster that stores all of them.
-pub(super) const ALL_KEPT_FROM: Level = Level(3);
+pub(super) const ALL_KEPT_FROM: FeatureLevel = FeatureLevel(3);
 
 /// The topic settings among them that level 2 stores.
 pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[

@@ -52,7 +52,7 @@ use crate::shard::log::request_queue::Backlog;
 use crate::shard::log::retention::Upkeep;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::groups::RaftGroups;
 use crate::shard::replication::snapshot_transfer::member_reads::MemberReads;
 use crate::shard::start::open;
 use crate::shard::turn::access::AccessUpkeep;
@@ -61,7 +61,7 @@ use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::level::{LevelChanges, level_on_disk};
 use crate::shard::turn::nodes::{RAFT_TICK, groups_of_shard};
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
-use hutong_protocol::model::ids::{CATALOG_SHARD, ConnectionId, DIALED_CONNECTION, GroupId};
+use hutong_protocol::model::ids::{CATALOG_SHARD, ConnectionId, DIALED_CONNECTION, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
 
 pub mod boundary;
@@ -85,7 +85,7 @@ pub use boundary::{input, message, output};
 pub struct Shard<P: Page> {
     config: ShardConfig,
     cluster: Cluster,
-    groups: Groups<P>,
+    groups: RaftGroups<P>,
     control: CatalogControl,
     connections: Connections<P>,
     sessions: Sessions,
@@ -101,7 +101,7 @@ pub struct Shard<P: Page> {
     fetches: Fetches<P>,
     repairs: Repairs,
     /// The work on each group's dense files.
-    settling: BTreeMap<GroupId, settle::Plan>,
+    settling: BTreeMap<RaftGroupId, settle::Plan>,
     admin_requests: AdminRequests,
     producer_ids: ProducerIds,
     consumer_groups: ConsumerGroups,
@@ -180,7 +180,7 @@ impl<P: Page> Shard<P> {
         let scrub_seed = Random::new(config.seed).next_u64();
         Ok(Shard {
             cluster: Cluster::new(&config),
-            groups: Groups::new(config.shard, config.shards, groups),
+            groups: RaftGroups::new(config.shard, config.shards, groups),
             control: CatalogControl::new(catalog),
             connections: Connections::new(config.connections_max_idle),
             sessions: Sessions::new(&config.access),
@@ -274,7 +274,7 @@ impl<P: Page> Shard<P> {
         }
         let groups = self.groups.iter().flat_map(|group| {
             let (queued, settling) = (group.queue.next_deadline(), group.settled.due);
-            let held = group.settled.brake.deadline().filter(|_| !group.queue.is_empty());
+            let held = group.settled.write_throttle.deadline().filter(|_| !group.queue.is_empty());
             [group.pending.next_deadline(), group.space_deadline(), queued, held, settling]
         });
         let others = [
@@ -311,7 +311,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// The groups that run on this shard.
-    pub fn groups(&self) -> &Groups<P> {
+    pub fn groups(&self) -> &RaftGroups<P> {
         &self.groups
     }
 
@@ -322,7 +322,7 @@ impl<P: Page> Shard<P> {
 }
 
 /// The groups that run on a shard, as far as it knows at its start.
-fn own_groups(config: &ShardConfig, catalog: &Catalog, files: &[GroupFiles]) -> Vec<GroupId> {
+fn own_groups(config: &ShardConfig, catalog: &Catalog, files: &[GroupFiles]) -> Vec<RaftGroupId> {
     let mut own = groups_of_shard(catalog.layout(), config.shard, config.shards);
     // This shard's catalog may not know groups that were added after the cluster was formed.
     own.extend(files.iter().map(|files| files.group));

@@ -1,10 +1,10 @@
 //! The state of one transactional id, and Kafka's rules for the requests that name it.
 
 use super::words::{Fault, Outcome, Producer, Protocol};
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Wallclock;
 
-/// The state of a transactional id at its home.
+/// The state of a transactional id at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdState {
     pub producer: Producer,
@@ -20,9 +20,9 @@ pub struct IdState {
     /// Whether a new leader has extended the open transaction's time. That happens only once.
     pub is_extended: bool,
     /// The participants of the open transaction.
-    pub groups: Vec<GroupId>,
+    pub groups: Vec<RaftGroupId>,
     /// The outcomes that a participant hasn't confirmed yet, oldest first.
-    pub unconfirmed: Vec<(GroupId, Outcome)>,
+    pub unconfirmed: Vec<(RaftGroupId, Outcome)>,
 }
 
 /// Where an id stands. A decided transaction is complete, so Kafka's "Prepare" states don't exist.
@@ -122,7 +122,7 @@ impl IdState {
     }
 
     /// The outcomes that a group hasn't confirmed.
-    pub(super) fn owed_to(&self, group: GroupId) -> impl Iterator<Item = Outcome> {
+    pub(super) fn owed_to(&self, group: RaftGroupId) -> impl Iterator<Item = Outcome> {
         self.unconfirmed.iter().filter(move |(to, _)| *to == group).map(|(_, outcome)| *outcome)
     }
 }

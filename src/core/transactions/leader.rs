@@ -1,9 +1,9 @@
-//! The leader of one group, which is a home and a participant at once.
+//! The leader of one group, which is a coordinator and a participant at once.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::home::LiveId;
+use super::coordinator::LiveId;
 use super::id_state::Phase;
 use super::message::{Asker, Enrolment, Envelope, Message};
 use super::outbox::{Batch, Outbox, Then};
@@ -11,7 +11,7 @@ use super::participant::Participant;
 use super::store::Store;
 use super::timers::Timers;
 use super::words::{Answer, Caller, Outcome};
-use hutong_protocol::model::ids::{ConnectionId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Wallclock};
 
@@ -44,20 +44,20 @@ pub struct Context<'a> {
     /// Whether the disk is too full to begin transactions.
     pub is_disk_full: bool,
     /// Whether a group is gone for good, so that it will confirm no outcome.
-    pub is_given_up: &'a dyn Fn(GroupId) -> bool,
+    pub is_given_up: &'a dyn Fn(RaftGroupId) -> bool,
 }
 
 /// A group's transactions, for the metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Numbers {
-    /// The ids whose home the group is.
+    /// The ids whose coordinator the group is.
     pub ids: u64,
     /// Their open transactions.
     pub open: u64,
     pub oldest_open_ms: u64,
-    /// The transactions of any home that are open in this group well after their time-out.
+    /// The transactions of any coordinator that are open in this group well after their time-out.
     pub hanging: u64,
-    /// The outcomes that participants haven't confirmed to this home.
+    /// The outcomes that participants haven't confirmed to this coordinator.
     pub unconfirmed: u64,
     /// The aborted transactions that the group's partitions list for consumers.
     pub aborted_kept: u64,
@@ -71,7 +71,7 @@ impl Leader {
     /// Continues with the state that the last leader recorded. `written` has the producer ids of
     /// each partition's open transactions, and `counted` the counters of earlier terms.
     pub fn recover(
-        (group, term): (GroupId, Term),
+        (group, term): (RaftGroupId, Term),
         store: &Store,
         written: impl Iterator<Item = (i64, PartitionKey)>,
         older_connections: Option<ConnectionId>,
@@ -176,7 +176,7 @@ impl Leader {
     }
 
     /// The messages that are due, each with the group that it is for.
-    pub fn take_messages(&mut self) -> Vec<(GroupId, Envelope)> {
+    pub fn take_messages(&mut self) -> Vec<(RaftGroupId, Envelope)> {
         std::mem::take(&mut self.outbox.messages)
     }
 

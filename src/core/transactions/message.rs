@@ -1,4 +1,5 @@
-//! The messages between a home and its participants. `docs/dev/peer-protocol.md` shows their bytes.
+//! The messages between a coordinator and its participants. `docs/dev/peer-protocol.md` shows their
+//! bytes.
 //!
 //! A message may be lost, repeated or overtaken, and may come from a leader that is deposed.
 
@@ -8,13 +9,13 @@ use super::words::{
     Caller, Fault, Outcome, Part, Producer, Protocol, put_list, read_all, read_id, read_list,
 };
 use hutong_protocol::model::codec::{DecodeError, Reader, put_text};
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 
 /// A message with its sender, and the producer that it is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
-    pub from: GroupId,
+    pub from: RaftGroupId,
     pub term: Term,
     pub id: Rc<str>,
     pub producer: Producer,
@@ -40,8 +41,8 @@ pub struct Asker {
 /// A message from one group's leader to another's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// To the home: may the producer write here? `proven` is a term in which the home is known to
-    /// have led since the sender does, or 0.
+    /// To the coordinator: may the producer write here? `proven` is a term in which the coordinator
+    /// is known to have led since the sender does, or 0.
     Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
     /// It may, once the outcomes `owed` are written.
     Admit { asker: Asker, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
@@ -49,9 +50,9 @@ pub enum Message {
     Refuse { asker: Asker, fault: Fault },
     /// To a participant: the transaction has ended.
     Outcome { number: u64, commit: bool },
-    /// To the home: that outcome is durable here.
+    /// To the coordinator: that outcome is durable here.
     Confirm { number: u64 },
-    /// To the home: this transaction is still open here. An operator may want to `abort` it.
+    /// To the coordinator: this transaction is still open here. An operator may want to `abort` it.
     Remind { number: u64, abort: bool },
     /// To a participant: in which partitions does the open transaction have records?
     Describe { caller: Caller },
@@ -73,7 +74,7 @@ impl Envelope {
     pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Envelope, DecodeError>> {
         read_all(bytes, |reader| {
             Ok(Envelope {
-                from: GroupId(reader.u32()?),
+                from: RaftGroupId(reader.u32()?),
                 term: Term(reader.u64()?),
                 id: read_id(reader)?,
                 producer: Producer::decode(reader)?,

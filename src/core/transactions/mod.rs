@@ -1,8 +1,9 @@
 //! Transactions: who decides their end, and how all groups learn it.
 //!
-//! A transactional id belongs to one Raft group, its *home*. A group that has records or offsets
-//! of a transaction is a *participant*. The home records each participant before that accepts any
-//! data. The end is one record at the home, and then one record with markers at each participant.
+//! A transactional id belongs to one Raft group, its *coordinator*. A group that has records or
+//! offsets of a transaction is a *participant*. The coordinator records each participant before
+//! that accepts any data. The end is one record at the coordinator, and then one record with
+//! markers at each participant.
 //!
 //! Every replica has the [`Store`], which only applied records change. A group's [`Leader`] begins
 //! with a copy of it, and works ahead of it. The leader reports nothing before it is applied.
@@ -10,15 +11,15 @@
 //! - `words`: the small types that all others share
 //! - `id_state`: the state of a transactional id, and Kafka's rules for its requests
 //! - `record`, `store`: the records in a journal, and the result of all that were applied
-//! - `message`: the messages between a home and its participants
-//! - `leader`: the leader of one group, which is a home and a participant at once
-//! - `home`, `timers`: new epochs, participants and ends; time-outs and expiry
-//! - `participant`: asks the home before data is accepted, and makes the markers
+//! - `message`: the messages between a coordinator and its participants
+//! - `leader`: the leader of one group, which is a coordinator and a participant at once
+//! - `coordinator`, `timers`: new epochs, participants and ends; time-outs and expiry
+//! - `participant`: asks the coordinator before data is accepted, and makes the markers
 //! - `outbox`: the records that were decided, and what waits for them
 //! - `restore`: new producer ids and the ends of open transactions, when journals end at different
 //!   moments
 
-mod home;
+mod coordinator;
 mod id_state;
 mod leader;
 mod message;

@@ -12,7 +12,7 @@ use super::words::{Answer, Caller, Outcome, Producer};
 use hutong_protocol::limits::{
     ENTRY_BYTES_TARGET, MARKER_RUN_BYTES, TRANSACTION_ANSWERS_WAITING_MAX,
 };
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
@@ -31,7 +31,7 @@ pub struct Batch {
 #[derive(Clone, Debug)]
 pub struct Ending {
     pub outcome: Outcome,
-    pub home_term: Term,
+    pub coordinator_term: Term,
     pub partitions: Vec<PartitionKey>,
 }
 
@@ -39,7 +39,7 @@ pub struct Ending {
 #[derive(Debug)]
 pub(super) enum Then {
     Answer(Caller, Answer),
-    Send(GroupId, Envelope),
+    Send(RaftGroupId, Envelope),
     /// Go on waiting, for the participants of this id's earlier transactions.
     Await(Rc<str>, Waiter),
     /// Count a transaction for the metrics.
@@ -54,17 +54,17 @@ pub(super) enum Then {
 pub(super) struct Waiter {
     pub caller: Caller,
     pub producer: Producer,
-    pub groups: Vec<GroupId>,
+    pub groups: Vec<RaftGroupId>,
     pub number: u64,
     pub until: Time,
 }
 
 #[derive(Debug)]
 pub(super) struct Outbox {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub term: Term,
     pub answers: Vec<(Caller, Answer)>,
-    pub messages: Vec<(GroupId, Envelope)>,
+    pub messages: Vec<(RaftGroupId, Envelope)>,
     /// The batches that weren't taken yet. Records go into the last one.
     pub batches: Vec<Batch>,
     last_batch: u64,
@@ -73,7 +73,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn new(group: GroupId, term: Term) -> Outbox {
+    pub(super) fn new(group: RaftGroupId, term: Term) -> Outbox {
         Outbox {
             group,
             term,
@@ -102,8 +102,8 @@ impl Outbox {
         self.last_batch
     }
 
-    /// Ends a transaction in this group. The home's `decision` goes into the same batch, because
-    /// nothing else remembers that the home itself still lacks the markers.
+    /// Ends a transaction in this group. The coordinator's `decision` goes into the same batch,
+    /// because nothing else remembers that the coordinator itself still lacks the markers.
     pub(super) fn end(&mut self, decision: Option<&Record>, ending: Ending) -> u64 {
         let batch = self.batch();
         let Outcome { producer, commit, .. } = ending.outcome;
@@ -127,12 +127,24 @@ impl Outbox {
     }
 
     /// Sends a message at once.
-    pub(super) fn send(&mut self, to: GroupId, id: &Rc<str>, producer: Producer, message: Message) {
+    pub(super) fn send(
+        &mut self,
+        to: RaftGroupId,
+        id: &Rc<str>,
+        producer: Producer,
+        message: Message,
+    ) {
         self.messages.push((to, self.envelope(id, producer, message)));
     }
 
     /// Sends a message as [`Outbox::then`] says.
-    pub(super) fn then_send(&mut self, to: GroupId, id: &Rc<str>, of: Producer, message: Message) {
+    pub(super) fn then_send(
+        &mut self,
+        to: RaftGroupId,
+        id: &Rc<str>,
+        of: Producer,
+        message: Message,
+    ) {
         self.then(Then::Send(to, self.envelope(id, of, message)));
     }
 

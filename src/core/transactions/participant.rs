@@ -1,9 +1,10 @@
-//! A group's part in transactions: it asks the home before it accepts data, and writes the markers.
+//! A group's part in transactions: it asks the coordinator before it accepts data, and writes the
+//! markers.
 //!
 //! A participant remembers nothing of a transaction that has ended. Two rules keep an outdated
 //! admission from opening it again. An admission only counts as the answer to a question that is
 //! still open, and that question notes each outcome that comes meanwhile. And it must come from a
-//! leader that knows all earlier outcomes: see [`HomeTerm`].
+//! leader that knows all earlier outcomes: see [`CoordinatorTerm`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -19,11 +20,12 @@ use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 use hutong_protocol::limits::{
     EXPECTED_BATCHES_MAX, OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
 };
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time};
 
-/// How long after its time-out the home is reminded of an open transaction, and then how often.
+/// How long after its time-out the coordinator is reminded of an open transaction, and then how
+/// often.
 const REMIND_MS: u32 = 5000;
 
 /// Says for which transaction a queued batch was accepted. That may end while the batch waits.
@@ -46,7 +48,7 @@ pub(super) struct Participant {
     expected: BTreeSet<(i64, PartitionKey)>,
     /// By producer id.
     questions: BTreeMap<(i64, Caller), Question>,
-    homes: BTreeMap<GroupId, HomeTerm>,
+    coordinators: BTreeMap<RaftGroupId, CoordinatorTerm>,
     /// When questions are repeated next.
     pub next_look: Option<Time>,
 }
@@ -54,7 +56,7 @@ pub(super) struct Participant {
 #[derive(Debug)]
 struct Open {
     opened: Opened,
-    /// The parts that the home has confirmed to be added, for version 1.
+    /// The parts that the coordinator has confirmed to be added, for version 1.
     added: BTreeSet<Part>,
     /// The partitions that have records of it.
     written: BTreeSet<PartitionKey>,
@@ -63,10 +65,10 @@ struct Open {
     remind_at: Time,
 }
 
-/// A message for a home, which is repeated until it is answered.
+/// A message for a coordinator, which is repeated until it is answered.
 #[derive(Debug)]
 struct Question {
-    home: GroupId,
+    coordinator: RaftGroupId,
     id: Rc<str>,
     producer: Producer,
     message: Message,
@@ -75,12 +77,13 @@ struct Question {
     until: Time,
 }
 
-/// The highest term in which a home was heard. Its leaders of lower terms may lack decisions.
+/// The highest term in which a coordinator was heard. Its leaders of lower terms may lack
+/// decisions.
 #[derive(Clone, Copy, Debug)]
-struct HomeTerm {
+struct CoordinatorTerm {
     term: Term,
-    /// Whether it is known to be at least what earlier leaders of this group have heard. For that
-    /// the home commits an entry before it answers the first question.
+    /// True once no earlier leader of this group can have seen a higher coordinator term. For that
+    /// the coordinator commits an entry before it answers the first question.
     is_proven: bool,
 }
 
@@ -115,11 +118,11 @@ impl Participant {
     }
 
     /// Ends a transaction if it is open here, and returns its markers.
-    pub(super) fn close(&mut self, outcome: Outcome, home_term: Term) -> Option<Ending> {
+    pub(super) fn close(&mut self, outcome: Outcome, coordinator_term: Term) -> Option<Ending> {
         self.open.get(&outcome.producer.id).filter(|it| it.opened.number == outcome.number)?;
         let written = self.open.remove(&outcome.producer.id)?.written;
         self.written -= written.len();
-        Some(Ending { outcome, home_term, partitions: written.into_iter().collect() })
+        Some(Ending { outcome, coordinator_term, partitions: written.into_iter().collect() })
     }
 
     /// Notes an outcome in the questions about its producer, and answers operators who wait for it.
@@ -143,22 +146,25 @@ impl Participant {
         }
     }
 
-    fn hear(&mut self, home: GroupId, term: Term) -> &mut HomeTerm {
-        let known = self.homes.entry(home).or_insert(HomeTerm { term, is_proven: false });
+    fn hear(&mut self, coordinator: RaftGroupId, term: Term) -> &mut CoordinatorTerm {
+        let known = self
+            .coordinators
+            .entry(coordinator)
+            .or_insert(CoordinatorTerm { term, is_proven: false });
         known.term = known.term.max(term);
         known
     }
 
-    /// Repeats the open questions, and reminds homes of overdue transactions.
+    /// Repeats the open questions, and reminds coordinators of overdue transactions.
     pub(super) fn look(&mut self, now: Time, outbox: &mut Outbox) {
         self.questions.retain(|_, question| question.until > now);
         for it in self.questions.values() {
-            outbox.send(it.home, &it.id, it.producer, it.message.clone());
+            outbox.send(it.coordinator, &it.id, it.producer, it.message.clone());
         }
         for open in self.open.values_mut().filter(|open| open.remind_at <= now) {
             open.remind_at = now.after_ms(REMIND_MS);
-            let Opened { ref id, home, producer, number, .. } = open.opened;
-            outbox.send(home, id, producer, Message::Remind { number, abort: false });
+            let Opened { ref id, coordinator, producer, number, .. } = open.opened;
+            outbox.send(coordinator, id, producer, Message::Remind { number, abort: false });
         }
         let is_idle = self.questions.is_empty() && self.open.is_empty();
         self.next_look = (!is_idle).then(|| now.after_ms(REPEAT_MS));
@@ -178,31 +184,38 @@ impl Leader {
         enrolment.parts.iter().all(is_added).then(|| (number, Pass::of(number)))
     }
 
-    /// Asks the home to admit a producer. Returns true if that is done already, as it can be if
-    /// this group is the home. Otherwise the caller gets an answer, unless `until` comes first.
+    /// Asks the coordinator to admit a producer. Returns true if that is done already, as it can be
+    /// if this group is the coordinator. Otherwise the caller gets an answer, unless `until` comes
+    /// first.
     pub fn enrol(
         &mut self,
         (caller, until): (Caller, Time),
-        home: GroupId,
+        coordinator: RaftGroupId,
         enrolment: &Enrolment<'_>,
         now: Now,
     ) -> bool {
         let Enrolment { id, producer, protocol, parts } = *enrolment;
         let parts = if protocol == Protocol::V1 { parts } else { &[] };
-        if home != self.outbox.group {
-            let known = self.participant.homes.get(&home).filter(|known| known.is_proven);
+        if coordinator != self.outbox.group {
+            let known =
+                self.participant.coordinators.get(&coordinator).filter(|known| known.is_proven);
             let proven = known.map_or(Term(0), |known| known.term);
             let message = Message::Enrol { caller, proven, protocol, parts: parts.to_vec() };
-            let question = Question { home, id: id.into(), producer, message, ended: 0, until };
+            let question =
+                Question { coordinator, id: id.into(), producer, message, ended: 0, until };
             self.ask(caller, question, now.time);
             return false;
         }
-        // The data follows the home's record in the same journal, so it needn't wait for it.
-        match self.admit(home, enrolment, now) {
+        // The data follows the coordinator's record in the same journal, so it needn't wait for it.
+        match self.admit(coordinator, enrolment, now) {
             Ok(live) => {
                 let (id, since) = (live.id.clone(), now.wallclock);
                 let (number, timeout_ms) = (live.state.number, live.state.timeout_ms);
-                self.open(Opened { id, home, producer, number, since, timeout_ms }, parts, now);
+                self.open(
+                    Opened { id, coordinator, producer, number, since, timeout_ms },
+                    parts,
+                    now,
+                );
                 true
             }
             Err(fault) => {
@@ -213,7 +226,12 @@ impl Leader {
     }
 
     fn ask(&mut self, caller: Caller, question: Question, now: Time) {
-        self.outbox.send(question.home, &question.id, question.producer, question.message.clone());
+        self.outbox.send(
+            question.coordinator,
+            &question.id,
+            question.producer,
+            question.message.clone(),
+        );
         self.participant.questions.insert((question.producer.id, caller), question);
         self.participant.next_look.get_or_insert(now.after_ms(REPEAT_MS));
     }
@@ -223,8 +241,8 @@ impl Leader {
         let known = self.participant.open.get(&producer_id);
         let known = known.map(|open| (open.opened.producer, open.opened.number));
         if known != Some((opened.producer, opened.number)) {
-            // The home has told all outcomes that it knows. So another open transaction is left
-            // from journals that were restored from different moments.
+            // The coordinator has told all outcomes that it knows. So another open transaction is
+            // left from journals that were restored from different moments.
             let orphan =
                 known.map(|(producer, number)| Outcome { producer, number, commit: false });
             if let Some(ending) = orphan.and_then(|it| self.participant.close(it, Term(0))) {
@@ -241,25 +259,26 @@ impl Leader {
 
     pub(super) fn on_admit(
         &mut self,
-        home_term: Term,
+        coordinator_term: Term,
         key: (i64, Caller),
         number: u64,
         timeout_ms: u32,
         now: Now,
     ) {
-        let Some(&Question { home, ended, .. }) = self.participant.questions.get(&key) else {
+        let Some(&Question { coordinator, ended, .. }) = self.participant.questions.get(&key)
+        else {
             return;
         };
-        let known = self.participant.hear(home, home_term);
+        let known = self.participant.hear(coordinator, coordinator_term);
         known.is_proven = true;
-        if home_term < known.term || number <= ended {
+        if coordinator_term < known.term || number <= ended {
             return;
         }
         let question = self.participant.questions.remove(&key);
         if let Some(Question { id, producer, message: Message::Enrol { parts, .. }, .. }) = question
         {
             let since = now.wallclock;
-            self.open(Opened { id, home, producer, number, since, timeout_ms }, &parts, now);
+            self.open(Opened { id, coordinator, producer, number, since, timeout_ms }, &parts, now);
             self.outbox.answers.push((key.1, Answer::Done(producer)));
         }
     }
@@ -270,23 +289,29 @@ impl Leader {
         }
     }
 
-    pub(super) fn on_outcome(&mut self, home: GroupId, term: Term, id: &Rc<str>, outcome: Outcome) {
-        self.participant.hear(home, term);
+    pub(super) fn on_outcome(
+        &mut self,
+        coordinator: RaftGroupId,
+        term: Term,
+        id: &Rc<str>,
+        outcome: Outcome,
+    ) {
+        self.participant.hear(coordinator, term);
         if let Some(ending) = self.participant.close(outcome, term) {
             self.outbox.end(None, ending);
         }
         self.participant.tell_askers(outcome, &mut self.outbox);
         let confirm = Message::Confirm { number: outcome.number };
-        self.outbox.then_send(home, id, outcome.producer, confirm);
+        self.outbox.then_send(coordinator, id, outcome.producer, confirm);
     }
 
-    /// Asks the home to abort a producer's open transaction, for an operator.
+    /// Asks the coordinator to abort a producer's open transaction, for an operator.
     ///
     /// # Errors
     /// If that producer has none in this group. Otherwise the caller gets an answer.
     pub fn abort(&mut self, caller: Caller, named: Producer, now: Time) -> Result<(), Fault> {
         let open = self.participant.open.get(&named.id).ok_or(Fault::WrongState)?;
-        let Opened { id, home, producer, number, .. } = open.opened.clone();
+        let Opened { id, coordinator, producer, number, .. } = open.opened.clone();
         if producer != named {
             return Err(Fault::Fenced);
         }
@@ -295,7 +320,7 @@ impl Leader {
         }
         let message = Message::Remind { number, abort: true };
         let until = now.after_ms(TRANSACTION_WAIT_MS);
-        self.ask(caller, Question { home, id, producer, message, ended: 0, until }, now);
+        self.ask(caller, Question { coordinator, id, producer, message, ended: 0, until }, now);
         Ok(())
     }
 

@@ -5,17 +5,17 @@ use std::rc::Rc;
 use super::id_state::{IdState, Phase, Rise};
 use super::words::{Outcome, Part, Producer, one_of, put_list, read_all, read_id, read_list};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_option, put_text};
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Wallclock;
 
 /// One change of a group's transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// At the home: the new state of an id.
+    /// At the coordinator: the new state of an id.
     Id { id: Rc<str>, state: IdState },
-    /// At the home: a client of version 1 has added parts to its open transaction.
+    /// At the coordinator: a client of version 1 has added parts to its open transaction.
     Added { id: Rc<str>, parts: Vec<Part> },
-    /// At the home: an unused id is forgotten.
+    /// At the coordinator: an unused id is forgotten.
     Expired { id: Rc<str> },
     /// At a participant: a transaction may write from here on.
     Opened(Opened),
@@ -27,7 +27,7 @@ pub enum Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
     pub id: Rc<str>,
-    pub home: GroupId,
+    pub coordinator: RaftGroupId,
     pub producer: Producer,
     pub number: u64,
     /// When it came to this group.
@@ -56,7 +56,7 @@ impl Record {
             Record::Opened(opened) => {
                 out.push(4);
                 put_text(out, &opened.id);
-                out.extend(opened.home.0.to_le_bytes());
+                out.extend(opened.coordinator.0.to_le_bytes());
                 opened.producer.encode(out);
                 out.extend(opened.number.to_le_bytes());
                 out.extend(opened.since.0.to_le_bytes());
@@ -82,7 +82,7 @@ impl Record {
             3 => Record::Expired { id: read_id(reader)? },
             4 => Record::Opened(Opened {
                 id: read_id(reader)?,
-                home: GroupId(reader.u32()?),
+                coordinator: RaftGroupId(reader.u32()?),
                 producer: Producer::decode(reader)?,
                 number: reader.u64()?,
                 since: Wallclock(reader.i64()?),
@@ -125,7 +125,7 @@ fn decode_state(reader: &mut Reader<'_>) -> Result<IdState, DecodeError> {
         phase: one_of(reader, "phase", &phases, |phase| phase as u8)?,
         since: Wallclock(reader.i64()?),
         is_extended: reader.boolean()?,
-        groups: read_list(reader, |reader| Ok(GroupId(reader.u32()?)))?,
-        unconfirmed: read_list(reader, |it| Ok((GroupId(it.u32()?), Outcome::decode(it)?)))?,
+        groups: read_list(reader, |reader| Ok(RaftGroupId(reader.u32()?)))?,
+        unconfirmed: read_list(reader, |it| Ok((RaftGroupId(it.u32()?), Outcome::decode(it)?)))?,
     })
 }

@@ -1,8 +1,8 @@
 //! Transactions in journals that end at different moments, as those of a backup do.
 //!
-//! A home that is behind its participants would give out epochs and numbers that they have seen.
-//! So every id gets a producer id that nobody has had, and no transaction stays open. The result
-//! is an ordinary state: homes that owe outcomes to their participants.
+//! A coordinator that is behind its participants would give out epochs and numbers that they have
+//! seen. So every id gets a producer id that nobody has had, and no transaction stays open. The
+//! result is an ordinary state: coordinators that owe outcomes to their participants.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,7 +12,7 @@ use super::id_state::{IdState, Phase};
 use super::record::{Opened, Record};
 use super::store::Store;
 use super::words::Outcome;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// Whether each transaction has committed, by producer id and number, as far as any journal tells.
 #[derive(Debug, Default)]
@@ -65,22 +65,22 @@ impl KnownEnds {
 /// # Errors
 /// The error of `new_id`.
 pub fn fence_all<E>(
-    stores: &mut BTreeMap<GroupId, &mut Store>,
+    stores: &mut BTreeMap<RaftGroupId, &mut Store>,
     ends: &KnownEnds,
     mut new_id: impl FnMut() -> Result<i64, E>,
 ) -> Result<(), E> {
-    let mut states: BTreeMap<(GroupId, Rc<str>), IdState> = BTreeMap::new();
-    for (home, store) in stores.iter() {
+    let mut states: BTreeMap<(RaftGroupId, Rc<str>), IdState> = BTreeMap::new();
+    for (coordinator, store) in stores.iter() {
         for (id, stored) in store.ids() {
             let IdState { timeout_ms, number, since, .. } = stored.state;
             let state = IdState { number, ..IdState::new(new_id()?, timeout_ms, since) };
-            states.insert((*home, id.clone()), state);
+            states.insert((*coordinator, id.clone()), state);
         }
     }
     for (group, store) in stores.iter() {
         for opened in store.all_opened() {
-            // The home's journal may end before the id's first use.
-            let state = match states.entry((opened.home, opened.id.clone())) {
+            // The coordinator's journal may end before the id's first use.
+            let state = match states.entry((opened.coordinator, opened.id.clone())) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(unknown) => {
                     unknown.insert(IdState::new(new_id()?, opened.timeout_ms, opened.since))
@@ -91,9 +91,9 @@ pub fn fence_all<E>(
             state.unconfirmed.push((*group, ends.outcome_of(opened)));
         }
     }
-    for ((home, id), mut state) in states {
+    for ((coordinator, id), mut state) in states {
         state.unconfirmed.sort_by_key(|(_, outcome)| outcome.number);
-        if let Some(store) = stores.get_mut(&home) {
+        if let Some(store) = stores.get_mut(&coordinator) {
             store.apply(Record::Id { id, state });
         }
     }

@@ -8,7 +8,7 @@ use super::record::{Opened, Record};
 use super::words::Part;
 use hutong_protocol::model::codec::DecodeError;
 
-/// The ids whose home a group is, and the transactions in which it takes part.
+/// The ids whose coordinator a group is, and the transactions in which it takes part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     ids: BTreeMap<Rc<str>, StoredId>,
@@ -51,7 +51,7 @@ impl Store {
         }
     }
 
-    /// A transactional id whose home this group is.
+    /// A transactional id whose coordinator this group is.
     pub fn id(&self, id: &str) -> Option<&StoredId> {
         self.ids.get(id)
     }

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use super::id_state::Rise;
 use super::message::Asker;
 use super::*;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-const HOME: GroupId = GroupId(3);
+const COORDINATOR: RaftGroupId = RaftGroupId(3);
 const KEY: PartitionKey = PartitionKey(9);
 const PRODUCER: Producer = Producer { id: 7, epoch: 2 };
 const OUTCOME: Outcome = Outcome { producer: PRODUCER, number: 4, commit: true };
@@ -23,13 +23,19 @@ fn records_have_the_bytes_that_journals_hold() {
     let state = IdState {
         former: Some((PRODUCER, Rise::Forced)),
         phase: Phase::Ongoing,
-        groups: vec![HOME],
-        unconfirmed: vec![(HOME, OUTCOME)],
+        groups: vec![COORDINATOR],
+        unconfirmed: vec![(COORDINATOR, OUTCOME)],
         ..IdState::new(8, 5, since)
     };
-    let opened =
-        Opened { id: id.clone(), home: HOME, producer: PRODUCER, number: 4, since, timeout_ms: 5 };
-    let parts = vec![Part::Partition(KEY), Part::Offsets(HOME)];
+    let opened = Opened {
+        id: id.clone(),
+        coordinator: COORDINATOR,
+        producer: PRODUCER,
+        number: 4,
+        since,
+        timeout_ms: 5,
+    };
+    let parts = vec![Part::Partition(KEY), Part::Offsets(COORDINATOR)];
     let records = [
         Record::Id { id: id.clone(), state },
         Record::Added { id: id.clone(), parts },
@@ -57,7 +63,7 @@ fn records_have_the_bytes_that_journals_hold() {
 }
 
 fn envelope(term: u64, message: Message) -> Envelope {
-    Envelope { from: HOME, term: Term(term), id: "a".into(), producer: PRODUCER, message }
+    Envelope { from: COORDINATOR, term: Term(term), id: "a".into(), producer: PRODUCER, message }
 }
 
 #[test]
@@ -83,7 +89,7 @@ fn messages_are_read_as_they_were_written() {
 }
 
 fn new_leader() -> Leader {
-    let (led, store) = ((GroupId(0), ASKER.term), Store::default());
+    let (led, store) = ((RaftGroupId(0), ASKER.term), Store::default());
     Leader::recover(led, &store, std::iter::empty(), None, Numbers::default(), Now::default())
 }
 
@@ -104,7 +110,7 @@ fn receive(leader: &mut Leader, envelope: Envelope) {
 fn opens(before: &[Envelope], after: &[Envelope]) -> bool {
     let mut leader = new_leader();
     before.iter().for_each(|envelope| receive(&mut leader, envelope.clone()));
-    assert!(!leader.enrol((ASKER.caller, Time::NEVER), HOME, &ENROLMENT, Now::default()));
+    assert!(!leader.enrol((ASKER.caller, Time::NEVER), COORDINATOR, &ENROLMENT, Now::default()));
     after.iter().for_each(|envelope| receive(&mut leader, envelope.clone()));
     leader.admitted(&ENROLMENT).is_some()
 }
@@ -124,11 +130,14 @@ fn an_outdated_admission_opens_no_transaction() {
 }
 
 #[test]
-fn a_home_aborts_an_unknown_transaction_once_it_has_proven_to_lead() {
-    let mut home = new_leader();
-    receive(&mut home, envelope(2, Message::Remind { number: 4, abort: false }));
-    assert_eq!(home.take_messages(), []);
-    let batch = home.take_batches().next().expect("an empty batch is appended");
-    home.applied(batch.number);
-    assert_eq!(home.take_messages()[0].1.message, Message::Outcome { number: 4, commit: false });
+fn a_coordinator_aborts_an_unknown_transaction_once_it_has_proven_to_lead() {
+    let mut coordinator = new_leader();
+    receive(&mut coordinator, envelope(2, Message::Remind { number: 4, abort: false }));
+    assert_eq!(coordinator.take_messages(), []);
+    let batch = coordinator.take_batches().next().expect("an empty batch is appended");
+    coordinator.applied(batch.number);
+    assert_eq!(
+        coordinator.take_messages()[0].1.message,
+        Message::Outcome { number: 4, commit: false }
+    );
 }

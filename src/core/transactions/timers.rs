@@ -1,4 +1,4 @@
-//! The timers of a home. It aborts overdue transactions, repeats outcomes, and forgets
+//! The timers of a coordinator. It aborts overdue transactions, repeats outcomes, and forgets
 //! unused ids.
 //!
 //! A leader measures with the clock that never jumps. Only a new leader asks the wall clock how
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::home::{End, LiveId};
+use super::coordinator::{End, LiveId};
 use super::id_state::Phase;
 use super::leader::{Context, Leader};
 use super::message::Message;

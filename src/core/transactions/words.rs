@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// One instance of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum Protocol {
 pub enum Part {
     Partition(PartitionKey),
     /// The offsets of the consumer groups that this group stores.
-    Offsets(GroupId),
+    Offsets(RaftGroupId),
 }
 
 /// How a transaction has ended.
@@ -97,7 +97,7 @@ impl Part {
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Part, DecodeError> {
         Ok(match reader.boolean()? {
             false => Part::Partition(PartitionKey(reader.u32()?)),
-            true => Part::Offsets(GroupId(reader.u32()?)),
+            true => Part::Offsets(RaftGroupId(reader.u32()?)),
         })
     }
 }

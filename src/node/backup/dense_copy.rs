@@ -15,9 +15,9 @@ use super::dense_file::{Original, copy_file};
 use super::live_source::{Pace, open};
 use super::target::Room;
 use crate::data_dir::{dense_of_name, dense_path, group_dir, names_in};
-use hutong_core::dense::shelf::Flaw;
-use hutong_core::dense::{Block, Shelf};
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_core::dense::manifest::Flaw;
+use hutong_core::dense::{Block, Manifest};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// How often a directory is listed, until it is twice the same.
 const LISTINGS_MAX: u32 = 1000;
@@ -42,7 +42,7 @@ type Listing = BTreeMap<DenseId, Identity>;
 /// The dense files of a group, copied in part.
 pub struct DenseCopy {
     from: PathBuf,
-    group: GroupId,
+    group: RaftGroupId,
     room: Room,
     copied: Listing,
     /// The damaged blocks of each copied file. They do no harm if they no longer count.
@@ -55,7 +55,7 @@ pub struct DenseCopy {
 
 impl DenseCopy {
     /// Prepares to copy the dense files of a group.
-    pub fn new(from: &Path, group: GroupId, room: Room) -> DenseCopy {
+    pub fn new(from: &Path, group: RaftGroupId, room: Room) -> DenseCopy {
         let (copied, rotten, wanted, held) = Default::default();
         DenseCopy { from: from.to_path_buf(), group, room, copied, rotten, wanted, held }
     }
@@ -107,10 +107,10 @@ impl DenseCopy {
         Ok(())
     }
 
-    /// Tells the shelf of the copy which of its blocks are damaged.
-    pub fn mark_rotten(&self, shelf: &mut Shelf) {
+    /// Tells the manifest of the copy which of its blocks are damaged.
+    pub fn mark_rotten(&self, manifest: &mut Manifest) {
         for (key, block) in self.rotten.values().flatten() {
-            shelf.set_flaw(*key, block, Flaw::Rotten);
+            manifest.set_flaw(*key, block, Flaw::Rotten);
         }
     }
 

@@ -13,11 +13,11 @@ use crate::data_dir::dense_path;
 use crate::os::aligned::{AlignedMemory, open_direct};
 use hutong_core::dense::gather::read_blocks;
 use hutong_core::dense::{Block, Directory};
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// An open dense file of the node.
 pub struct Original<'a> {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub id: DenseId,
     pub path: &'a Path,
     pub file: &'a File,

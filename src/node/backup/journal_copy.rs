@@ -14,7 +14,7 @@ use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, recover};
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::log::checkpoint;
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 /// How long to wait before the next look, if the next entry isn't there.
@@ -27,7 +27,7 @@ const BEGINNINGS_MAX: u32 = 20;
 /// A journal that was copied in part.
 pub struct JournalCopy {
     from: PathBuf,
-    group: GroupId,
+    group: RaftGroupId,
     node: NodeId,
     segment_bytes: u64,
     room: Room,
@@ -62,7 +62,7 @@ impl JournalCopy {
     pub fn new(
         from: &Path,
         facts: &DirFacts,
-        group: GroupId,
+        group: RaftGroupId,
         target: &Target,
     ) -> Result<JournalCopy> {
         target.group(group)?;
@@ -84,7 +84,7 @@ impl JournalCopy {
     }
 
     /// The group whose journal this is.
-    pub fn group(&self) -> GroupId {
+    pub fn group(&self) -> RaftGroupId {
         self.group
     }
 

@@ -14,7 +14,7 @@ use crate::data_dir::segment_path;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::source::SegmentSource;
 use hutong_protocol::limits::ENTRY_BYTES_MAX;
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// The size of one read.
 pub const PIECE_BYTES: usize = 1 << 20;
@@ -141,7 +141,7 @@ pub fn open(path: &Path) -> io::Result<File> {
 impl SegmentSource for LiveSource<'_, '_> {
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],

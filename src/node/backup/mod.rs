@@ -37,12 +37,12 @@ use crate::data_dir::{
 use crate::disk::segment_source::DirSource;
 use dense_copy::DenseCopy;
 use first_start::NEW_COPY;
-use hutong_core::dense::Shelf;
+use hutong_core::dense::Manifest;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_core::shard::start::last_node::{Alone, LastNode};
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use journal_copy::JournalCopy;
 use live_source::Pace;
@@ -56,7 +56,7 @@ const DENSE_ROUNDS_MAX: u32 = 4;
 ///
 /// The term is that of the leader and also of the entry: a leader serves clients once it has
 /// committed an entry of its own term.
-pub type Committed = BTreeMap<GroupId, (LogIndex, Term)>;
+pub type Committed = BTreeMap<RaftGroupId, (LogIndex, Term)>;
 
 /// A backup that can be made.
 pub struct Backup {
@@ -201,10 +201,10 @@ impl Backup {
     }
 
     /// The groups that the node has a replica of. The one with the catalog comes first.
-    fn groups(&self) -> Result<Vec<GroupId>> {
+    fn groups(&self) -> Result<Vec<RaftGroupId>> {
         let names = names_in(&self.from)?;
         let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
-        let mut groups: Vec<GroupId> = groups.map(GroupId).collect();
+        let mut groups: Vec<RaftGroupId> = groups.map(RaftGroupId).collect();
         groups.retain(|group| !group_dir(&self.from, *group).join(GONE).exists());
         groups.sort_unstable();
         match groups.first() {
@@ -217,12 +217,12 @@ impl Backup {
     }
 
     /// Whether the cluster has moved a group to other nodes. The copy then does without it.
-    fn has_left(&self, group: GroupId) -> bool {
+    fn has_left(&self, group: RaftGroupId) -> bool {
         group != CATALOG_GROUP && group_dir(&self.from, group).join(GONE).exists()
     }
 
     /// The entry up to which a group's journal must be copied; `None` for all that is on the disk.
-    fn last(&self, group: GroupId, committed: &Committed) -> Result<Option<LogIndex>> {
+    fn last(&self, group: RaftGroupId, committed: &Committed) -> Result<Option<LogIndex>> {
         let last = committed.get(&group).map(|(index, _)| *index);
         match self.is_alone || last.is_some() {
             true => Ok(last),
@@ -276,7 +276,7 @@ impl Backup {
     }
 
     /// Copies a group's checkpoint, if it has one, and returns it.
-    fn copy_checkpoint(&self, group: GroupId) -> Result<Option<Checkpoint>> {
+    fn copy_checkpoint(&self, group: RaftGroupId) -> Result<Option<Checkpoint>> {
         let path = group_dir(&self.from, group).join("checkpoint");
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -291,7 +291,7 @@ impl Backup {
     }
 
     /// The files of a group in the copy.
-    fn files(&self, group: GroupId) -> Result<GroupFiles> {
+    fn files(&self, group: RaftGroupId) -> Result<GroupFiles> {
         // The votes of the original node mean nothing in a cluster of its own.
         self.target.write(&group_dir(self.target.path(), group), "vote", &[])?;
         group_files(self.target.path(), group)
@@ -312,13 +312,13 @@ impl Backup {
         let catalog = catalog.ok_or("it has no catalog")?;
         for (copy, files) in copies.iter().zip(files) {
             let Some(checkpoint) = begins(files.group)? else { continue };
-            let mut shelf = Shelf::open(files, &mut DirSource::new(self.target.path()));
-            copy.dense.mark_rotten(&mut shelf);
+            let mut manifest = Manifest::open(files, &mut DirSource::new(self.target.path()));
+            copy.dense.mark_rotten(&mut manifest);
             for partition in checkpoint.partitions.iter() {
                 let Some((topic, number)) = catalog.partition(partition.key) else { continue };
                 let name = format!("{}-{number}", topic.name);
                 let settled = partition.log_start()..partition.journal_from();
-                whole::check(&shelf, (partition.key, &name), settled, partition.log_end())
+                whole::check(&manifest, (partition.key, &name), settled, partition.log_end())
                     .map_err(|why| format!("group {}: {why}", files.group))?;
             }
         }

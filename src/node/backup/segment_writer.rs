@@ -10,7 +10,7 @@ use crate::data_dir::{names_in, segment_of_name, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct};
 use hutong_core::journal::format::SegmentHeader;
 use hutong_core::journal::page::align_up;
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
 /// The size of one write. Writes are direct. Otherwise the kernel would collect dirty pages and
@@ -20,7 +20,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// Writes one group's entries, in order.
 pub struct SegmentWriter {
     room: Room,
-    group: GroupId,
+    group: RaftGroupId,
     node: NodeId,
     segment_bytes: u64,
     /// The segment that was written last, and the number of bytes written to it.
@@ -38,7 +38,7 @@ struct OpenSegment {
 
 impl SegmentWriter {
     /// Creates a writer that has written nothing yet.
-    pub fn new(room: Room, group: GroupId, node: NodeId, segment_bytes: u64) -> SegmentWriter {
+    pub fn new(room: Room, group: RaftGroupId, node: NodeId, segment_bytes: u64) -> SegmentWriter {
         SegmentWriter { room, group, node, segment_bytes, segment: None, at: 0, open: None }
     }
 

@@ -14,7 +14,7 @@ use crate::disk::failure::is_full;
 use crate::os::aligned::sync_dir;
 use crate::os::process::disk;
 use hutong_protocol::limits::SEGMENTS_AHEAD;
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// The mode of the directory until the copy is complete.
 const PRIVATE: u32 = 0o700;
@@ -100,7 +100,7 @@ impl Target {
     ///
     /// # Errors
     /// A sentence.
-    pub fn group(&self, group: GroupId) -> Result<PathBuf> {
+    pub fn group(&self, group: RaftGroupId) -> Result<PathBuf> {
         let dir = group_dir(&self.path, group);
         fs::create_dir_all(&dir).map_err(|error| self.failed(&error))?;
         Ok(dir)
@@ -110,7 +110,7 @@ impl Target {
     ///
     /// # Errors
     /// A sentence.
-    pub fn remove(&self, group: GroupId) -> Result<()> {
+    pub fn remove(&self, group: RaftGroupId) -> Result<()> {
         fs::remove_dir_all(group_dir(&self.path, group)).map_err(|error| self.failed(&error))
     }
 
@@ -176,7 +176,7 @@ impl Room {
     }
 
     /// The directory of a group in it.
-    pub fn group(&self, group: GroupId) -> PathBuf {
+    pub fn group(&self, group: RaftGroupId) -> PathBuf {
         group_dir(&self.path, group)
     }
 

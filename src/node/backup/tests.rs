@@ -17,12 +17,12 @@ use hutong_core::replica::members::Members;
 use hutong_core::replica::vote::{Vote, VoteFile};
 use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::log::marker::marker;
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::time::Wallclock;
 
 const SEGMENT_BYTES: u64 = 32 << 10;
-const GROUP: GroupId = GroupId(3);
+const GROUP: RaftGroupId = RaftGroupId(3);
 const NODE: NodeId = NodeId(5);
 
 /// One journal in files, with entries of one block each.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use hutong_core::dense::Shelf;
+use hutong_core::dense::Manifest;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
@@ -12,12 +12,12 @@ use hutong_protocol::model::position::Offset;
 /// # Errors
 /// What is wrong and what to do, as the end of a sentence.
 pub fn check(
-    shelf: &Shelf,
+    manifest: &Manifest,
     (key, name): (PartitionKey, &str),
     settled: Range<Offset>,
     end: Offset,
 ) -> Result<(), String> {
-    let blocks = shelf.blocks_from(key, settled.start);
+    let blocks = manifest.blocks_from(key, settled.start);
     if let Some(last) = blocks.last().filter(|last| last.next > end) {
         return Err(format!(
             "{name} is settled up to offset {}, and its journal ends at {end}: try again \
@@ -25,7 +25,7 @@ pub fn check(
             last.next
         ));
     }
-    if let Some(block) = blocks.iter().find(|block| shelf.flaw(block).is_some()) {
+    if let Some(block) = blocks.iter().find(|block| manifest.flaw(block).is_some()) {
         return Err(format!(
             "offsets {} to {} of {name} are damaged in dense file {}: {CURE}",
             block.first.max(settled.start),
@@ -33,7 +33,7 @@ pub fn check(
             block.file
         ));
     }
-    match shelf.missing(key, settled).first() {
+    match manifest.missing(key, settled).first() {
         None => Ok(()),
         Some(missing) => Err(format!(
             "offsets {} to {} of {name} are in no dense file that can be read: {CURE}",

@@ -9,10 +9,10 @@ use std::num::NonZero;
 use super::memory::{Demand, MIB};
 use super::{ByteSize, Config, ContainerLimits, CpuPlacement, RawConfig};
 use hutong_protocol::limits::{ALLOCATOR_KEPT_BYTES_MAX, COMPACTION_KEY_BYTES};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The first level at which a data directory may store its number of shards.
-const SHARDS_STORED_FROM: Level = Level(3);
+const SHARDS_STORED_FROM: FeatureLevel = FeatureLevel(3);
 /// A new data directory gets no more than one shard for this much memory.
 const MEMORY_PER_SHARD: u64 = 256 << 20;
 
@@ -62,7 +62,7 @@ impl ContainerLimits {
 impl Config {
     /// The number of shards that a new data directory of this level stores. `None` if options have
     /// set the number, or if the limits allow a shard for each CPU.
-    pub fn shards_of_new_dir(&self, level: Level) -> Option<NonZero<u16>> {
+    pub fn shards_of_new_dir(&self, level: FeatureLevel) -> Option<NonZero<u16>> {
         let by_memory = self.limits.memory.map_or(u64::MAX, |limit| limit / MEMORY_PER_SHARD);
         let shards = self.limits.whole_cpus().min(by_memory.max(1) as usize);
         let is_open = !self.given.shards && level >= SHARDS_STORED_FROM;
@@ -158,13 +158,13 @@ mod tests {
     }
 
     fn new_shards(config: &Config) -> Option<u16> {
-        config.shards_of_new_dir(Level::NEWEST).map(NonZero::get)
+        config.shards_of_new_dir(FeatureLevel::NEWEST).map(NonZero::get)
     }
 
     #[test]
     fn without_a_limit_nothing_changes_and_nothing_is_said() {
         let asked = config("", None, None);
-        let mut fitted = asked.with_shards(asked.shards_of_new_dir(Level::NEWEST));
+        let mut fitted = asked.with_shards(asked.shards_of_new_dir(FeatureLevel::NEWEST));
         assert_eq!(fitted.fit_memory(8, true), Ok(None));
         assert_eq!(format!("{fitted:?}"), format!("{asked:?}"));
         assert_eq!(asked.limits.allocator_kept_bytes(), ALLOCATOR_KEPT_BYTES_MAX);
@@ -184,7 +184,7 @@ mod tests {
         }
         assert_eq!(new_shards(&config("shards = 4", None, Some(1.0))), None);
         assert_eq!(new_shards(&config("cpus = '0-3'", None, Some(1.0))), None);
-        assert_eq!(config("", None, Some(1.0)).shards_of_new_dir(Level(2)), None);
+        assert_eq!(config("", None, Some(1.0)).shards_of_new_dir(FeatureLevel(2)), None);
     }
 
     #[test]

@@ -32,7 +32,7 @@ use hutong_protocol::limits::{
     SHARDS_MAX, TOPIC_PARTITIONS_MAX,
 };
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::secret::Secret;
 
 mod byte_size;
@@ -88,7 +88,7 @@ pub struct Config {
     /// `None` means the number in the data directory or, if that is new, nodes times shards.
     pub groups: Option<u32>,
     /// `None`: as the data directory says, or the newest if it is new.
-    pub cluster_level: Option<Level>,
+    pub cluster_level: Option<FeatureLevel>,
     pub cpus: CpuPlacement,
     /// `None` means the size in the data directory, or the default if that is new.
     pub segment_bytes: Option<u64>,
@@ -219,8 +219,8 @@ impl Config {
     }
 
     /// The level of a new cluster.
-    pub fn level_of_new_dir(&self) -> Level {
-        self.cluster_level.unwrap_or(Level::NEWEST)
+    pub fn level_of_new_dir(&self) -> FeatureLevel {
+        self.cluster_level.unwrap_or(FeatureLevel::NEWEST)
     }
 
     /// The number of groups of a new data directory.
@@ -280,10 +280,10 @@ fn groups(groups: Option<u32>) -> Result<Option<u32>, ConfigError> {
     groups.map(|groups| within("--groups", Some(groups), 1, 1, GROUPS_MAX)).transpose()
 }
 
-fn cluster_level(level: Option<u16>) -> Result<Option<Level>, ConfigError> {
-    let (first, newest) = (Level::FIRST.0, Level::NEWEST.0);
+fn cluster_level(level: Option<u16>) -> Result<Option<FeatureLevel>, ConfigError> {
+    let (first, newest) = (FeatureLevel::FIRST.0, FeatureLevel::NEWEST.0);
     let level = level.map(|level| within("--cluster-level", Some(level), newest, first, newest));
-    Ok(level.transpose()?.map(Level))
+    Ok(level.transpose()?.map(FeatureLevel))
 }
 
 /// -1 means for ever, as in Kafka.

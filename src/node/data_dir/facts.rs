@@ -14,8 +14,8 @@ use crate::os::program;
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::visit::Formation;
-use hutong_protocol::model::ids::{GroupId, NodeId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The directory format of releases without levels. They open no other format.
 const FORMAT_WITHOUT_LEVELS: u32 = 2;
@@ -74,17 +74,17 @@ pub mod directory_text {
 
 impl DirFacts {
     /// The level that the directory is marked for.
-    pub fn level(&self) -> Level {
-        self.levels.as_ref().map_or(Level::FIRST, |levels| Level(levels.level))
+    pub fn level(&self) -> FeatureLevel {
+        self.levels.as_ref().map_or(FeatureLevel::FIRST, |levels| FeatureLevel(levels.level))
     }
 
     /// The level that the cluster was formed at.
-    pub fn formed_level(&self) -> Level {
-        self.levels.as_ref().map_or(Level::FIRST, |levels| Level(levels.formed_level))
+    pub fn formed_level(&self) -> FeatureLevel {
+        self.levels.as_ref().map_or(FeatureLevel::FIRST, |levels| FeatureLevel(levels.formed_level))
     }
 
     /// Returns the settings with a mark for this level.
-    fn marked_for(self, level: Level) -> DirFacts {
+    fn marked_for(self, level: FeatureLevel) -> DirFacts {
         let levels = DirLevels {
             level: level.0,
             formed_level: self.formed_level().0,
@@ -107,11 +107,12 @@ impl DirFacts {
     }
 
     /// The groups that this node starts with, in ascending order. Group 0 is on every node.
-    pub fn first_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+    pub fn first_groups(&self) -> impl Iterator<Item = RaftGroupId> + use<> {
         let nodes = self.formed();
         let node = NodeId(self.node_id);
-        let holds = move |group: &GroupId| group.0 == 0 || replicas(*group, &nodes).contains(&node);
-        (0..self.groups).map(GroupId).filter(holds)
+        let holds =
+            move |group: &RaftGroupId| group.0 == 0 || replicas(*group, &nodes).contains(&node);
+        (0..self.groups).map(RaftGroupId).filter(holds)
     }
 }
 
@@ -139,7 +140,7 @@ pub fn read_facts(path: &Path) -> Result<Option<DirFacts>> {
     let version: Version = serde_json::from_slice(&bytes).map_err(wrong)?;
     let Version { format_version, level, marked_by } = version;
     let is_known = (FORMAT_WITHOUT_LEVELS..=FORMAT_WITH_LEVELS).contains(&format_version);
-    if !is_known || Level(level) > Level::NEWEST {
+    if !is_known || FeatureLevel(level) > FeatureLevel::NEWEST {
         let what = if is_known {
             format!("is at level {level}")
         } else {
@@ -186,7 +187,7 @@ pub(super) fn make_facts(
         segment_bytes: config.segment_bytes_of_new_dir(),
         level: config.level_of_new_dir(),
     });
-    let levels = (formation.level > Level::FIRST).then(|| DirLevels {
+    let levels = (formation.level > FeatureLevel::FIRST).then(|| DirLevels {
         level: formation.level.0,
         formed_level: formation.level.0,
         marked_by: program::name().to_owned(),
@@ -222,7 +223,7 @@ fn write_facts(path: &Path, facts: &DirFacts) -> std::io::Result<()> {
 ///
 /// # Errors
 /// If a system call fails, or if the directory has no `hutong.json`.
-pub fn mark(path: &Path, level: Level) -> std::io::Result<()> {
+pub fn mark(path: &Path, level: FeatureLevel) -> std::io::Result<()> {
     let facts = read_facts(path).map_err(std::io::Error::other)?;
     let facts = facts.ok_or(std::io::ErrorKind::NotFound)?;
     match facts.level() >= level {

@@ -9,7 +9,7 @@ use super::{DataDir, group_dir, names_in, prepare_group};
 use crate::backup::first_start::NEW_COPY;
 use hutong_core::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use hutong_core::shard::start::loss::CURE_ALONE;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// The choices for a group whose folder doesn't exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +52,9 @@ impl DataDir {
             vote_copies::write(&self.path, &lost).with_context(failed)?;
         }
         let is_wanted =
-            |it: &&GroupId| missing == Missing::Make || group_dir(&self.path, **it).exists();
+            |it: &&RaftGroupId| missing == Missing::Make || group_dir(&self.path, **it).exists();
         groups.iter().filter(is_wanted).try_for_each(|group| prepare_group(&self.path, *group))?;
-        let is_ahead = |group: &GroupId| {
+        let is_ahead = |group: &RaftGroupId| {
             let (own, copy) = (own_vote(&self.path, *group), copies.of(*group));
             own.is_some_and(|own| copy.unwrap_or_default().is_older_than(&own))
         };
@@ -68,11 +68,11 @@ impl DataDir {
     /// The groups that have lost their vote files and have no copies, as in a directory that an
     /// earlier release has used. A vote file comes before all other files of its group, and the
     /// first start makes all of them before any group votes.
-    fn unnoted_losses(&self, groups: &[GroupId], copies: &VoteCopies) -> Vec<GroupId> {
+    fn unnoted_losses(&self, groups: &[RaftGroupId], copies: &VoteCopies) -> Vec<RaftGroupId> {
         let has_voted = groups.iter().any(|group| own_vote(&self.path, *group).is_some());
         // A backup has no folders for groups that were given up.
         let has_started = has_voted && !self.path.join(NEW_COPY).exists();
-        let is_lost = |group: &GroupId| {
+        let is_lost = |group: &RaftGroupId| {
             let dir = group_dir(&self.path, *group);
             let vote = fs::metadata(dir.join("vote"));
             let lacks_vote = !vote.is_ok_and(|vote| vote.len() >= VOTE_FILE_BYTES as u64);

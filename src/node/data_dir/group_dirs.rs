@@ -15,14 +15,18 @@ use crate::disk::failure::failure;
 use crate::os::aligned::sync_dir;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::input::IoFailure;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// Makes the directory of a group, which begins with this checkpoint unless it was on this node
 /// before.
 ///
 /// # Errors
 /// The system's error.
-pub fn create(data_dir: &Path, group: GroupId, checkpoint: &[u8]) -> Result<GroupFiles, IoFailure> {
+pub fn create(
+    data_dir: &Path,
+    group: RaftGroupId,
+    checkpoint: &[u8],
+) -> Result<GroupFiles, IoFailure> {
     let dir = group_dir(data_dir, group);
     let made = || -> std::io::Result<()> {
         fs::create_dir_all(&dir)?;
@@ -45,7 +49,7 @@ pub fn create(data_dir: &Path, group: GroupId, checkpoint: &[u8]) -> Result<Grou
 ///
 /// # Errors
 /// The system's error.
-pub fn remove(data_dir: &Path, group: GroupId, checkpoint: &[u8]) -> Result<()> {
+pub fn remove(data_dir: &Path, group: RaftGroupId, checkpoint: &[u8]) -> Result<()> {
     let dir = group_dir(data_dir, group);
     replace_file(&dir, GONE, b"").with_context(|| format!("can't write to {}", dir.display()))?;
     replace_file(&dir, "checkpoint", checkpoint)
@@ -68,7 +72,7 @@ mod tests {
         let name = format!("hutong-group-dirs-{}", std::process::id());
         let data_dir = std::env::temp_dir().join(name);
         fs::create_dir_all(&data_dir).unwrap();
-        let group = GroupId(7);
+        let group = RaftGroupId(7);
         let files = create(&data_dir, group, b"checkpoint").unwrap();
         assert_eq!(files.checkpoint.as_deref(), Some(&b"checkpoint"[..]));
         assert!(files.vote.is_empty() && files.segments.is_empty());

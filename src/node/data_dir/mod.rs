@@ -43,7 +43,7 @@ use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX, SEGMENT_BYTES_MIN,
     SEGMENTS_AHEAD,
 };
-use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, GroupId, SegmentId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, RaftGroupId, SegmentId};
 
 mod check;
 pub mod ephemeral;
@@ -143,12 +143,12 @@ impl DataDir {
     ///
     /// # Errors
     /// If the directory can't be listed.
-    pub fn groups_here(&self) -> Result<Vec<GroupId>> {
-        let mut groups: BTreeSet<GroupId> = self.facts.first_groups().collect();
+    pub fn groups_here(&self) -> Result<Vec<RaftGroupId>> {
+        let mut groups: BTreeSet<RaftGroupId> = self.facts.first_groups().collect();
         groups.extend(VoteCopies::read(&self.path)?.groups());
         for name in names_in(&self.path)? {
             let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
-            groups.extend(number.map(GroupId));
+            groups.extend(number.map(RaftGroupId));
         }
         groups.retain(|group| !group_dir(&self.path, *group).join(GONE).exists());
         Ok(groups.into_iter().collect())
@@ -170,7 +170,7 @@ impl DataDir {
     }
 
     /// The files of one group.
-    pub fn group_files(&self, group: GroupId) -> Result<GroupFiles> {
+    pub fn group_files(&self, group: RaftGroupId) -> Result<GroupFiles> {
         group_files(&self.path, group)
     }
 }
@@ -179,7 +179,7 @@ impl DataDir {
 ///
 /// # Errors
 /// If a system call fails.
-pub fn group_files(data_dir: &Path, group: GroupId) -> Result<GroupFiles> {
+pub fn group_files(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
     let dir = group_dir(data_dir, group);
     let copies = VoteCopies::read(data_dir)?;
     let new = GroupFiles { vote_copy: copies.bytes(group).to_vec(), ..GroupFiles::new(group) };
@@ -223,7 +223,7 @@ pub fn group_files(data_dir: &Path, group: GroupId) -> Result<GroupFiles> {
 ///
 /// # Errors
 /// If a system call fails.
-pub fn prepare_group(data_dir: &Path, group: GroupId) -> Result<()> {
+pub fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
     let dir = group_dir(data_dir, group);
     let shown = dir.display();
     if !dir.exists() {
@@ -322,12 +322,12 @@ fn wait_for_writes(path: &Path) {
 pub const GONE: &str = "gone";
 
 /// The directory of a group.
-pub fn group_dir(data_dir: &Path, group: GroupId) -> PathBuf {
+pub fn group_dir(data_dir: &Path, group: RaftGroupId) -> PathBuf {
     data_dir.join(format!("group-{group}"))
 }
 
 /// The file of a segment.
-pub fn segment_path(data_dir: &Path, group: GroupId, segment: SegmentId) -> PathBuf {
+pub fn segment_path(data_dir: &Path, group: RaftGroupId, segment: SegmentId) -> PathBuf {
     group_dir(data_dir, group).join(format!("segment-{:020}.journal", segment.0))
 }
 
@@ -338,7 +338,7 @@ pub fn segment_of_name(name: &str, prefix: &str) -> Option<SegmentId> {
 }
 
 /// The path of a finished dense file.
-pub fn dense_path(data_dir: &Path, group: GroupId, file: DenseId) -> PathBuf {
+pub fn dense_path(data_dir: &Path, group: RaftGroupId, file: DenseId) -> PathBuf {
     group_dir(data_dir, group).join(format!("dense-{:020}.records", file.0))
 }
 

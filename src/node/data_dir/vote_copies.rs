@@ -16,7 +16,7 @@ use super::group_dir;
 use crate::os::aligned::sync_dir;
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VoteFile};
 use hutong_protocol::limits::GROUPS_MAX;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// The file's name in the data directory.
 pub const NAME: &str = "votes";
@@ -31,7 +31,7 @@ impl VoteCopies {
     /// If the file can't be read.
     pub fn read(data_dir: &Path) -> Result<VoteCopies> {
         let (path, mut bytes) = (data_dir.join(NAME), Vec::new());
-        let most = place(GroupId(GROUPS_MAX));
+        let most = place(RaftGroupId(GROUPS_MAX));
         match File::open(&path).and_then(|file| file.take(most).read_to_end(&mut bytes)) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(error).with_context(|| format!("can't read {}", path.display()))
@@ -41,27 +41,27 @@ impl VoteCopies {
     }
 
     /// The bytes of a group's copy. They are empty if it has none.
-    pub fn bytes(&self, group: GroupId) -> &[u8] {
+    pub fn bytes(&self, group: RaftGroupId) -> &[u8] {
         self.0.chunks_exact(VOTE_COPY_BYTES).nth(group.0 as usize).unwrap_or_default()
     }
 
     /// The copy of a group's vote, if it has a whole one.
-    pub fn of(&self, group: GroupId) -> Option<VoteFile> {
+    pub fn of(&self, group: RaftGroupId) -> Option<VoteFile> {
         VoteFile::of_copy(self.bytes(group))
     }
 
     /// The groups that have a copy.
-    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
-        (0..GROUPS_MAX).map(GroupId).filter(|group| self.of(*group).is_some())
+    pub fn groups(&self) -> impl Iterator<Item = RaftGroupId> {
+        (0..GROUPS_MAX).map(RaftGroupId).filter(|group| self.of(*group).is_some())
     }
 }
 
-fn place(group: GroupId) -> u64 {
+fn place(group: RaftGroupId) -> u64 {
     u64::from(group.0) * VOTE_COPY_BYTES as u64
 }
 
 /// The vote in a group's own file, if the node has ever written one and it can be read.
-pub fn own_vote(data_dir: &Path, group: GroupId) -> Option<VoteFile> {
+pub fn own_vote(data_dir: &Path, group: RaftGroupId) -> Option<VoteFile> {
     let bytes = std::fs::read(group_dir(data_dir, group).join("vote")).ok()?;
     VoteFile::decode(&bytes).ok().filter(|vote| *vote != VoteFile::default())
 }
@@ -70,7 +70,7 @@ pub fn own_vote(data_dir: &Path, group: GroupId) -> Option<VoteFile> {
 ///
 /// # Errors
 /// The system's error.
-pub fn write(data_dir: &Path, votes: &[(GroupId, VoteFile)]) -> io::Result<()> {
+pub fn write(data_dir: &Path, votes: &[(RaftGroupId, VoteFile)]) -> io::Result<()> {
     let mut options = File::options();
     let file = options.read(true).write(true).create(true).open(data_dir.join(NAME))?;
     let mut has_first = false;
@@ -91,7 +91,7 @@ pub fn write(data_dir: &Path, votes: &[(GroupId, VoteFile)]) -> io::Result<()> {
 ///
 /// # Errors
 /// The system's error.
-pub fn renew(data_dir: &Path, groups: impl Iterator<Item = GroupId>) -> io::Result<()> {
+pub fn renew(data_dir: &Path, groups: impl Iterator<Item = RaftGroupId>) -> io::Result<()> {
     let votes = groups.filter_map(|group| Some((group, own_vote(data_dir, group)?)));
     write(data_dir, &votes.collect::<Vec<_>>())
 }

@@ -21,7 +21,7 @@ use crate::os::clock::Clock;
 use crate::os::{channel, host};
 use hutong_core::dense::jobs::Task;
 use hutong_core::dense::{Job, Lane};
-use hutong_protocol::model::ids::{DenseId, GroupId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
 /// A thread that has settled nothing for this long frees its memory.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -34,9 +34,9 @@ type Waiting = (Box<Job>, Mailbox);
 
 enum Order {
     Run(Box<Job>, Mailbox),
-    Remove(GroupId, DenseId),
+    Remove(RaftGroupId, DenseId),
     SpareRemoved,
-    Hurry(GroupId, Lane),
+    Hurry(RaftGroupId, Lane),
 }
 
 /// Gives work to the thread. When the last copy of this is dropped, unfinished jobs are given up.
@@ -72,7 +72,7 @@ impl DenseWorker {
     }
 
     /// Removes a file. That happens before any later job begins, which may use its number again.
-    pub fn remove(&self, group: GroupId, file: DenseId) {
+    pub fn remove(&self, group: RaftGroupId, file: DenseId) {
         let _ = self.orders.unbounded_send(Order::Remove(group, file));
     }
 
@@ -82,7 +82,7 @@ impl DenseWorker {
     }
 
     /// Makes a job urgent, unless it is over.
-    pub fn hurry(&self, group: GroupId, lane: Lane) {
+    pub fn hurry(&self, group: RaftGroupId, lane: Lane) {
         let _ = self.orders.unbounded_send(Order::Hurry(group, lane));
         self.is_awaited.store(true, Ordering::Relaxed);
     }
@@ -170,7 +170,7 @@ impl Lanes {
         self.0[lane as usize].jobs.push_back(waiting);
     }
 
-    fn hurry(&mut self, group: GroupId, lane: Lane) {
+    fn hurry(&mut self, group: RaftGroupId, lane: Lane) {
         self.0[lane as usize].jobs.iter_mut().for_each(|(it, _)| it.is_urgent |= it.group == group);
     }
 
@@ -195,7 +195,7 @@ mod tests {
     use hutong_core::dense::jobs::settle::{Settle, Stretch};
     use hutong_protocol::model::position::Position;
 
-    fn job(group: GroupId, is_urgent: bool) -> Box<Job> {
+    fn job(group: RaftGroupId, is_urgent: bool) -> Box<Job> {
         let at = Position(4096);
         let stretch =
             Stretch { from: at, until: at, limit: at, segment_bytes: 1 << 20, memory_bytes: 0 };
@@ -206,11 +206,11 @@ mod tests {
     #[test]
     fn only_the_job_of_that_group_and_lane_is_hurried() {
         let mut lanes = Lanes::default();
-        lanes.add((job(GroupId(1), false), channel::unbounded().0));
+        lanes.add((job(RaftGroupId(1), false), channel::unbounded().0));
         for (group, lane, is_urgent) in
             [(1, Lane::Rewrite, false), (2, Lane::Settle, false), (1, Lane::Settle, true)]
         {
-            lanes.hurry(GroupId(group), lane);
+            lanes.hurry(RaftGroupId(group), lane);
             assert_eq!(lanes.0[0].is_urgent(), is_urgent);
         }
     }
@@ -221,7 +221,7 @@ mod tests {
         let mut lanes = Lanes::default();
         for ((lane, queue), jobs) in (0..).zip(&mut lanes.0).zip(jobs) {
             for is_urgent in jobs {
-                queue.jobs.push_back((job(GroupId(lane), *is_urgent), channel::unbounded().0));
+                queue.jobs.push_back((job(RaftGroupId(lane), *is_urgent), channel::unbounded().0));
             }
         }
         let mut turns = [0; 3];

@@ -26,7 +26,7 @@ use crate::data_dir::{
     DirFacts, GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name, segment_path,
 };
 use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// How much to keep free besides a copy of the largest checkpoint, since the next one may be
 /// larger.
@@ -58,13 +58,13 @@ pub fn free_bytes(dir: &Path) -> u64 {
 }
 
 /// A group with the names of its files.
-pub type Listed = (GroupId, Vec<String>);
+pub type Listed = (RaftGroupId, Vec<String>);
 
 /// The groups that have a directory here.
 pub fn groups(data_dir: &Path) -> Vec<Listed> {
     let names = names_in(data_dir).unwrap_or_default();
     let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
-    let groups = groups.map(GroupId);
+    let groups = groups.map(RaftGroupId);
     groups.filter_map(|group| Some((group, names_in(&group_dir(data_dir, group)).ok()?))).collect()
 }
 
@@ -73,7 +73,7 @@ pub fn count(names: &[String], prefix: &str) -> u64 {
     names.iter().filter(|name| segment_of_name(name, prefix).is_some()).count() as u64
 }
 
-fn file_bytes(data_dir: &Path, group: GroupId, name: &str) -> u64 {
+fn file_bytes(data_dir: &Path, group: RaftGroupId, name: &str) -> u64 {
     fs::metadata(group_dir(data_dir, group).join(name)).map_or(0, |told| told.len())
 }
 
@@ -166,7 +166,7 @@ pub fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
 ///
 /// # Errors
 /// The system's error for a full disk, if it may not.
-pub fn check(data_dir: &Path, group: GroupId, segment_bytes: u64) -> io::Result<()> {
+pub fn check(data_dir: &Path, group: RaftGroupId, segment_bytes: u64) -> io::Result<()> {
     let groups = groups(data_dir);
     let lacks_all = |names: &[String]| count(names, "segment-") == 0;
     let is_first = groups.iter().any(|(of, names)| *of == group && lacks_all(names));
@@ -292,7 +292,7 @@ mod tests {
     fn new_dir(name: &str, groups: u32) -> std::path::PathBuf {
         let dir = std::env::temp_dir().join(format!("hutong-{name}-{}", std::process::id()));
         for group in 0..groups {
-            fs::create_dir_all(group_dir(&dir, GroupId(group))).unwrap();
+            fs::create_dir_all(group_dir(&dir, RaftGroupId(group))).unwrap();
         }
         dir
     }
@@ -300,21 +300,21 @@ mod tests {
     #[test]
     fn a_segment_leaves_room_for_a_checkpoint_and_for_groups_that_have_none() {
         let dir = new_dir("disk-room", 2);
-        let segment = |group, number| segment_path(&dir, GroupId(group), SegmentId(number));
+        let segment = |group, number| segment_path(&dir, RaftGroupId(group), SegmentId(number));
         // One segment of this size fits on the disk, but not two.
         let large = free_bytes(&dir) / 8 * 5;
-        assert!(check(&dir, GroupId(0), BYTES).is_ok());
-        assert!(check(&dir, GroupId(0), large).is_ok(), "its first comes first");
+        assert!(check(&dir, RaftGroupId(0), BYTES).is_ok());
+        assert!(check(&dir, RaftGroupId(0), large).is_ok(), "its first comes first");
         fs::write(segment(0, 0), []).unwrap();
-        assert!(check(&dir, GroupId(0), large).is_err(), "the other group has none");
-        assert!(check(&dir, GroupId(1), large).is_ok());
+        assert!(check(&dir, RaftGroupId(0), large).is_err(), "the other group has none");
+        assert!(check(&dir, RaftGroupId(1), large).is_ok());
         File::create(segment(1, 0)).unwrap().set_len(large).unwrap();
-        assert!(check(&dir, GroupId(0), large).is_err(), "the other group is young");
+        assert!(check(&dir, RaftGroupId(0), large).is_err(), "the other group is young");
         fs::write(segment(1, 0), []).unwrap();
-        assert!(check(&dir, GroupId(0), large).is_ok());
-        let checkpoint = File::create(group_dir(&dir, GroupId(1)).join("checkpoint")).unwrap();
+        assert!(check(&dir, RaftGroupId(0), large).is_ok());
+        let checkpoint = File::create(group_dir(&dir, RaftGroupId(1)).join("checkpoint")).unwrap();
         checkpoint.set_len(large).unwrap();
-        let full = check(&dir, GroupId(0), large).unwrap_err();
+        let full = check(&dir, RaftGroupId(0), large).unwrap_err();
         assert_eq!(full.raw_os_error(), Some(Errno::ENOSPC as i32));
         fs::remove_dir_all(&dir).unwrap();
     }
@@ -322,7 +322,7 @@ mod tests {
     #[test]
     fn only_a_file_that_frees_space_gets_the_reserve_and_spares_count_as_room() {
         let dir = new_dir("reserve", 1);
-        let (group, large) = (GroupId(0), free_bytes(&dir) / 3 * 2);
+        let (group, large) = (RaftGroupId(0), free_bytes(&dir) / 3 * 2);
         fs::write(segment_path(&dir, group, SegmentId(1)), []).unwrap();
         let dense = File::create(dense_path(&dir, group, DenseId(1))).unwrap();
         assert!(check(&dir, group, large).is_ok(), "a small disk needs no reserve");
@@ -346,7 +346,7 @@ mod tests {
         let dir = new_dir("spares-go", 2);
         assert!(!remove_spares(&dir));
         for group in 0..2 {
-            let dir = group_dir(&dir, GroupId(group));
+            let dir = group_dir(&dir, RaftGroupId(group));
             fs::write(dir.join(format!("spare-{:020}.journal", 3)), []).unwrap();
             fs::write(dir.join("vote"), []).unwrap();
         }

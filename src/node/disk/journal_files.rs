@@ -16,7 +16,7 @@ use super::failure::failure;
 use crate::data_dir::{dense_path, group_dir, segment_path};
 use crate::os::direct_file::DirectFile;
 use hutong_core::shard::input::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
 /// How many files may be open before the unused ones are closed.
 const OPEN_FILES_MAX: usize = 256;
@@ -26,9 +26,9 @@ const OPEN_DENSE_MAX: usize = 64;
 /// One file of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FileKey {
-    Segment(GroupId, SegmentId),
-    Vote(GroupId),
-    Dense(GroupId, DenseId),
+    Segment(RaftGroupId, SegmentId),
+    Vote(RaftGroupId),
+    Dense(RaftGroupId, DenseId),
 }
 
 /// How a journal write is made durable.
@@ -100,7 +100,7 @@ impl JournalFiles {
     }
 
     /// Closes all files of a group, because they will be deleted.
-    pub fn forget_group(&self, group: GroupId) {
+    pub fn forget_group(&self, group: RaftGroupId) {
         self.slots.borrow_mut().retain(|key, _| match key {
             FileKey::Segment(of, _) | FileKey::Vote(of) | FileKey::Dense(of, _) => *of != group,
         });
@@ -157,7 +157,7 @@ mod tests {
     fn few_dense_files_stay_open_and_none_that_was_forgotten_while_it_was_opened() {
         let test = || async {
             let dir = std::env::temp_dir().join(format!("hutong-open-{}", std::process::id()));
-            let (group, files) = (GroupId(1), JournalFiles::new(&dir, Durability::Dsync));
+            let (group, files) = (RaftGroupId(1), JournalFiles::new(&dir, Durability::Dsync));
             let is_open = |key| files.slots.borrow().contains_key(&key);
             fs::create_dir_all(group_dir(&dir, group)).unwrap();
             fs::write(group_dir(&dir, group).join("vote"), []).unwrap();

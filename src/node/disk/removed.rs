@@ -131,9 +131,9 @@ fn is_open_only_here(file: &File) -> bool {
 mod tests {
     use super::*;
     use crate::data_dir::{dense_path, group_files, names_in, prepare_group};
-    use hutong_protocol::model::ids::{DenseId, GroupId};
+    use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
-    const GROUP: GroupId = GroupId(1);
+    const GROUP: RaftGroupId = RaftGroupId(1);
 
     /// A data directory with this many dense files of three pages.
     fn with_files(name: &str, files: u32) -> (PathBuf, Vec<PathBuf>) {

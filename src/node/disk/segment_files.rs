@@ -35,34 +35,34 @@ use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::input::{DiskSpace, IoFailure};
 use hutong_core::shard::log::marker::is_marker;
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// A job for a helper thread. The answer goes to the mailbox that was sent with it.
 #[derive(Debug)]
 pub enum FileJob {
     /// Make a segment's file.
-    Create { group: GroupId, segment: SegmentId, header: Bytes },
+    Create { group: RaftGroupId, segment: SegmentId, header: Bytes },
     /// Give these bytes of a segment disk space. If they begin at 0, make its file.
-    Grow { group: GroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
+    Grow { group: RaftGroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
     /// Keep a segment's file for reuse, or delete it. Has no answer.
-    Remove { group: GroupId, segment: SegmentId },
+    Remove { group: RaftGroupId, segment: SegmentId },
     /// Say whether a group's removed files must go at once. Has no answer.
-    SetErasing { group: GroupId, is_on: bool },
+    SetErasing { group: RaftGroupId, is_on: bool },
     /// Replace a group's checkpoint.
-    Checkpoint { group: GroupId, position: Position, bytes: Bytes },
+    Checkpoint { group: RaftGroupId, position: Position, bytes: Bytes },
     /// Make a group's directory.
-    CreateGroup { group: GroupId, checkpoint: Bytes },
+    CreateGroup { group: RaftGroupId, checkpoint: Bytes },
     /// Delete everything of a group except its vote. `checkpoint` replaces its checkpoint. Has no
     /// answer.
-    RemoveGroup { group: GroupId, checkpoint: Bytes },
+    RemoveGroup { group: RaftGroupId, checkpoint: Bytes },
     /// Save the nodes of the cluster. Has no answer.
     RememberNodes { nodes: Vec<NodeAddress> },
     /// Save the copy of a vote that is on disk. Has no answer.
-    CopyVote { group: GroupId, vote: VoteFile },
+    CopyVote { group: RaftGroupId, vote: VoteFile },
     /// Mark the data directory for a level.
-    Mark { level: Level },
+    Mark { level: FeatureLevel },
     /// Report the size of the disk and its free space.
     MeasureDisk,
 }
@@ -115,7 +115,7 @@ impl FileHelper {
 
     /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
     /// pace of the helpers.
-    pub fn note_write(&self, group: GroupId, segment: SegmentId, at: u64, bytes: usize) {
+    pub fn note_write(&self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: usize) {
         self.spare.note_write(bytes);
         if passes_mark(segment, self.segment_bytes, at..at + bytes as u64) {
             // This can't fail, since the thread only ends when all senders are gone.
@@ -247,7 +247,7 @@ fn run(
 /// Makes a segment or a part of it. Returns the answer for its shard.
 fn make_segment(
     data_dir: &Path,
-    group: GroupId,
+    group: RaftGroupId,
     segment: SegmentId,
     mut make: impl FnMut(&Path) -> io::Result<()>,
 ) -> Option<ShardMail> {
@@ -273,7 +273,7 @@ fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> i
     }
 }
 
-fn write_checkpoint(data_dir: &Path, group: GroupId, bytes: &[u8]) -> Result<(), IoFailure> {
+fn write_checkpoint(data_dir: &Path, group: RaftGroupId, bytes: &[u8]) -> Result<(), IoFailure> {
     let dir = group_dir(data_dir, group);
     let path = dir.join("checkpoint");
     let written = match before_spares(data_dir, || replace_file(&dir, "checkpoint", bytes)) {
@@ -301,7 +301,7 @@ fn create_segment(
     path: &Path,
     segment_bytes: u64,
     header: &[u8],
-    group: GroupId,
+    group: RaftGroupId,
     zeros: &mut Zeros,
 ) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
@@ -387,7 +387,7 @@ mod tests {
     use crate::data_dir::names_in;
     use crate::disk::spares::{SPARES_MIN, spares};
 
-    const GROUP: GroupId = GroupId(0);
+    const GROUP: RaftGroupId = RaftGroupId(0);
     const BYTES: u64 = 3 << 20;
 
     fn new_dir(name: &str) -> PathBuf {
@@ -495,10 +495,10 @@ mod tests {
             }
         };
         let kept = |group| spares(&group_dir(&dir, group)).unwrap().len();
-        fill_and_trim(GroupId(1), 12);
-        assert_eq!(kept(GroupId(1)), 6);
+        fill_and_trim(RaftGroupId(1), 12);
+        assert_eq!(kept(RaftGroupId(1)), 6);
         fill_and_trim(GROUP, 9);
-        assert_eq!((kept(GroupId(1)), kept(GROUP)), (2, 6));
+        assert_eq!((kept(RaftGroupId(1)), kept(GROUP)), (2, 6));
         for n in 9..15 {
             create(&dir, n, b"header", &mut calm());
             assert!(fs::read(segment_path(&dir, GROUP, SegmentId(n))).unwrap().ends_with(b"old"));

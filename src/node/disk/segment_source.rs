@@ -17,7 +17,7 @@ use crate::data_dir::{dense_path, segment_path};
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::source::SegmentSource;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
 /// How much one thread reads.
 const PIECE_BYTES: usize = 1 << 20;
@@ -84,7 +84,7 @@ impl DirSource {
 impl SegmentSource for DirSource {
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -103,7 +103,7 @@ impl SegmentSource for DirSource {
 
     fn read_dense(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],
@@ -170,7 +170,7 @@ mod tests {
     fn small_and_large_reads_give_what_is_in_the_file_and_zeros_behind_it() {
         let name = format!("hutong-segment-source-{}", std::process::id());
         let dir = std::env::temp_dir().join(name);
-        let path = segment_path(&dir, GroupId(3), SegmentId(7));
+        let path = segment_path(&dir, RaftGroupId(3), SegmentId(7));
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         let block = ENTRY_ALIGN_BYTES;
         let bytes: Vec<u8> = (0..5 * PIECE_BYTES + 3 * block + 100)
@@ -187,12 +187,12 @@ mod tests {
             (9 * PIECE_BYTES, 2 * PIECE_BYTES),
         ] {
             let mut read = vec![0x55; length];
-            source.read(GroupId(3), SegmentId(7), at as u64, &mut read).unwrap();
+            source.read(RaftGroupId(3), SegmentId(7), at as u64, &mut read).unwrap();
             let there = &bytes[at.min(bytes.len())..(at + length).min(bytes.len())];
             assert!(read.starts_with(there), "{length} at {at}");
             assert!(read[there.len()..].iter().all(|byte| *byte == 0), "{length} at {at}");
         }
-        let missing = source.read(GroupId(3), SegmentId(8), 0, &mut [0; 10]).unwrap_err();
+        let missing = source.read(RaftGroupId(3), SegmentId(8), 0, &mut [0; 10]).unwrap_err();
         assert!(missing.contains("segment-00000000000000000008"), "{missing}");
         std::fs::remove_dir_all(&dir).unwrap();
     }

@@ -14,7 +14,7 @@ use crate::data_dir::{group_dir, names_in, segment_of_name, segment_path};
 use crate::os::aligned::{open_direct, sync_dir};
 use hutong_core::journal::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use hutong_protocol::limits::SEGMENTS_AHEAD;
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// At least this many files of removed segments are kept for reuse in each group.
 pub const SPARES_MIN: u64 = 2;
@@ -41,20 +41,20 @@ impl Ring {
 
 /// The groups whose old bytes must leave the disk. Only helper threads use this.
 #[derive(Clone, Default)]
-pub struct Erasing(Arc<Mutex<BTreeSet<GroupId>>>);
+pub struct Erasing(Arc<Mutex<BTreeSet<RaftGroupId>>>);
 
 impl Erasing {
-    fn groups(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
+    fn groups(&self) -> MutexGuard<'_, BTreeSet<RaftGroupId>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a group, or takes it out.
-    pub fn set(&self, group: GroupId, is_on: bool) {
+    pub fn set(&self, group: RaftGroupId, is_on: bool) {
         let _ = if is_on { self.groups().insert(group) } else { self.groups().remove(&group) };
     }
 
     /// Deletes the spares and the removed files of a group, if it is one of them.
-    pub fn erase(&self, data_dir: &Path, group: GroupId) {
+    pub fn erase(&self, data_dir: &Path, group: RaftGroupId) {
         if self.groups().contains(&group) {
             let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
             disk_room::remove_listed(data_dir, &(group, names), disk_room::is_unused);
@@ -99,7 +99,7 @@ pub fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Resu
 
 /// Renames a spare to `to`, if the group has more files than it will need again. That is so after a
 /// burst. To write over it is faster than to free its blocks and take new ones.
-pub fn take_surplus(data_dir: &Path, ring: Ring, group: GroupId, to: &Path) -> bool {
+pub fn take_surplus(data_dir: &Path, ring: Ring, group: RaftGroupId, to: &Path) -> bool {
     let spares = spares(&group_dir(data_dir, group)).unwrap_or_default();
     // A journal that still grows has fewer spares, and needs them itself.
     spares.len() as u64 >= SPARES_MIN
@@ -112,7 +112,7 @@ pub fn take_surplus(data_dir: &Path, ring: Ring, group: GroupId, to: &Path) -> b
 pub fn remove_segment(
     data_dir: &Path,
     ring: Ring,
-    group: GroupId,
+    group: RaftGroupId,
     segment: SegmentId,
 ) -> io::Result<()> {
     let dir = group_dir(data_dir, group);

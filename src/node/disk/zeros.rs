@@ -18,7 +18,7 @@ use rustc_hash::FxHashMap;
 use super::spare_time::{Pace, SpareTime, Traffic};
 use crate::data_dir::segment_path;
 use crate::os::aligned::AlignedMemory;
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// The size of the largest write of zeros.
 const BLOCK_BYTES: usize = 256 << 10;
@@ -40,7 +40,7 @@ static ZEROS: LazyLock<AlignedMemory> = LazyLock::new(|| {
 });
 
 /// A journal that is well into this segment, and will need the next one.
-pub type Filling = (GroupId, SegmentId);
+pub type Filling = (RaftGroupId, SegmentId);
 
 /// Whether a write of these bytes takes its journal well into a segment.
 pub fn passes_mark(segment: SegmentId, segment_bytes: u64, written: Range<u64>) -> bool {
@@ -54,7 +54,7 @@ pub struct Zeros {
     data_dir: PathBuf,
     spare: Arc<SpareTime>,
     heard: mpsc::Receiver<Filling>,
-    filling: FxHashMap<GroupId, SegmentId>,
+    filling: FxHashMap<RaftGroupId, SegmentId>,
     /// The last look at the journals' writes, and whether they were busy before it.
     watched: (Instant, Traffic),
     is_busy: bool,
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
     use crate::data_dir::group_dir;
 
-    const GROUP: GroupId = GroupId(3);
+    const GROUP: RaftGroupId = RaftGroupId(3);
 
     #[test]
     fn zeros_end_while_any_journal_is_well_into_its_last_segment() {

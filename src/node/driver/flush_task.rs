@@ -19,7 +19,7 @@ use crate::os::executor::spawn_local;
 use hutong_core::journal::page::Page;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::input::{Input, IoFailure};
-use hutong_protocol::model::ids::{GroupId, SegmentId, WriteId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteId};
 use hutong_protocol::model::time::Time;
 
 /// How many fdatasync calls of a group may be under way. With only one, a write that has just
@@ -29,7 +29,7 @@ const SYNCS_MAX: usize = 2;
 /// Writes that wait for an fdatasync, by group.
 #[derive(Default)]
 pub struct SyncQueue {
-    groups: RefCell<FxHashMap<GroupId, GroupSync>>,
+    groups: RefCell<FxHashMap<RaftGroupId, GroupSync>>,
 }
 
 #[derive(Default)]
@@ -48,7 +48,7 @@ struct Written {
 /// Begins a journal write. `Input::JournalWritten` follows.
 pub fn write_journal(
     io: &Rc<ShardIo>,
-    group: GroupId,
+    group: RaftGroupId,
     write: WriteId,
     segment: SegmentId,
     at: u64,
@@ -70,7 +70,7 @@ pub fn write_journal(
 }
 
 /// Begins a vote write. `Input::VoteWritten` follows.
-pub fn write_vote(io: &Rc<ShardIo>, group: GroupId, at: u64, page: JournalPage) {
+pub fn write_vote(io: &Rc<ShardIo>, group: RaftGroupId, at: u64, page: JournalPage) {
     let io = io.clone();
     spawn_local(async move {
         let vote = VoteFile::of_copy(page.bytes());
@@ -106,7 +106,7 @@ async fn write_page(
 /// Adds a write to those of its group that wait for an fdatasync. If fewer than `SYNCS_MAX` are
 /// under way, this task does one, and continues as long as more writes arrive. A sync covers
 /// everything that was written before it began.
-async fn sync_and_report(io: &ShardIo, group: GroupId, written: Written) {
+async fn sync_and_report(io: &ShardIo, group: RaftGroupId, written: Written) {
     {
         let mut groups = io.syncs.groups.borrow_mut();
         let sync = groups.entry(group).or_default();
@@ -134,7 +134,7 @@ async fn sync_and_report(io: &ShardIo, group: GroupId, written: Written) {
 }
 
 /// Syncs each file once. At the end of a segment there are two.
-async fn sync_files(io: &ShardIo, group: GroupId, writes: &[Written]) -> Result<(), IoFailure> {
+async fn sync_files(io: &ShardIo, group: RaftGroupId, writes: &[Written]) -> Result<(), IoFailure> {
     for (nth, Written { file, .. }) in writes.iter().enumerate() {
         if writes[..nth].iter().any(|before| Rc::ptr_eq(&before.file, file)) {
             continue;
@@ -151,7 +151,7 @@ async fn sync_files(io: &ShardIo, group: GroupId, writes: &[Written]) -> Result<
 
 fn report(
     io: &ShardIo,
-    group: GroupId,
+    group: RaftGroupId,
     write: WriteId,
     began: Time,
     result: Result<(), IoFailure>,

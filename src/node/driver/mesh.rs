@@ -10,7 +10,7 @@ use crate::os::executor::spawn_local;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::message::ShardMessage;
 use hutong_protocol::limits::{SHARD_MAIL_BYTES_MAX, SHARD_MAIL_BYTES_PER_TURN};
-use hutong_protocol::model::ids::{GroupId, SegmentId, ShardId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId, ShardId};
 
 /// Sends a message to another shard.
 ///
@@ -84,7 +84,7 @@ pub async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<ShardMail
 /// Opens a new segment's file before the core hears of it, so that no write has to wait for that.
 fn open_then_report(
     io: &Rc<ShardIo>,
-    group: GroupId,
+    group: RaftGroupId,
     segment: SegmentId,
     made: Result<(), IoFailure>,
 ) {

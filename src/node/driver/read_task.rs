@@ -14,7 +14,7 @@ use crate::net::frames::{Budget, Reservation};
 use crate::os::executor::{sleep, spawn_local};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::MemorySizes;
-use hutong_protocol::model::ids::{DenseId, GroupId, ReadFor, ReadId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadFor, ReadId, SegmentId};
 
 /// How often a read looks whether clients have read their responses, and how many times. After that
 /// it goes on, so that clients that never read can't stop the others.
@@ -61,7 +61,7 @@ fn unread_bytes(io: &ShardIo) -> usize {
 /// Begins a read. `Input::JournalRead` follows.
 pub fn read_journal(
     io: &Rc<ShardIo>,
-    group: GroupId,
+    group: RaftGroupId,
     read: ReadId,
     segment: SegmentId,
     at: u64,
@@ -80,7 +80,7 @@ pub fn read_journal(
 /// Begins a read. `Input::DenseRead` follows.
 pub fn read_dense(
     io: &Rc<ShardIo>,
-    group: GroupId,
+    group: RaftGroupId,
     file: DenseId,
     read: u64,
     at: u64,

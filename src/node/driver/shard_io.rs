@@ -23,7 +23,7 @@ use crate::mail::{Mailbox, Post, Question, ShardReport};
 use crate::net::buffers::{self, ReadBuffer};
 use crate::net::connection::Connection;
 use crate::net::frames::{Budget, Budgets, READ_BYTES};
-use crate::net::strangers::Strangers;
+use crate::net::unauthenticated::Unauthenticated;
 use crate::os::clock::Clock;
 use crate::os::executor::sleep;
 use crate::os::host;
@@ -72,7 +72,7 @@ pub struct ShardIo {
     pub connections_max: usize,
     /// The first file descriptor that clients may not use.
     descriptors_max: RawFd,
-    pub strangers: RefCell<Strangers>,
+    pub unauthenticated: RefCell<Unauthenticated>,
     pub tls: RefCell<ShardTls>,
     /// Each step of a TLS handshake keeps one of these places until it is computed.
     pub handshakes: Rc<Budget>,
@@ -116,7 +116,7 @@ impl ShardIo {
             to_nodes: Cell::new(0),
             connections_max,
             descriptors_max: host::descriptors_for_clients(mailboxes.len()),
-            strangers: RefCell::default(),
+            unauthenticated: RefCell::default(),
             tls: RefCell::default(),
             handshakes: Budget::new(HANDSHAKE_STEPS_MAX),
             access: RefCell::default(),

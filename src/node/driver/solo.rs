@@ -12,7 +12,7 @@ use super::{Core, Milestone, drive};
 use crate::config::Io;
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::segment_files::FileHelper;
-use crate::net::listener::{Doors, accept_clients, bind_all};
+use crate::net::listener::{BoundSockets, accept_clients, bind_all};
 use crate::os::clock::Clock;
 use crate::os::executor::{Refusal, chosen_io, spawn_local, start_executor, try_io_uring};
 use crate::os::{channel, host};
@@ -38,7 +38,7 @@ pub fn serve_alone<C: Core>(
     {
         eprintln!("{cause}, so this tool runs on epoll; for io_uring, {cure}");
     }
-    let Doors { addresses, sockets } = bind_all(&[listen], 1)?;
+    let BoundSockets { addresses, sockets } = bind_all(&[listen], 1)?;
     let address = addresses[0];
     // This core asks for no files, and the helpers find none below this path.
     let no_files = Path::new("/dev/null");

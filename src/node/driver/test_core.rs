@@ -20,15 +20,15 @@ use super::Core;
 use crate::disk::journal_page::JournalPage;
 use hutong_core::journal::page::{Page, align_up};
 use hutong_core::shard::input::Input;
-use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_protocol::limits::JOURNAL_WRITES_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::{
-    ConnectionId, DIALED_CONNECTION, GroupId, ReadFor, ReadId, SegmentId, WriteFor, WriteId,
+    ConnectionId, DIALED_CONNECTION, RaftGroupId, ReadFor, ReadId, SegmentId, WriteFor, WriteId,
 };
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
-const GROUP: GroupId = GroupId(0);
+const GROUP: RaftGroupId = RaftGroupId(0);
 /// The most bytes of one write.
 const WRITE_BYTES_MAX: usize = 512 << 10;
 
@@ -135,7 +135,7 @@ impl EchoCore {
     }
 
     fn say(&mut self, connection: ConnectionId, text: impl Into<Bytes>) {
-        let parts = vec![Part::Bytes(text.into())];
+        let parts = vec![ResponseSlice::Bytes(text.into())];
         self.outputs.push_back(Output::Respond { connection, parts });
     }
 
@@ -195,7 +195,7 @@ impl Core for EchoCore {
                 }
                 while self.in_flight.front().is_some_and(|(_, done, _)| *done) {
                     for (connection, frames) in self.in_flight.pop_front().expect("is there").2 {
-                        let parts = vec![Part::Bytes(frames)];
+                        let parts = vec![ResponseSlice::Bytes(frames)];
                         self.outputs.push_back(Output::Respond { connection, parts });
                     }
                 }
@@ -203,7 +203,7 @@ impl Core for EchoCore {
             Input::JournalRead { result, .. } => {
                 let page = result.expect("the disk gives it");
                 if let Some(connection) = self.readers.pop_front() {
-                    let parts = vec![Part::Page { page, start: 0, end: 10 }];
+                    let parts = vec![ResponseSlice::Page { page, start: 0, end: 10 }];
                     self.outputs.push_back(Output::Respond { connection, parts });
                 }
             }

@@ -25,8 +25,8 @@ use crate::os::executor::{spawn_local, start_executor};
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::visit::Formation;
 use hutong_protocol::limits::{FRAME_BYTES_MAX, MemorySizes};
-use hutong_protocol::model::ids::{GroupId, ListenerId, NodeId, ShardId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::ids::{ListenerId, NodeId, RaftGroupId, ShardId};
+use hutong_protocol::model::release::FeatureLevel;
 
 const SEGMENT_BYTES: u64 = 32 << 20;
 
@@ -64,8 +64,8 @@ impl EchoShard {
         let (mailbox, at) = (mail.clone(), dir.clone());
         start_executor("echo", Some(0), move || async move {
             let dir = open_dir(&config(&at).unwrap()).unwrap();
-            let mut doors = bind_all(&["127.0.0.1:0".parse().unwrap()], 1).unwrap();
-            told_address.send(doors.addresses[0]).unwrap();
+            let mut bound_sockets = bind_all(&["127.0.0.1:0".parse().unwrap()], 1).unwrap();
+            told_address.send(bound_sockets.addresses[0]).unwrap();
             let io = ShardIo::new(
                 ShardId(0),
                 Clock::start(),
@@ -76,7 +76,7 @@ impl EchoShard {
                 vec![mailbox],
             );
             spawn_local(receive_mail(io.clone(), receiver)).detach();
-            let (listener_io, mut sockets) = (io.clone(), doors.sockets.pop());
+            let (listener_io, mut sockets) = (io.clone(), bound_sockets.sockets.pop());
             drive(io.clone(), EchoCore::new(SEGMENT_BYTES), |milestone| {
                 if matches!(milestone, Milestone::Ready) {
                     accept_clients(&listener_io, ListenerId::default(), sockets.take().unwrap());
@@ -308,17 +308,17 @@ fn a_port_in_use_is_named_with_the_flag_to_change_it() {
 fn all_addresses_have_one_port_and_those_of_other_machines_are_left_out() {
     let at = |ip: &str| SocketAddr::new(ip.parse().unwrap(), 0);
     // The last address is reserved for documentation, so no machine has it.
-    let doors = bind_all(&[at("127.0.0.1"), at("127.0.0.2"), at("192.0.2.1")], 2).unwrap();
-    let port = doors.addresses[0].port();
+    let bound_sockets = bind_all(&[at("127.0.0.1"), at("127.0.0.2"), at("192.0.2.1")], 2).unwrap();
+    let port = bound_sockets.addresses[0].port();
     let expected = ["127.0.0.1", "127.0.0.2"].map(|ip| SocketAddr::new(ip.parse().unwrap(), port));
-    assert_eq!(doors.addresses, expected);
-    assert!(doors.sockets.iter().all(|of_shard| of_shard.len() == 2));
+    assert_eq!(bound_sockets.addresses, expected);
+    assert!(bound_sockets.sockets.iter().all(|of_shard| of_shard.len() == 2));
     for ip in ["127.0.0.1", "127.0.0.2"] {
         TcpStream::connect((ip, port + 1)).unwrap();
     }
-    let listener = TcpListener::from(doors.sockets[0][0].try_clone().unwrap());
+    let listener = TcpListener::from(bound_sockets.sockets[0][0].try_clone().unwrap());
     listener.set_nonblocking(false).unwrap();
-    let _client = TcpStream::connect(doors.addresses[0]).unwrap();
+    let _client = TcpStream::connect(bound_sockets.addresses[0]).unwrap();
     let (taken, _) = listener.accept().unwrap();
     assert!(getsockopt(&taken, sockopt::KeepAlive).unwrap(), "one that vanishes is noticed");
     let said = bind_all(&[at("192.0.2.1")], 1).unwrap_err().to_string();
@@ -337,7 +337,7 @@ fn a_data_dir_serves_one_process_of_one_node() {
     other.groups = Some(7);
     let again = open_dir(&other).unwrap();
     assert_eq!((again.facts().groups, &again.facts().cluster_id), (1, &cluster));
-    let files = again.group_files(hutong_protocol::model::ids::GroupId(0)).unwrap();
+    let files = again.group_files(hutong_protocol::model::ids::RaftGroupId(0)).unwrap();
     assert!(files.segments.is_empty() && files.vote.is_empty() && files.checkpoint.is_none());
     drop(again);
     other.node_id = hutong_protocol::model::ids::NodeId(3);
@@ -400,7 +400,7 @@ fn open_dir(config: &Config) -> anyhow::Result<DataDir> {
 
 #[test]
 fn a_data_dir_stores_the_shards_that_limits_gave_it_if_the_cluster_s_level_allows() {
-    for (level, stored) in [(Level(2), None), (Level(3), Some(2))] {
+    for (level, stored) in [(FeatureLevel(2), None), (FeatureLevel(3), Some(2))] {
         let dir = temp_dir("limited");
         let raw = RawConfig { data_dir: Some(dir.clone()), ..RawConfig::default() };
         let free = Config::new(raw, &[0, 1, 2, 3]).unwrap();
@@ -424,7 +424,7 @@ fn a_data_dir_that_joins_has_the_catalog_s_group_and_what_it_is_given() {
         nodes: [1, 2, 3].map(NodeId).to_vec(),
         groups: 3,
         segment_bytes: 64 << 20,
-        level: Level(2),
+        level: FeatureLevel(2),
     };
     let address =
         |node: u32| NodeAddress { node: NodeId(node), host: "a".into(), port: 9092, directory: 7 };
@@ -435,17 +435,17 @@ fn a_data_dir_that_joins_has_the_catalog_s_group_and_what_it_is_given() {
     let facts = joined.facts();
     assert_eq!((facts.node_id, &facts.nodes[..], facts.groups), (4, &[1, 2, 3][..], 3));
     assert_eq!((facts.segment_bytes, facts.directory == 0), (64 << 20, false));
-    assert_eq!((facts.formed_level(), facts.level()), (Level(2), Level(2)));
-    assert_eq!(joined.groups_here().unwrap(), [GroupId(0)]);
-    group_dirs::create(joined.path(), GroupId(2), b"checkpoint").unwrap();
-    assert_eq!(joined.groups_here().unwrap(), [0, 2].map(GroupId));
-    group_dirs::remove(joined.path(), GroupId(0), b"gone").unwrap();
+    assert_eq!((facts.formed_level(), facts.level()), (FeatureLevel(2), FeatureLevel(2)));
+    assert_eq!(joined.groups_here().unwrap(), [RaftGroupId(0)]);
+    group_dirs::create(joined.path(), RaftGroupId(2), b"checkpoint").unwrap();
+    assert_eq!(joined.groups_here().unwrap(), [0, 2].map(RaftGroupId));
+    group_dirs::remove(joined.path(), RaftGroupId(0), b"gone").unwrap();
     known_nodes::write(joined.path(), &[1, 2, 4, 5].map(address)).unwrap();
     drop(joined);
     // A node joins only once. From then on it belongs to the cluster, wherever the other nodes are.
     let peers = "1@elsewhere:9092,4@127.0.0.1:9092,5@e:9092";
     let again = open_dir(&config_of_one_of(&dir, "c1", peers)).unwrap();
-    assert_eq!(again.groups_here().unwrap(), [GroupId(2)]);
+    assert_eq!(again.groups_here().unwrap(), [RaftGroupId(2)]);
     assert_eq!(again.known_nodes().unwrap().len(), 4);
     drop(again);
     // `--peers` still names a node that is gone.

@@ -262,21 +262,21 @@ families! {
         "Ranges of offsets that this node lacks now, and must get from another one."
 
     TRANSACTIONAL_IDS "hutong_transactional_ids" Gauge ["shard", "group"]
-        "Transactional ids whose home is this group."
+        "Transactional ids whose coordinator is this group."
     TRANSACTIONS_OPEN "hutong_transactions_open" Gauge ["shard", "group"]
         "Open transactions of those ids."
     OLDEST_TRANSACTION "hutong_transactions_longest_open_time_seconds" Gauge ["shard", "group"]
         "How long the oldest of them has been open, or 0."
     TRANSACTIONS_HANGING "hutong_transactions_hanging" Gauge ["shard", "group"]
-        "Transactions of any home that are still open in this group 10 s after their time-out."
+        "Transactions of any coordinator that are still open in this group 10 s after their time-out."
     TRANSACTIONS_UNCONFIRMED "hutong_transactions_unconfirmed_outcomes" Gauge ["shard", "group"]
-        "Commits and aborts that other groups haven't confirmed to this home yet."
+        "Commits and aborts that other groups haven't confirmed to this coordinator yet."
     ABORTED_KEPT "hutong_transactions_aborted_kept" Gauge ["shard", "group"]
         "Aborted transactions that the group's partitions remember, once for each partition."
     TRANSACTIONS_COMMITTED "hutong_transactions_committed_total" Counter ["shard", "group"]
-        "Transactions that this home has committed."
+        "Transactions that this coordinator has committed."
     TRANSACTIONS_ABORTED "hutong_transactions_aborted_total" Counter ["shard", "group"]
-        "Transactions that this home has aborted, for whatever reason."
+        "Transactions that this coordinator has aborted, for whatever reason."
     TRANSACTIONS_TIMED_OUT "hutong_transactions_timed_out_total" Counter ["shard", "group"]
         "Those of them that reached their time-out."
 

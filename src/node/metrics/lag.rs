@@ -14,7 +14,7 @@ use hutong_core::shard::boundary::ends::{EndsPart, PartitionEnds};
 use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use hutong_protocol::limits::METRICS_OFFSETS_MAX;
-use hutong_protocol::model::ids::{GroupId, PartitionKey, shard_of_group};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, shard_of_group};
 use hutong_tls::dialer::Dialer;
 
 /// How long a result is reused, since a new one may take many questions.
@@ -100,9 +100,9 @@ fn committed(shards: &[Shard<'_>], by: Instant) -> Vec<OffsetsPart> {
 fn ends(dialer: &Dialer, shards: &[Shard<'_>], committed: &[OffsetsPart], by: Instant) -> Ends {
     let consumer_groups = committed.iter().flat_map(|part| &part.consumer_groups);
     let offsets = consumer_groups.flat_map(|group| &group.offsets);
-    let groups: BTreeSet<GroupId> = offsets.map(|offset| offset.group).collect();
+    let groups: BTreeSet<RaftGroupId> = offsets.map(|offset| offset.group).collect();
     let mut ends = Ends::new();
-    let mut elsewhere: BTreeMap<(String, u16), Vec<GroupId>> = BTreeMap::new();
+    let mut elsewhere: BTreeMap<(String, u16), Vec<RaftGroupId>> = BTreeMap::new();
     for group in groups {
         let shard = shards[usize::from(shard_of_group(group, shards.len() as u16).0)];
         let Some(shard) = shard else { continue };
@@ -127,7 +127,7 @@ fn ends(dialer: &Dialer, shards: &[Shard<'_>], committed: &[OffsetsPart], by: In
 /// Asks all other nodes at the same time, so that a dead one doesn't delay the rest.
 fn ends_elsewhere(
     dialer: &Dialer,
-    leaders: BTreeMap<(String, u16), Vec<GroupId>>,
+    leaders: BTreeMap<(String, u16), Vec<RaftGroupId>>,
 ) -> Vec<(PartitionKey, PartitionEnds)> {
     let (tell, told) = flume::unbounded();
     for ((host, port), groups) in leaders {
@@ -150,7 +150,7 @@ fn ask_node(
     dialer: &Dialer,
     host: &str,
     port: u16,
-    groups: &[GroupId],
+    groups: &[RaftGroupId],
     tell: &flume::Sender<Vec<(PartitionKey, PartitionEnds)>>,
 ) -> Result<()> {
     let mut connection = NodeConnection::open_by(dialer, (host, port), "", NODE_TIMEOUT)?;
@@ -231,7 +231,7 @@ mod tests {
     fn reader(id: &str, partitions: std::ops::Range<u32>) -> ConsumerGroupOffsets {
         let offsets = partitions.map(|number| CommittedAt {
             key: PartitionKey(number),
-            group: GroupId(0),
+            group: RaftGroupId(0),
             topic: 0,
             partition: number as i32,
             offset: 7,

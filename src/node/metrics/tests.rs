@@ -7,7 +7,7 @@ use super::*;
 use crate::os::channel;
 use hutong_core::shard::report::readiness::{Readiness, Uncounted};
 use hutong_protocol::limits::HTTP_JOBS_MAX;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
     let (data_dir, security) = (std::env::temp_dir(), NodeSecurity::default());
@@ -68,8 +68,8 @@ fn probes_are_answered_while_scrapes_wait() {
 fn a_node_is_ready_once_all_its_replicas_count() {
     let shard = |uncounted| Some(Readiness { serving: true, groups_full: 0, uncounted });
     assert_eq!(ready::answer(&[shard(vec![]), shard(vec![])]).status, 200);
-    let behind = (1..20).map(|group| (GroupId(group), Uncounted::Behind)).collect();
-    let answer = ready::answer(&[shard(behind), shard(vec![(GroupId(0), Uncounted::Learner)])]);
+    let behind = (1..20).map(|group| (RaftGroupId(group), Uncounted::Behind)).collect();
+    let answer = ready::answer(&[shard(behind), shard(vec![(RaftGroupId(0), Uncounted::Learner)])]);
     let text = String::from_utf8(answer.encode("")).unwrap();
     assert_eq!(answer.status, 503);
     assert!(

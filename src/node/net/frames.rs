@@ -25,7 +25,7 @@ use bytes::Bytes;
 
 use super::buffers::ReadBuffer;
 use hutong_protocol::kafka::frame::{FrameError, LENGTH_BYTES, frame_at, whole_frames};
-use hutong_protocol::limits::{FRAME_BYTES_MAX, MemorySizes, STRANGER_FRAME_BYTES_MAX};
+use hutong_protocol::limits::{FRAME_BYTES_MAX, MemorySizes, UNAUTHENTICATED_FRAME_BYTES_MAX};
 
 /// The most bytes in one read.
 pub const READ_BYTES: usize = 256 << 10;
@@ -49,7 +49,7 @@ pub struct Budget {
     all: usize,
     left: Cell<usize>,
     waiting: RefCell<VecDeque<(u64, Waker)>>,
-    tickets: Cell<u64>,
+    request_ids: Cell<u64>,
 }
 
 /// The budgets of a shard.
@@ -99,7 +99,7 @@ impl Budget {
             all,
             left: Cell::new(all),
             waiting: RefCell::default(),
-            tickets: Cell::default(),
+            request_ids: Cell::default(),
         })
     }
 
@@ -112,19 +112,19 @@ impl Budget {
     /// budget takes all of it.
     pub async fn reserve(self: &Rc<Self>, bytes: usize) -> Reservation {
         let bytes = bytes.min(self.all);
-        let ticket = self.tickets.get();
-        self.tickets.set(ticket + 1);
-        let mut place = Place { budget: self, ticket, queued: false };
+        let request_id = self.request_ids.get();
+        self.request_ids.set(request_id + 1);
+        let mut place = Place { budget: self, request_id, queued: false };
         poll_fn(|context| {
             let mut waiting = self.waiting.borrow_mut();
-            let mine = waiting.iter().position(|(other, _)| *other == ticket);
+            let mine = waiting.iter().position(|(other, _)| *other == request_id);
             let first = mine.unwrap_or(waiting.len()) == 0;
             if first && self.left.get() >= bytes {
                 return Poll::Ready(());
             }
             match mine {
                 Some(mine) => waiting[mine].1 = context.waker().clone(),
-                None => waiting.push_back((ticket, context.waker().clone())),
+                None => waiting.push_back((request_id, context.waker().clone())),
             }
             place.queued = true;
             Poll::Pending
@@ -145,14 +145,17 @@ impl Budget {
 /// A place in the queue of a budget. It is removed however the wait ends.
 struct Place<'a> {
     budget: &'a Budget,
-    ticket: u64,
+    request_id: u64,
     queued: bool,
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         if self.queued {
-            self.budget.waiting.borrow_mut().retain(|(ticket, _)| *ticket != self.ticket);
+            self.budget
+                .waiting
+                .borrow_mut()
+                .retain(|(request_id, _)| *request_id != self.request_id);
             self.budget.wake_first();
         }
     }
@@ -238,9 +241,9 @@ impl Partial {
     }
 
     /// Like [`Partial::take`], for a client that hasn't logged in. Its frames are small, and a bare
-    /// SASL token may be empty. Strangers are limited by their number and use no budget, so they
-    /// can't make other clients wait.
-    pub fn take_from_stranger(
+    /// SASL token may be empty. Unauthenticated connections are limited by their number and use no
+    /// budget, so they can't make other clients wait.
+    pub fn take_from_unauthenticated(
         &mut self,
         scratch: &ReadBuffer,
         read: usize,
@@ -249,7 +252,7 @@ impl Partial {
         let mut whole = 0;
         while let Some(length) = self.carried[whole..].first_chunk::<LENGTH_BYTES>() {
             if *length != [0; LENGTH_BYTES] {
-                whole_frames(length, STRANGER_FRAME_BYTES_MAX)?;
+                whole_frames(length, UNAUTHENTICATED_FRAME_BYTES_MAX)?;
             }
             let Some(body) = frame_at(&self.carried, whole) else { break };
             whole = body.end;
@@ -364,17 +367,18 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_may_send_empty_frames_but_no_large_ones() {
+    fn a_unauthenticated_may_send_empty_frames_but_no_large_ones() {
         let (mut partial, mut scratch) = (Partial::default(), ReadBuffer::take(READ_BYTES));
         let mut read = |bytes: &[u8]| {
             partial.space(&mut scratch, true)[..bytes.len()].copy_from_slice(bytes);
-            partial.take_from_stranger(&scratch, bytes.len()).map(|cut| cut.frames)
+            partial.take_from_unauthenticated(&scratch, bytes.len()).map(|cut| cut.frames)
         };
-        let sent = [frame(0, 0), frame(1, 1), frame(STRANGER_FRAME_BYTES_MAX, 2), frame(0, 0)];
+        let sent =
+            [frame(0, 0), frame(1, 1), frame(UNAUTHENTICATED_FRAME_BYTES_MAX, 2), frame(0, 0)];
         let bytes = sent.concat();
         let taken: Vec<Bytes> = bytes.chunks(3).filter_map(|it| read(it).unwrap()).collect();
         assert!(taken == sent);
-        let too_large = frame(STRANGER_FRAME_BYTES_MAX + 1, 3);
+        let too_large = frame(UNAUTHENTICATED_FRAME_BYTES_MAX + 1, 3);
         assert!(matches!(read(&too_large[..4]), Err(FrameError::TooLong { .. })));
     }
 

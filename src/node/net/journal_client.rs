@@ -13,7 +13,7 @@ use hutong_core::shard::peers::repair_wire::{
     self, JournalPlace, JournalQuestion, NoSums, NotHeld, Sums,
 };
 use hutong_core::shard::peers::wire::{self, Request};
-use hutong_protocol::model::ids::{GroupId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::position::Term;
 use hutong_tls::dialer::Dialer;
 
@@ -99,7 +99,7 @@ impl JournalClient {
     /// A message, if the node can't be asked.
     pub fn layout(&mut self) -> Result<Option<Layout>> {
         let address = self.address.clone();
-        let answer = self.connection(GroupId(0))?.ask(&Request::Layout)?;
+        let answer = self.connection(RaftGroupId(0))?.ask(&Request::Layout)?;
         wire::layout(&answer).with_context(|| format!("{address} says nonsense"))
     }
 
@@ -149,7 +149,7 @@ impl JournalClient {
     ///
     /// # Errors
     /// A message, if the node can't be asked.
-    pub fn damaged(&mut self, group: GroupId) -> Result<Vec<JournalPlace>> {
+    pub fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>> {
         let address = self.address.clone();
         let answer = self.connection(group)?.ask(&Request::Damaged { group })?;
         repair_wire::damaged(&answer).with_context(|| format!("{address} says nonsense"))
@@ -164,7 +164,7 @@ impl JournalClient {
         Ok(())
     }
 
-    fn connection(&mut self, group: GroupId) -> Result<&mut NodeConnection> {
+    fn connection(&mut self, group: RaftGroupId) -> Result<&mut NodeConnection> {
         let shard = shard_of_group(group, self.hello.shards);
         if !self.connections.contains_key(&shard) {
             let at = (&*self.host, self.port + shard.0);

@@ -42,7 +42,7 @@ const PORT_TRIES: usize = 1000;
 
 /// The sockets to which clients and other nodes connect.
 #[derive(Debug)]
-pub struct Doors {
+pub struct BoundSockets {
     /// The addresses of shard 0. Other nodes try the first one first.
     pub addresses: Vec<SocketAddr>,
     /// The sockets of each shard, one for each address.
@@ -62,7 +62,7 @@ struct Refused {
 ///
 /// # Errors
 /// A message with the address, if a port is in use or this machine has none of the addresses.
-pub fn bind_all(addresses: &[SocketAddr], shards: u16) -> Result<Doors> {
+pub fn bind_all(addresses: &[SocketAddr], shards: u16) -> Result<BoundSockets> {
     if addresses.iter().all(|address| address.port() != 0) {
         return Ok(bind_rows(addresses, shards, false)?);
     }
@@ -72,7 +72,7 @@ pub fn bind_all(addresses: &[SocketAddr], shards: u16) -> Result<Doors> {
         let chosen: Vec<SocketAddr> =
             addresses.iter().map(|address| SocketAddr::new(address.ip(), port)).collect();
         match bind_rows(&chosen, shards, true) {
-            Ok(doors) => return Ok(doors),
+            Ok(bound_sockets) => return Ok(bound_sockets),
             Err(error) => last = error.into(),
         }
     }
@@ -81,15 +81,15 @@ pub fn bind_all(addresses: &[SocketAddr], shards: u16) -> Result<Doors> {
 
 /// Binds the ports on each address. The first address must be free. If the system has `chosen` the
 /// ports, all must be free at once: other ports are found sooner than these are released.
-fn bind_rows(addresses: &[SocketAddr], shards: u16, chosen: bool) -> Result<Doors, Refused> {
-    let mut doors = Doors { addresses: Vec::new(), sockets: Vec::new() };
-    doors.sockets.resize_with(shards.into(), Vec::new);
+fn bind_rows(addresses: &[SocketAddr], shards: u16, chosen: bool) -> Result<BoundSockets, Refused> {
+    let mut bound_sockets = BoundSockets { addresses: Vec::new(), sockets: Vec::new() };
+    bound_sockets.sockets.resize_with(shards.into(), Vec::new);
     let mut not_here = None;
     for address in addresses {
         match bind_row(*address, shards, chosen) {
             Ok((row, first)) => {
-                doors.addresses.push(first);
-                doors.sockets.iter_mut().zip(row).for_each(|(of_shard, socket)| {
+                bound_sockets.addresses.push(first);
+                bound_sockets.sockets.iter_mut().zip(row).for_each(|(of_shard, socket)| {
                     of_shard.push(socket);
                 });
             }
@@ -97,15 +97,15 @@ fn bind_rows(addresses: &[SocketAddr], shards: u16, chosen: bool) -> Result<Door
             Err(refused) if matches!(refused.why, Errno::EADDRNOTAVAIL | Errno::EAFNOSUPPORT) => {
                 not_here.get_or_insert(refused);
             }
-            Err(refused) if chosen || doors.addresses.is_empty() => return Err(refused),
+            Err(refused) if chosen || bound_sockets.addresses.is_empty() => return Err(refused),
             Err(refused) => {
                 tracing::warn!("{refused}. Until then clients that try this address end up there");
             }
         }
     }
     match not_here {
-        Some(refused) if doors.addresses.is_empty() => Err(refused),
-        _ => Ok(doors),
+        Some(refused) if bound_sockets.addresses.is_empty() => Err(refused),
+        _ => Ok(bound_sockets),
     }
 }
 
@@ -204,7 +204,7 @@ async fn accept_from(io: Rc<ShardIo>, id: ListenerId, socket: OwnedFd) {
     let mut listener = Listener::new(socket);
     let mut in_a_row = 0;
     loop {
-        if io.strangers.borrow().are_many() {
+        if io.unauthenticated.borrow().are_many() {
             hold_back(&io, id).await;
         }
         // Stays false if the client was already there.
@@ -245,7 +245,7 @@ async fn hold_back(io: &ShardIo, listener: ListenerId) {
         return;
     }
     drop(io.handshakes.reserve(1).await);
-    while io.strangers.borrow().is_in_burst(io.clock.time()) {
+    while io.unauthenticated.borrow().is_in_burst(io.clock.time()) {
         sleep(BURST_PAUSE).await;
     }
 }

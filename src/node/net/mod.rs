@@ -3,7 +3,7 @@
 //! - `listener`: accepts clients and other nodes
 //! - `connection`: reads frames from a client or another node, and writes the responses.
 //!   `connection/entrance` has the TLS handshake of an accepted connection
-//! - `strangers`: the limit on connections that haven't logged in
+//! - `unauthenticated`: the limit on connections that haven't logged in
 //! - `dial`: connects to a shard of another node
 //! - `transport`: a socket with or without TLS
 //! - `frames`, `buffers`: cut received bytes into frames, and recycle the buffers for them
@@ -18,5 +18,5 @@ pub mod frames;
 pub mod journal_client;
 pub mod listener;
 pub mod node_connection;
-pub mod strangers;
 pub mod transport;
+pub mod unauthenticated;

@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::net::node_connection::NodeConnection;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::visit::{Formation, Joining, Visit};
-use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_tls::NodeTls;
 
 /// How long to wait for one node's answer.
@@ -38,7 +38,11 @@ pub fn ask_to_join(
             let ask = |mut node: NodeConnection| {
                 // A node of the oldest version knows no levels.
                 let is_oldest = node.hello.version == PEER_PROTOCOL_OLDEST;
-                node.visit(question(if is_oldest { Level::FIRST } else { Level::NEWEST }))
+                node.visit(question(if is_oldest {
+                    FeatureLevel::FIRST
+                } else {
+                    FeatureLevel::NEWEST
+                }))
             };
             let node = NodeConnection::open_by(&tls.dialer(), (&peer.host, peer.port), "", TIMEOUT);
             match node.and_then(ask) {

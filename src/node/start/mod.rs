@@ -2,7 +2,7 @@
 //!
 //! - `node`: starts the shards, and stops them
 //! - `join`: lets a new node wait until an administrator has added it to the cluster
-//! - `mend_at_start`: lets a shard wait until other nodes have sent the entries without which it
+//! - `repair_at_start`: lets a shard wait until other nodes have sent the entries without which it
 //!   can't start
 //! - `answer_at_start`: answers other nodes that need entries while this shard waits itself
 //! - `last_node`: turns the data directory of a stopped node into a cluster of its own
@@ -10,5 +10,5 @@
 pub mod answer_at_start;
 pub mod join;
 pub mod last_node;
-pub mod mend_at_start;
 pub mod node;
+pub mod repair_at_start;

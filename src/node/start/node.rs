@@ -14,7 +14,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::join;
-use super::mend_at_start::{AtStart, mend_at_start};
+use super::repair_at_start::{AtStart, repair_at_start};
 use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
 use crate::config::peers::Peer;
@@ -30,7 +30,7 @@ use crate::driver::shard_io::ShardIo;
 use crate::driver::{Milestone, drive};
 use crate::mail::{Mailbox, ShardMail};
 use crate::metrics::{self, NodeFacts};
-use crate::net::listener::{Doors, accept_clients, bind_all};
+use crate::net::listener::{BoundSockets, accept_clients, bind_all};
 use crate::os::clock::Clock;
 use crate::os::executor::{choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
@@ -114,16 +114,17 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     tracing::info!("release {}", program::name());
     let config = &fit_limits(asked, dir)?;
     check_first_start(dir, config, &security.tls)?;
-    let doors = bind_listeners(config)?;
-    let first = doors[0].addresses[0];
-    let bound = doors.iter().map(|doors| doors.addresses.clone()).collect();
+    let bound_sockets = bind_listeners(config)?;
+    let first = bound_sockets[0].addresses[0];
+    let bound = bound_sockets.iter().map(|bound_sockets| bound_sockets.addresses.clone()).collect();
     let metrics = config.metrics.map(metrics::bind).transpose()?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("journal: {how}");
     tell_of_peers(config, dir);
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
-    let mailboxes = start_shards(config, dir, doors, durability, &security, &news, &until_dropped)?;
+    let mailboxes =
+        start_shards(config, dir, bound_sockets, durability, &security, &news, &until_dropped)?;
     let (node, data_dir) = (config.node_id.0, dir.path().to_path_buf());
     let facts = NodeFacts { node, data_dir, shards: mailboxes.clone(), security: security.clone() };
     if let Some((listener, address)) = metrics {
@@ -154,15 +155,16 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
 }
 
 /// Binds the sockets of all listeners, and logs what the ready line doesn't say of them.
-fn bind_listeners(config: &Config) -> Result<Vec<Doors>> {
+fn bind_listeners(config: &Config) -> Result<Vec<BoundSockets>> {
     let mut all = Vec::new();
     for (number, listener) in config.listeners.iter().enumerate() {
-        let doors = bind_all(&listener.reach.listen, config.shards);
-        let doors = match config.listeners.len() {
-            1 => doors?,
-            _ => doors.with_context(|| format!("the listener {}", listener.name))?,
+        let bound_sockets = bind_all(&listener.reach.listen, config.shards);
+        let bound_sockets = match config.listeners.len() {
+            1 => bound_sockets?,
+            _ => bound_sockets.with_context(|| format!("the listener {}", listener.name))?,
         };
-        let others: Vec<String> = doors.addresses.iter().map(SocketAddr::to_string).collect();
+        let others: Vec<String> =
+            bound_sockets.addresses.iter().map(SocketAddr::to_string).collect();
         if listener.protocol != Protocol::Plaintext {
             let (name, protocol) = (&listener.name, listener.protocol.name());
             tracing::info!("listener {name} at {} with {protocol}", others.join(", "));
@@ -171,18 +173,19 @@ fn bind_listeners(config: &Config) -> Result<Vec<Doors>> {
         } else if others.len() > 1 {
             tracing::info!("listens on {}, too", others[1..].join(", "));
         }
-        all.push(doors);
+        all.push(bound_sockets);
     }
     Ok(all)
 }
 
 /// The addresses that clients are told. The system may have chosen the ports.
-fn endpoints(config: &Config, doors: &[Doors]) -> Endpoints {
-    let told = config.listeners.iter().zip(doors).map(|(listener, doors)| Endpoint {
-        listener: listener.name.clone(),
-        host: listener.reach.advertise_host.clone(),
-        port: listener.reach.advertise_port.unwrap_or(doors.addresses[0].port()),
-    });
+fn endpoints(config: &Config, bound_sockets: &[BoundSockets]) -> Endpoints {
+    let told =
+        config.listeners.iter().zip(bound_sockets).map(|(listener, bound_sockets)| Endpoint {
+            listener: listener.name.clone(),
+            host: listener.reach.advertise_host.clone(),
+            port: listener.reach.advertise_port.unwrap_or(bound_sockets.addresses[0].port()),
+        });
     Endpoints::new(told.collect()).expect("the settings were checked")
 }
 
@@ -216,7 +219,7 @@ fn tell_of_peers(config: &Config, dir: &DataDir) {
 fn start_shards(
     config: &Config,
     dir: &DataDir,
-    doors: Vec<Doors>,
+    bound_sockets: Vec<BoundSockets>,
     durability: Durability,
     security: &NodeSecurity,
     news: &flume::Sender<News>,
@@ -228,8 +231,9 @@ fn start_shards(
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
         (0..config.shards).map(|_| channel::unbounded()).unzip();
-    let endpoints = endpoints(config, &doors);
-    let mut sockets: Vec<_> = doors.into_iter().map(|doors| doors.sockets.into_iter()).collect();
+    let endpoints = endpoints(config, &bound_sockets);
+    let mut sockets: Vec<_> =
+        bound_sockets.into_iter().map(|bound_sockets| bound_sockets.sockets.into_iter()).collect();
     for (shard, (mail, access)) in mails.into_iter().zip(access::of_shards(config)?).enumerate() {
         let shard = ShardId(shard as u16);
         let start = ShardStart {
@@ -309,9 +313,9 @@ fn open_shard(start: &mut ShardStart) -> Result<Option<Shard<JournalPage>>, Stri
         if opened.is_ok() {
             return opened.map(Some);
         }
-        match mend_at_start(config, &security.tls, groups, data_dir, sockets, running) {
+        match repair_at_start(config, &security.tls, groups, data_dir, sockets, running) {
             AtStart::AsItWas => return opened.map(Some),
-            AtStart::Mended => {}
+            AtStart::Repaired => {}
             AtStart::Stopping => return Ok(None),
         }
     }

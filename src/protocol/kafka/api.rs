@@ -16,7 +16,7 @@ use super::header::RequestHeader;
 use super::produce::{PRODUCE_FLEXIBLE_FROM, PRODUCE_KEY, PRODUCE_VERSION_MAX};
 use super::topic_id_requests::{self, TOPIC_IDS_FROM};
 use super::wire::{begin_frame, end_frame};
-use crate::model::release::Level;
+use crate::model::release::FeatureLevel;
 
 pub use super::decode_error::DecodeError;
 
@@ -381,7 +381,12 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
     if offered && version >= FEATURES_FROM {
         add_feature(&mut response, GROUP_VERSION, (0, 1), 1);
         if let Some(level) = level {
-            add_feature(&mut response, LEVEL_FEATURE, (1, Level::NEWEST.0 as i16), level as i16);
+            add_feature(
+                &mut response,
+                LEVEL_FEATURE,
+                (1, FeatureLevel::NEWEST.0 as i16),
+                level as i16,
+            );
         }
         // The epoch rises whenever the features change. Of these two, only the level does.
         response.finalized_features_epoch = level.map_or(0, i64::from);

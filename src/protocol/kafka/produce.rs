@@ -32,7 +32,7 @@ pub(super) const PRODUCE_FLEXIBLE_FROM: i16 = 9;
 /// A Produce request. Its topics are read by [`ProduceRequest::partitions`].
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceRequest<'a> {
-    /// The requested acknowledgement level, as it was sent. See `model::qos`.
+    /// The requested acknowledgement level, as it was sent. See `model::ack_level`.
     pub acks: i16,
     /// How many milliseconds the client waits for it, as it was sent. It may be negative.
     pub timeout_ms: i32,

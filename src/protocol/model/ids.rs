@@ -13,7 +13,7 @@ pub struct ShardId(pub u16);
 
 /// A Raft group: one journal with all its partitions. Kafka's groups are *consumer groups*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct GroupId(pub u32);
+pub struct RaftGroupId(pub u32);
 
 /// A listener of this node, by its place in the list of them. The first is the one that other nodes
 /// use.
@@ -84,7 +84,7 @@ pub struct SegmentId(pub u64);
 pub struct DenseId(pub u32);
 
 /// The group whose journal holds the catalog.
-pub const CATALOG_GROUP: GroupId = GroupId(0);
+pub const CATALOG_GROUP: RaftGroupId = RaftGroupId(0);
 
 /// The shard that runs the catalog's group on every node.
 pub const CATALOG_SHARD: ShardId = ShardId(0);
@@ -98,7 +98,7 @@ pub fn broker_id(node: NodeId, shard: ShardId) -> i32 {
 }
 
 /// The shard of a node that runs a group.
-pub fn shard_of_group(group: GroupId, shards: u16) -> ShardId {
+pub fn shard_of_group(group: RaftGroupId, shards: u16) -> ShardId {
     ShardId((group.0 % u32::from(shards)) as u16)
 }
 
@@ -112,7 +112,7 @@ macro_rules! display_as_number {
     )*};
 }
 
-display_as_number!(NodeId, ShardId, GroupId, ConnectionId, PartitionKey, SegmentId, DenseId);
+display_as_number!(NodeId, ShardId, RaftGroupId, ConnectionId, PartitionKey, SegmentId, DenseId);
 
 impl fmt::Display for WriteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -134,3 +134,6 @@ impl fmt::Display for TopicId {
         Ok(())
     }
 }
+
+#[doc(hidden)]
+pub use RaftGroupId as GroupId;

@@ -5,18 +5,21 @@
 //!
 //! - `ids`: the ids of nodes, groups, connections and so on
 //! - `position`: positions, offsets, and Raft's indexes and terms
-//! - `qos`: the levels of acknowledgement
+//! - `ack_level`: the levels of acknowledgement
 //! - `time`: times as values
 //! - `text`: decodes text files, and makes text from outside safe to print
 //! - `release`: what nodes of different releases must know about each other
 //! - `codec`, `fields`: write and read the fields of journals and checkpoints
 
+pub mod ack_level;
 pub mod codec;
 pub mod failure;
 pub mod fields;
 pub mod ids;
 pub mod position;
-pub mod qos;
 pub mod release;
 pub mod text;
 pub mod time;
+
+#[doc(hidden)]
+pub use ack_level as qos;

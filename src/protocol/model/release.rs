@@ -3,8 +3,9 @@
 //!
 //! Nodes are upgraded one after the other. So nodes of neighbouring releases work together, and a
 //! node can return to the previous release. That only works if no node writes or sends anything
-//! that the other release can't read. So every new feature waits for the cluster's [`Level`]. The
-//! level rises when an operator asks for it and every node supports it. It never falls.
+//! that the other release can't read. So every new feature waits for the cluster's
+//! [`FeatureLevel`]. The level rises when an operator asks for it and every node supports it. It
+//! never falls.
 
 use std::fmt;
 
@@ -20,13 +21,13 @@ pub const PEER_PROTOCOL_OLDEST: u16 = 7;
 
 /// Decides what the nodes of a cluster may write and send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Level(pub u16);
+pub struct FeatureLevel(pub u16);
 
-impl Level {
+impl FeatureLevel {
     /// The level of clusters whose nodes don't know levels.
-    pub const FIRST: Level = Level(1);
+    pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// The newest level that this program supports.
-    pub const NEWEST: Level = Level(3);
+    pub const NEWEST: FeatureLevel = FeatureLevel(3);
 
     /// The first release that supports the level.
     pub fn release(self) -> &'static str {
@@ -39,7 +40,7 @@ impl Level {
     }
 }
 
-impl fmt::Display for Level {
+impl fmt::Display for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -53,26 +54,29 @@ pub struct Release {
     /// The newest version of the peer protocol that it speaks.
     pub protocol: u16,
     /// The newest level that it supports.
-    pub level: Level,
+    pub level: FeatureLevel,
 }
 
 impl Release {
     /// This program.
     pub fn this() -> Release {
-        Release { name: NAME.to_owned(), protocol: PEER_PROTOCOL, level: Level::NEWEST }
+        Release { name: NAME.to_owned(), protocol: PEER_PROTOCOL, level: FeatureLevel::NEWEST }
     }
 
     /// A program that knows neither levels nor later versions of the peer protocol.
     pub fn without_levels() -> Release {
-        Release { name: String::new(), protocol: PEER_PROTOCOL_OLDEST, level: Level::FIRST }
+        Release { name: String::new(), protocol: PEER_PROTOCOL_OLDEST, level: FeatureLevel::FIRST }
     }
 }
 
 impl fmt::Display for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name.as_str() {
-            "" => write!(f, "an earlier release than {}", Level(2).release()),
+            "" => write!(f, "an earlier release than {}", FeatureLevel(2).release()),
             name => write!(f, "release {name}"),
         }
     }
 }
+
+#[doc(hidden)]
+pub use FeatureLevel as Level;

@@ -8,7 +8,7 @@ use core::net::IpAddr;
 
 use super::names::EVERYONE;
 use crate::limits::{ACL_NAME_BYTES_MAX, HOST_BYTES_MAX, PRINCIPAL_BYTES_MAX};
-use crate::model::release::Level;
+use crate::model::release::FeatureLevel;
 
 /// The name of the only resource of the kind CLUSTER.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -19,7 +19,7 @@ pub const ANY: i8 = 1;
 /// In a filter, the pattern code for all ACLs that apply to a name.
 pub const MATCH: i8 = 2;
 /// The cluster level from which an ACL may have a host name, as in Kafka.
-const HOST_NAMES_FROM: Level = Level(3);
+const HOST_NAMES_FROM: FeatureLevel = FeatureLevel(3);
 
 macro_rules! coded {
     ($(#[$doc:meta])* $type:ident { $($variant:ident = $code:literal $name:literal,)* }) => {
@@ -134,7 +134,7 @@ impl Acl {
     /// # Errors
     /// A sentence that says what is wrong.
     pub fn check(&self) -> Result<(), &'static str> {
-        self.check_at(Level::NEWEST)?;
+        self.check_at(FeatureLevel::NEWEST)?;
         match self.has_host_name() {
             true => Err("A host is *, an IP address or a network. Host names are never looked up."),
             false => Ok(()),
@@ -145,7 +145,7 @@ impl Acl {
     ///
     /// # Errors
     /// A sentence that says what is wrong.
-    pub fn check_at(&self, level: Level) -> Result<(), &'static str> {
+    pub fn check_at(&self, level: FeatureLevel) -> Result<(), &'static str> {
         if !(1..=ACL_NAME_BYTES_MAX).contains(&self.name.len()) {
             Err("The name of a resource has 1 to 1,024 bytes.")
         } else if self.kind == ResourceKind::Cluster && self.name != CLUSTER_NAME {

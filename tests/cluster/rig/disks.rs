@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::journal::source::{GroupFiles, SegmentSource};
 use hutong::metadata::placement::replicas;
-use hutong::model::ids::{DenseId, GroupId, SegmentId, shard_of_group};
+use hutong::model::ids::{DenseId, RaftGroupId, SegmentId, shard_of_group};
 use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::output::Output;
 
@@ -13,9 +13,9 @@ use super::disk::Disk;
 use super::{Cluster, MILLISECOND, Node};
 
 impl Node {
-    pub(super) fn disk_of(&mut self, group: GroupId) -> &mut Disk {
+    pub(super) fn disk_of(&mut self, group: RaftGroupId) -> &mut Disk {
         match group {
-            GroupId(0) => &mut self.disk,
+            RaftGroupId(0) => &mut self.disk,
             group => self.more.entry(group).or_default(),
         }
     }
@@ -60,13 +60,13 @@ impl Node {
     /// The files that a start finds. Removed groups aren't started.
     pub(super) fn files(&mut self) -> Vec<GroupFiles> {
         let config = &self.config;
-        for group in (1..config.groups).map(GroupId) {
+        for group in (1..config.groups).map(RaftGroupId) {
             if replicas(group, &config.formed).contains(&config.node) {
                 self.more.entry(group).or_default();
             }
         }
         let more = self.more.iter().map(|(group, disk)| (*group, disk));
-        let all = [(GroupId(0), &self.disk)].into_iter().chain(more);
+        let all = [(RaftGroupId(0), &self.disk)].into_iter().chain(more);
         let own = all.filter(|(group, _)| shard_of_group(*group, config.shards) == config.shard);
         let there = own.filter(|(group, _)| !self.left.contains_key(group));
         there.map(|(group, disk)| GroupFiles { group, ..disk.files() }).collect()
@@ -79,7 +79,7 @@ pub(super) struct Disks<'a>(pub(super) &'a mut Node);
 impl SegmentSource for Disks<'_> {
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -89,7 +89,7 @@ impl SegmentSource for Disks<'_> {
 
     fn read_dense(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],
@@ -99,7 +99,7 @@ impl SegmentSource for Disks<'_> {
 }
 
 /// The group whose disk an output needs, or group 0 if it needs none.
-fn group_of(output: &Output<MemoryPage>) -> GroupId {
+fn group_of(output: &Output<MemoryPage>) -> RaftGroupId {
     match output {
         Output::ReadJournal { group, .. }
         | Output::WriteVote { group, .. }
@@ -110,7 +110,7 @@ fn group_of(output: &Output<MemoryPage>) -> GroupId {
         | Output::RemoveDense { group, .. }
         | Output::RemoveSegment { group, .. } => *group,
         Output::RunJob(job) => job.group,
-        _ => GroupId(0),
+        _ => RaftGroupId(0),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use hutong::journal::format::{Entry, RunKind};
 use hutong::journal::source::SegmentSource;
-use hutong::model::ids::{GroupId, SegmentId};
+use hutong::model::ids::{RaftGroupId, SegmentId};
 use hutong::model::position::Position;
 
 use super::{BLOCK, Cluster};
@@ -15,7 +15,7 @@ impl Cluster {
         let disk = &mut self.nodes[node].disk;
         loop {
             let mut bytes = vec![0; 1 << 20];
-            disk.read(GroupId(0), SegmentId(0), position.0, &mut bytes).expect("it reads");
+            disk.read(RaftGroupId(0), SegmentId(0), position.0, &mut bytes).expect("it reads");
             let Some(entry) = Entry::read(&bytes, position) else { return entries };
             let end = entry.end();
             bytes.truncate((end.0 - position.0) as usize);

@@ -6,7 +6,7 @@ use hutong::duplex::{Kind, Serial, put};
 use hutong::journal::page::MemoryPage;
 use hutong::journal::source::SegmentSource;
 use hutong::metadata::Layout;
-use hutong::model::ids::{ConnectionId, GroupId, NodeId, SegmentId, ShardId};
+use hutong::model::ids::{ConnectionId, NodeId, RaftGroupId, SegmentId, ShardId};
 use hutong::model::position::{Position, Term};
 use hutong::shard::Shard;
 use hutong::shard::input::Input;
@@ -14,7 +14,7 @@ use hutong::shard::peers::handshake::own_hello;
 use hutong::shard::peers::hello::Hello;
 use hutong::shard::peers::repair_wire::{self, JournalPlace, JournalQuestion, NotHeld};
 use hutong::shard::peers::wire::Request;
-use hutong::shard::repair::at_start::{Mended, OtherNode, RunningNode, give_held, held};
+use hutong::shard::repair::at_start::{OtherNode, Repaired, RunningNode, give_held, held};
 use hutong::shard::start::last_node::{Alone, GroupAlone, LastNode};
 use hutong::shard::start::open::damage_at_start;
 
@@ -23,7 +23,7 @@ use super::disks::Disks;
 use super::{BLOCK, Cluster, Node};
 
 /// The files of one group, as they were at some moment.
-pub struct GroupCopy(GroupId, Disk);
+pub struct GroupCopy(RaftGroupId, Disk);
 
 /// Another node that gets the questions. If it doesn't run, it waits to be repaired itself.
 struct Asked<'a> {
@@ -59,7 +59,7 @@ impl OtherNode for Asked<'_> {
 }
 
 impl RunningNode for Asked<'_> {
-    fn damaged(&mut self, group: GroupId) -> Result<Vec<JournalPlace>, String> {
+    fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String> {
         let answer = self.cluster.ask_as_who_waits(self.node, &Request::Damaged { group });
         Ok(repair_wire::damaged(&answer).expect("an answer"))
     }
@@ -82,7 +82,11 @@ impl Node {
 impl Cluster {
     /// Before a node starts, replaces damaged entries after its checkpoint by another node's
     /// copies. `None` if there is no such damage.
-    pub fn mend_at_start(&mut self, node: usize, from: usize) -> Option<Result<Mended, String>> {
+    pub fn repair_at_start(
+        &mut self,
+        node: usize,
+        from: usize,
+    ) -> Option<Result<Repaired, String>> {
         let this = &mut self.nodes[node];
         let (files, mut source) = (this.disk.files(), this.disk.clone());
         let mut damage = damage_at_start(&this.config, &files, &mut source)?;
@@ -93,11 +97,11 @@ impl Cluster {
         };
         let own = this.config.node;
         let mut asked = Asked { cluster: self, node: from, from: own };
-        let mended = damage.mend(&mut source, &mut asked, &mut write);
+        let repaired = damage.repair(&mut source, &mut asked, &mut write);
         for (segment, at, bytes) in written {
             self.nodes[node].disk.write(segment, at, &bytes);
         }
-        Some(mended)
+        Some(repaired)
     }
 
     /// A node that doesn't run gives another one the entries that are damaged there.
@@ -106,7 +110,7 @@ impl Cluster {
         let (from, segment_bytes) = (this.config.node, this.config.segment_bytes);
         let mut source = this.disk.clone();
         let mut asked = Asked { cluster: self, node: to, from };
-        give_held(&mut source, segment_bytes, GroupId(0), &mut asked).expect("it can be asked");
+        give_held(&mut source, segment_bytes, RaftGroupId(0), &mut asked).expect("it can be asked");
     }
 
     /// Whether a node can start with the data on its disk.
@@ -122,7 +126,7 @@ impl Cluster {
         let this = &mut self.nodes[node];
         let (segment, at) = this.locate(position);
         let mut block = vec![0; BLOCK];
-        this.disk.read(GroupId(0), segment, at, &mut block).expect("it reads");
+        this.disk.read(RaftGroupId(0), segment, at, &mut block).expect("it reads");
         block
     }
 
@@ -146,7 +150,7 @@ impl Cluster {
 
     /// A copy of one group on a node's disk.
     #[allow(dead_code, reason = "only the tests of transactions mix moments")]
-    pub fn copy_group(&mut self, node: usize, group: GroupId) -> GroupCopy {
+    pub fn copy_group(&mut self, node: usize, group: RaftGroupId) -> GroupCopy {
         GroupCopy(group, self.nodes[node].disk_of(group).clone())
     }
 

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use disk::Disk;
 use hutong::journal::page::MemoryPage;
-use hutong::model::ids::{ConnectionId, GroupId, NodeId};
+use hutong::model::ids::{ConnectionId, NodeId, RaftGroupId};
 use hutong::model::time::{Now, Time, Wallclock};
 use hutong::shard::input::Input;
 use hutong::shard::output::Output;
@@ -38,19 +38,19 @@ struct Node {
     /// The disk of group 0.
     disk: Disk,
     /// The disks of groups that were added later.
-    more: BTreeMap<GroupId, Disk>,
+    more: BTreeMap<RaftGroupId, Disk>,
     disk_stalls: bool,
     /// How many bytes its journals can write in a millisecond, and how many they may write now.
     write_rate: Option<usize>,
     write_credit: usize,
     /// If set, only this group's journal writes hang.
-    stalled: Option<GroupId>,
+    stalled: Option<RaftGroupId>,
     /// How long a journal read takes. `reads` has the reads in progress, with the times at which
     /// they are done.
     read_ms: u64,
     reads: VecDeque<(u64, Input<MemoryPage>)>,
     /// The checkpoints that are left of removed groups.
-    left: BTreeMap<GroupId, Bytes>,
+    left: BTreeMap<RaftGroupId, Bytes>,
     /// Whether there is no room for another group or segment.
     disk_is_full: bool,
     /// How many segments the disk has room for.

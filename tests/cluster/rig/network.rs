@@ -4,7 +4,7 @@ use hutong::duplex::{Kind, Serial, put};
 use hutong::journal::page::{MemoryPage, Page};
 use hutong::model::ids::{ConnectionId, ListenerId};
 use hutong::shard::input::Input;
-use hutong::shard::output::Part;
+use hutong::shard::output::ResponseSlice;
 use hutong::shard::peers::visit::{self, Change, Visit};
 
 use super::{Cluster, Node};
@@ -104,13 +104,15 @@ impl Cluster {
         &mut self,
         node: usize,
         connection: ConnectionId,
-        parts: &[Part<MemoryPage>],
+        parts: &[ResponseSlice<MemoryPage>],
     ) {
         let mut bytes = Vec::new();
         for part in parts {
             match part {
-                Part::Bytes(part) => bytes.extend_from_slice(part),
-                Part::Page { page, start, end } => bytes.extend(&page.bytes()[*start..*end]),
+                ResponseSlice::Bytes(part) => bytes.extend_from_slice(part),
+                ResponseSlice::Page { page, start, end } => {
+                    bytes.extend(&page.bytes()[*start..*end])
+                }
             }
         }
         let sent = Input::Sent { connection, bytes: bytes.len() };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX};
 use hutong::model::ids::{NodeId, ShardId};
-use hutong::model::release::{Level, Release};
+use hutong::model::release::{FeatureLevel, Release};
 use hutong::shard::boundary::access::AccessConfig;
 use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 
@@ -63,8 +63,8 @@ impl Cluster {
                 connections_max_idle: None,
                 seed: 7 + 1000 * node as u64,
                 release: Release::this(),
-                formed_level: Level::NEWEST,
-                marked_level: Level::NEWEST,
+                formed_level: FeatureLevel::NEWEST,
+                marked_level: FeatureLevel::NEWEST,
                 access: AccessConfig::default(),
             };
             change(node, &mut config);

@@ -1,13 +1,6 @@
 //! Functions that free disk space on the nodes, and others to check that nothing else is lost:
 //! deleting records, clean stops, trimmed journals and committed offsets.
 
-use hutong::journal::format::Entry;
-use hutong::journal::source::SegmentSource;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::{GroupId, SegmentId};
-use hutong::model::position::Position;
-use hutong::shard::input::Input;
-use hutong::shard::log::marker::marker;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -26,6 +19,13 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 
 use super::clients::topic_name;
 use super::{BLOCK, Cluster};
+use hutong::journal::format::Entry;
+use hutong::journal::source::SegmentSource;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::model::ids::{RaftGroupId, SegmentId};
+use hutong::model::position::Position;
+use hutong::shard::input::Input;
+use hutong::shard::log::marker::marker;
 
 fn consumer_group() -> ConsumerGroupId {
     ConsumerGroupId(StrBytes::from_static_str("readers"))
@@ -119,7 +119,7 @@ impl Cluster {
 
     /// Marks the journal of a stopped node as given up, so that it needs a snapshot.
     pub fn give_up_journal(&mut self, node: usize) {
-        self.nodes[node].disk.checkpoint = Some(marker(GroupId(0), None));
+        self.nodes[node].disk.checkpoint = Some(marker(RaftGroupId(0), None));
     }
 
     /// Shortens a marker to the form of earlier releases. They didn't store what was given up, but
@@ -155,7 +155,7 @@ impl Cluster {
     }
 
     /// Lets the journal writes of one group hang on a node. `None` ends that.
-    pub fn stall_group(&mut self, node: usize, group: Option<GroupId>) {
+    pub fn stall_group(&mut self, node: usize, group: Option<RaftGroupId>) {
         self.nodes[node].stalled = group;
     }
 
@@ -200,7 +200,7 @@ impl Cluster {
         for segment in first.. {
             let base = segment * segment_bytes;
             let mut bytes = vec![0; segment_bytes as usize];
-            disk.read(GroupId(0), SegmentId(segment), 0, &mut bytes).expect("it reads");
+            disk.read(RaftGroupId(0), SegmentId(segment), 0, &mut bytes).expect("it reads");
             let before = checksums.len();
             let mut at = BLOCK;
             while at < bytes.len()

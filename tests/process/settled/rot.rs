@@ -1,4 +1,4 @@
-//! Tests that damage in a dense file is mended from another node, or reported and never served.
+//! Tests that damage in a dense file is repaired from another node, or reported and never served.
 
 use super::files::{DenseFile, Harm, dense, wait_until_trimmed};
 use super::stream::{Client, PER_BATCH, SEGMENT, Stream};
@@ -47,7 +47,7 @@ fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
 
 #[test]
 #[ignore = "the node is started again for each part"]
-fn rot_in_any_part_of_a_dense_file_and_a_lost_file_are_mended_from_another_node() {
+fn rot_in_any_part_of_a_dense_file_and_a_lost_file_are_repaired_from_another_node() {
     let mut nodes = Nodes::start(3, &SMALL_JOURNAL);
     let client = &mut Client::new(&addresses_of_running(&nodes));
     let plain = Stream::plain(client, "plain", &[]);

@@ -4,8 +4,8 @@
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
-use hutong_core::shard::output::{Output, Part};
-use hutong_core::shard::replication::Group;
+use hutong_core::shard::output::{Output, ResponseSlice};
+use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{ConnectionId, ShardId};
 use hutong_protocol::model::time::Time;
 
@@ -91,7 +91,7 @@ impl World {
             running.inbox.clear();
             return Ok(());
         }
-        running.heard_leader = running.shard.groups().iter().any(Group::hears_leader);
+        running.heard_leader = running.shard.groups().iter().any(RaftGroup::hears_leader);
         let inputs = running.inbox.len() as u64;
         host.restless = if inputs == 0 { host.restless + 1 } else { 0 };
         if host.restless > RESTLESS_TURNS {
@@ -129,7 +129,7 @@ impl World {
                 return Ok(());
             }
         }
-        self.check_shelves(place)?;
+        self.check_manifests(place)?;
         self.plan_wake(place, deadline);
         self.all_stopped(node)
     }
@@ -276,13 +276,13 @@ impl World {
         &mut self,
         place: Place,
         id: ConnectionId,
-        parts: Vec<Part<MemoryPage>>,
+        parts: Vec<ResponseSlice<MemoryPage>>,
     ) -> Result<(), String> {
-        let mut bytes = Vec::with_capacity(parts.iter().map(Part::len).sum());
+        let mut bytes = Vec::with_capacity(parts.iter().map(ResponseSlice::len).sum());
         for part in &parts {
             match part {
-                Part::Bytes(part) => bytes.extend_from_slice(part),
-                Part::Page { page, start, end } => {
+                ResponseSlice::Bytes(part) => bytes.extend_from_slice(part),
+                ResponseSlice::Page { page, start, end } => {
                     bytes.extend_from_slice(&page.bytes()[*start..*end]);
                 }
             }

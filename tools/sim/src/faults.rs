@@ -90,7 +90,7 @@ impl World {
         // After a clean stop, only reads and the creation of future segments can still be in
         // progress.
         host.disk.crash(&mut self.random);
-        host.mending.clear();
+        host.repairing.clear();
         self.end_work(node)?;
         self.hang_up(node);
         self.checks.transactions.restarted(node, self.now);
@@ -149,9 +149,9 @@ impl World {
         }
         // This is also needed if no damage is known. If a node has dropped a group but its process
         // ended before the files were deleted, the group is back.
-        let mended = self.mend_at_start(node)?;
-        self.hosts[node].awaits_others = mended.is_none();
-        let Some(given_up) = mended else {
+        let repaired = self.repair_at_start(node)?;
+        self.hosts[node].awaits_others = repaired.is_none();
+        let Some(given_up) = repaired else {
             self.give_at_start(node)?;
             self.events.push(self.now + SECOND, Event::Start { node });
             return Ok(());

@@ -15,7 +15,7 @@ use crate::membership::held;
 use crate::world::World;
 use crate::{lie, wire};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// Errors that any coordinator may return.
 const ELSEWHERE: &[ErrorCode] =
@@ -161,9 +161,11 @@ impl World {
     /// Whether a member of a group that switches was removed while its answer waited for the disk.
     /// Its epoch may have been used again by then.
     fn has_left(&self, place: Place, by: &Speaker) -> bool {
-        let home = self.checks.consensus.home_of(&by.group);
-        let home = home.and_then(|home| held(&self.hosts[place.node], GroupId(home)));
-        let stored = home.and_then(|home| home.consumer_groups.group(&by.group));
+        let coordinator = self.checks.consensus.coordinator_for(&by.group);
+        let coordinator = coordinator
+            .and_then(|coordinator| held(&self.hosts[place.node], RaftGroupId(coordinator)));
+        let stored =
+            coordinator.and_then(|coordinator| coordinator.consumer_groups.group(&by.group));
         by.group.starts_with(BOTH) && stored.is_some_and(|it| owners(it).all(|it| it != by.owner))
     }
 
@@ -182,8 +184,10 @@ impl World {
 
     /// Whether a node has been the only leader for a consumer group since this time.
     pub(crate) fn leads_since(&self, place: Place, group: &str, since: u64) -> bool {
-        let home = self.checks.consensus.home_of(group);
-        home.is_some_and(|home| self.checks.consensus.led_since(place.node, home, since))
+        let coordinator = self.checks.consensus.coordinator_for(group);
+        coordinator.is_some_and(|coordinator| {
+            self.checks.consensus.led_since(place.node, coordinator, since)
+        })
     }
 
     fn committed(

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong_protocol::model::ids::{BROKERS_PER_NODE, GroupId, WriteId};
+use hutong_protocol::model::ids::{BROKERS_PER_NODE, RaftGroupId, WriteId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
@@ -54,19 +54,19 @@ pub struct Host {
     /// When an operation last failed, if one ever did.
     pub failed_at: Option<u64>,
     /// Entries that were damaged by a flipped bit, long after they were written.
-    pub rotten: Vec<(GroupId, Position)>,
+    pub rotten: Vec<(RaftGroupId, Position)>,
     /// When such an entry was last repaired or trimmed.
-    pub mended_at: u64,
+    pub repaired_at: u64,
     /// Whether a repair at a start has replaced intact entries. Its journal may be shorter then.
     pub was_overwritten: bool,
     /// Damaged entries that are being written again.
-    pub mending: BTreeMap<(GroupId, WriteId), Position>,
+    pub repairing: BTreeMap<(RaftGroupId, WriteId), Position>,
     /// The work on dense files that is under way.
     pub work: BTreeMap<u64, Work>,
-    /// The groups whose files have changed since `checkers/shelves` has seen them.
-    pub unchecked: BTreeSet<GroupId>,
+    /// The groups whose files have changed since `checkers/manifests` has seen them.
+    pub unchecked: BTreeSet<RaftGroupId>,
     /// When damage to dense files was last found to be over.
-    pub dense_mended_at: u64,
+    pub dense_repaired_at: u64,
     /// No shard takes a turn before this time.
     pub paused_until: u64,
     /// The process can't start until other nodes have repaired its journals.
@@ -102,12 +102,12 @@ impl Host {
             failing_until: 0,
             failed_at: None,
             rotten: Vec::new(),
-            mended_at: 0,
+            repaired_at: 0,
             was_overwritten: false,
-            mending: BTreeMap::new(),
+            repairing: BTreeMap::new(),
             work: BTreeMap::new(),
             unchecked: BTreeSet::new(),
-            dense_mended_at: 0,
+            dense_repaired_at: 0,
             paused_until: 0,
             awaits_others: false,
             is_gone: false,

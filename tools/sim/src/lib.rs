@@ -124,7 +124,7 @@ pub struct Report {
     /// Bits that flipped on disks.
     pub rotten: u64,
     /// Damaged entries that were repaired.
-    pub mended: u64,
+    pub repaired: u64,
     /// Groups that were opened without their journals, because other nodes had already trimmed the
     /// damaged entries.
     pub given_up: u64,
@@ -169,7 +169,7 @@ impl Report {
         self.switches += other.switches;
         self.disk_failures += other.disk_failures;
         self.rotten += other.rotten;
-        self.mended += other.mended;
+        self.repaired += other.repaired;
         self.given_up += other.given_up;
         self.changes += other.changes;
         self.groups_moved += other.groups_moved;

@@ -7,7 +7,7 @@ use hutong_protocol::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::FRAME_BYTES_MAX;
-use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::ack_level::AckLevel;
 
 use crate::connection::PartitionId;
 
@@ -95,7 +95,7 @@ pub enum Lie {
     StableTooHigh,
     /// A marker overtakes the last batch of its transaction.
     MarksTooEarly,
-    /// A repeated EndTxn reaches the home with an epoch that it doesn't know.
+    /// A repeated EndTxn reaches the coordinator with an epoch that it doesn't know.
     ForgetsPreviousEpoch,
 }
 
@@ -126,7 +126,8 @@ pub fn on_the_way(lie: Lie, received: Bytes) -> Bytes {
 
 /// The `acks` with which a producer's request reaches the node.
 pub fn acks(lie: Lie, acks: i16) -> i16 {
-    let durable = Qos::from_acks(acks, Qos::Flushed, Qos::Durable) == Some(Qos::Durable);
+    let durable =
+        AckLevel::from_acks(acks, AckLevel::Flushed, AckLevel::Durable) == Some(AckLevel::Durable);
     if lie == Lie::ReleasesEarly && durable { 3 } else { acks }
 }
 

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
-use hutong_core::shard::replication::Group;
-use hutong_protocol::model::ids::GroupId;
+use hutong_core::shard::replication::RaftGroup;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 use crate::disk::losses::Folder;
@@ -32,14 +32,14 @@ pub struct Losses {
     /// The folder that is lost next.
     old: Option<Old>,
     /// The replica that isn't filled again yet.
-    pub lost: Option<(usize, GroupId)>,
+    pub lost: Option<(usize, RaftGroupId)>,
 }
 
 /// An older copy of a folder. Its journal ends at `end` at the latest.
 #[derive(Debug)]
 struct Old {
     node: usize,
-    group: GroupId,
+    group: RaftGroupId,
     folder: Folder,
     end: Position,
 }
@@ -82,10 +82,10 @@ impl World {
         if self.phase != Phase::Faults {
             return Ok(());
         }
-        let is_back = |(node, group): &mut (usize, GroupId)| {
+        let is_back = |(node, group): &mut (usize, RaftGroupId)| {
             let host = &self.hosts[*node];
             let is_here = host.disk.groups_here().any(|it| it == *group);
-            !is_here || held(host, *group).is_some_and(Group::is_current)
+            !is_here || held(host, *group).is_some_and(RaftGroup::is_current)
         };
         self.losses.lost.take_if(is_back);
         let is_whole = self.losses.lost.is_none() && self.may_lose_a_disk();
@@ -105,14 +105,14 @@ impl World {
     fn copy_a_folder(&mut self) -> Option<Old> {
         let node = self.losses.random.below(self.hosts.len() as u64) as usize;
         let host = &self.hosts[node];
-        let groups: Vec<GroupId> = host.disk.groups_here().collect();
+        let groups: Vec<RaftGroupId> = host.disk.groups_here().collect();
         let group = (!groups.is_empty()).then(|| self.losses.random.pick(&groups))?;
         let end = held(host, group)?.journal.append_position();
         Some(Old { node, group, folder: host.disk.folder(group), end })
     }
 
     /// Whether the other replicas of a group can elect a leader without a snapshot.
-    fn can_spare(&self, node: usize, group: GroupId) -> bool {
+    fn can_spare(&self, node: usize, group: RaftGroupId) -> bool {
         let replicas = || self.hosts.iter().filter_map(|host| held(host, group));
         let applied = replicas().map(|it| it.applied().end).max();
         let are_even = replicas().all(|it| Some(it.journal.flush_position()) >= applied);

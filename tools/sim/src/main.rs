@@ -166,7 +166,7 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
         total.clean_stops,
         total.disk_failures,
         total.rotten,
-        total.mended,
+        total.repaired,
         total.given_up,
         total.changes,
         total.groups_moved,

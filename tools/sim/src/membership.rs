@@ -10,8 +10,8 @@ use hutong_core::metadata::Layout;
 use hutong_core::metadata::layout::NodeState;
 use hutong_core::replica::Members;
 use hutong_core::shard::peers::visit::{self, Change};
-use hutong_core::shard::replication::Group;
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_core::shard::replication::RaftGroup;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 
 use crate::connection::{Reply, What};
@@ -60,8 +60,8 @@ fn in_state(layout: &Layout, state: NodeState) -> Vec<NodeId> {
 }
 
 /// All groups except those that were given up.
-fn groups_in(layout: &Layout) -> impl Iterator<Item = GroupId> {
-    let groups = (0..layout.groups.len() as u32).map(GroupId);
+fn groups_in(layout: &Layout) -> impl Iterator<Item = RaftGroupId> {
+    let groups = (0..layout.groups.len() as u32).map(RaftGroupId);
     groups.filter(|group| !layout.is_given_up(*group))
 }
 
@@ -88,7 +88,7 @@ fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
 }
 
 /// A node's replica of a group, if the node runs and has one.
-pub(crate) fn held(host: &Host, group: GroupId) -> Option<&Group<MemoryPage>> {
+pub(crate) fn held(host: &Host, group: RaftGroupId) -> Option<&RaftGroup<MemoryPage>> {
     let node = host.node.as_ref()?;
     node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)
 }
@@ -155,7 +155,7 @@ impl World {
             5..7 if draining.is_empty() => Some(Change::Drain { node: member?, drains: true }),
             5..7 => Some(Change::Drain { node: drained?, drains: false }),
             7..9 => {
-                let group = GroupId(self.random.below(layout.groups.len() as u64) as u32);
+                let group = RaftGroupId(self.random.below(layout.groups.len() as u64) as u32);
                 Some(Change::Transfer { group, to: member? })
             }
             9 if layout.groups.len() < GROUPS_MAX => {
@@ -248,11 +248,11 @@ impl World {
     }
 
     /// A node drops a group.
-    pub(crate) fn let_go(&mut self, node: usize, group: GroupId) {
+    pub(crate) fn let_go(&mut self, node: usize, group: RaftGroupId) {
         self.checks.let_go(node, group);
         let host = &mut self.hosts[node];
         host.rotten.retain(|(of, _)| *of != group);
-        host.mending.retain(|(of, _), _| *of != group);
+        host.repairing.retain(|(of, _), _| *of != group);
     }
 
     /// Destroys a node's disk, if the cluster can survive that. The node's process ends, and
@@ -274,12 +274,12 @@ impl World {
         self.report.wipes += 1;
         (self.hosts[node].is_gone, self.hosts[node].is_used_up) = (true, true);
         self.crash(node)?;
-        let groups: Vec<GroupId> = self.hosts[node].disk.groups_here().collect();
+        let groups: Vec<RaftGroupId> = self.hosts[node].disk.groups_here().collect();
         self.checks.wiped(node, &groups);
         self.hosts[node].disk.wipe();
         self.hosts[node].rotten.clear();
         if self.lie == Lie::KeepsPlace {
-            let groups = (0..self.plan.groups).map(GroupId);
+            let groups = (0..self.plan.groups).map(RaftGroupId);
             let first = groups.filter(|group| holds(&self.plan, node, *group)).collect::<Vec<_>>();
             self.hosts[node].disk.begin_with(&first);
             (self.hosts[node].is_gone, self.hosts[node].is_used_up) = (false, false);
@@ -294,7 +294,7 @@ impl World {
         let is_whole = |host: &Host| {
             let shards = host.node.iter().flat_map(|process| &process.shards);
             let mut groups = shards.flat_map(|running| running.shard.groups().iter());
-            host.is_ready() && host.is_up() && !groups.any(Group::is_filling)
+            host.is_ready() && host.is_up() && !groups.any(RaftGroup::is_filling)
         };
         let mut asked = self.connections.values().flat_map(|connection| &connection.awaiting);
         nodes.all(is_whole)
@@ -317,7 +317,7 @@ impl World {
     }
 
     /// The number of nodes that hold a group. 0 if its members are changing, or if a copy was lost.
-    pub(crate) fn copies_at_rest(&self, group: GroupId) -> usize {
+    pub(crate) fn copies_at_rest(&self, group: RaftGroupId) -> usize {
         if self.losses.lost.is_some_and(|(_, lost)| lost == group) {
             return 0;
         }
@@ -380,7 +380,7 @@ impl World {
         }
         for node in self.layout().nodes.keys().map(|node| node.0 as usize) {
             if !self.belongs(node) || self.hosts[node].is_used_up {
-                let held: Vec<GroupId> = self.hosts[node].disk.groups_here().collect();
+                let held: Vec<RaftGroupId> = self.hosts[node].disk.groups_here().collect();
                 return Err(format!("membership: node {node} can't leave, it holds {held:?}"));
             }
         }

@@ -14,8 +14,8 @@ use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX};
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, ShardId, shard_of_group};
-use hutong_protocol::model::release::{Level, Release};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Now;
 
 /// A process, from its start to a crash or stop.
@@ -33,7 +33,7 @@ pub struct Life {
     /// The release that it runs.
     pub release: Release,
     /// The level that the cluster was formed at.
-    pub formed_level: Level,
+    pub formed_level: FeatureLevel,
 }
 
 /// The messages from one shard to another, in order.
@@ -65,7 +65,7 @@ pub struct Running {
 pub const BASE_PORT: u16 = 9092;
 
 /// Whether a node has a group from the start. A node that joins later starts with group 0 only.
-pub fn holds(plan: &Plan, node: usize, group: GroupId) -> bool {
+pub fn holds(plan: &Plan, node: usize, group: RaftGroupId) -> bool {
     match node < plan.nodes {
         true => replicas(group, &node_ids(plan)).contains(&NodeId(node as u32)),
         false => group == CATALOG_GROUP,
@@ -114,8 +114,8 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         connections_max_idle: Some(Duration::from_secs(600)),
         seed: seed.wrapping_add(u64::from(shard.0)),
         release: releases::newest(),
-        formed_level: Level::NEWEST,
-        marked_level: Level::NEWEST,
+        formed_level: FeatureLevel::NEWEST,
+        marked_level: FeatureLevel::NEWEST,
         access: AccessConfig::default(),
     }
 }
@@ -131,7 +131,7 @@ impl Node {
         node: usize,
         shards: u16,
         disk: &mut Disk,
-        given_up: &BTreeSet<GroupId>,
+        given_up: &BTreeSet<RaftGroupId>,
         Life { now, seed, release, formed_level }: Life,
     ) -> Result<Node, String> {
         let mut running = Vec::new();
@@ -172,7 +172,7 @@ impl Node {
     }
 
     /// The shard that runs a group.
-    pub fn shard_of(&self, group: GroupId) -> u16 {
+    pub fn shard_of(&self, group: RaftGroupId) -> u16 {
         shard_of_group(group, self.shards.len() as u16).0
     }
 }

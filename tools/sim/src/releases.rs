@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use hutong_core::shard::peers::visit::{self, Visit};
-use hutong_protocol::model::release::{Level, Release};
+use hutong_protocol::model::release::{FeatureLevel, Release};
 
 use crate::connection::Reply;
 use crate::host::Place;
@@ -21,7 +21,7 @@ pub struct Releases {
     /// Separate random numbers, so that runs without an older release don't change.
     random: Random,
     /// The level that the cluster is formed at. It is that of the older release, if there is one.
-    pub formed: Level,
+    pub formed: FeatureLevel,
     /// When the operator next asks for the newest level, if it should.
     raise_at: Option<u64>,
     /// The older release isn't started before this time, because a rise may be in progress.
@@ -40,17 +40,17 @@ impl Releases {
         };
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
         let formed = match random.below(100) {
-            0..30 if !needs_second => Level::FIRST,
+            0..30 if !needs_second => FeatureLevel::FIRST,
             30..60 => second().level,
-            _ => Level::NEWEST,
+            _ => FeatureLevel::NEWEST,
         };
-        let raise_at = (formed < Level::NEWEST).then(|| random.below(within));
+        let raise_at = (formed < FeatureLevel::NEWEST).then(|| random.below(within));
         Releases { random, formed, raise_at, stays_until: 0, has_risen: false }
     }
 
     /// Whether there is a later level to rise to.
     pub fn may_rise(&self) -> bool {
-        self.formed < Level::NEWEST
+        self.formed < FeatureLevel::NEWEST
     }
 }
 
@@ -61,7 +61,7 @@ pub fn newest() -> Release {
 
 /// The release that brought level 2.
 fn second() -> Release {
-    Release { name: "second".into(), protocol: 8, level: Level(2) }
+    Release { name: "second".into(), protocol: 8, level: FeatureLevel(2) }
 }
 
 impl World {
@@ -77,7 +77,7 @@ impl World {
             && self.now >= self.releases.stays_until
             && !self.is_any_marked();
         match may_be_older && self.releases.random.chance(50) {
-            true if self.releases.formed == Level::FIRST => Release::without_levels(),
+            true if self.releases.formed == FeatureLevel::FIRST => Release::without_levels(),
             true => second(),
             false => newest(),
         }
@@ -90,7 +90,7 @@ impl World {
         releases.raise_at = Some(self.now + releases.random.around(2 * SECOND));
         releases.stays_until = self.now + RISE_MAX;
         let node = releases.random.below(self.hosts.len() as u64) as usize;
-        Some((Place { node, shard: 0 }, Visit::Raise { to: Level::NEWEST }))
+        Some((Place { node, shard: 0 }, Visit::Raise { to: FeatureLevel::NEWEST }))
     }
 
     /// Decodes the response to a request to raise the level.
@@ -104,7 +104,7 @@ impl World {
         if answer.is_ok() {
             self.releases.raise_at = None;
             self.report.rises += 1;
-            if self.checks.consensus.level() < Level::NEWEST {
+            if self.checks.consensus.level() < FeatureLevel::NEWEST {
                 return Err("levels: a rise was acknowledged and never made".into());
             }
         } else {
@@ -122,7 +122,7 @@ impl World {
         }
         for node in 0..self.hosts.len() {
             let first = self.hosts[node].node.as_ref().and_then(|it| it.shards.first());
-            if first.is_some_and(|it| it.shard.config().release.level < Level::NEWEST) {
+            if first.is_some_and(|it| it.shard.config().release.level < FeatureLevel::NEWEST) {
                 self.crash(node)?;
             }
         }

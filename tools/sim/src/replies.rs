@@ -17,8 +17,8 @@ use crate::world::World;
 use crate::{lie, wire};
 use hutong_core::shard::input::Input;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::ConnectionId;
-use hutong_protocol::model::qos::Qos;
 
 /// How long records may still be refused after a disk was full, because the core must first ask for
 /// space again.
@@ -61,7 +61,7 @@ impl World {
             || connection.paused
             || connection.paused_at >= arrived
             || reads && (shard.reads > 0 || shard.last_read_at >= arrived)
-            || reads && (!host.rotten.is_empty() || host.mended_at >= arrived)
+            || reads && (!host.rotten.is_empty() || host.repaired_at >= arrived)
     }
 
     /// Checks that a connection's oldest request doesn't wait for too long.
@@ -201,7 +201,7 @@ impl World {
         let host = &self.hosts[node];
         host.failed_at.is_some_and(|at| at >= asked.sent_at)
             || host.is_damaged()
-            || host.dense_mended_at >= asked.sent_at
+            || host.dense_repaired_at >= asked.sent_at
     }
 
     fn expect(&self, asked: &Asked, code: i16, allowed: &[ErrorCode]) -> Result<(), String> {
@@ -235,8 +235,8 @@ impl World {
                 self.checks.compaction.keyless.contains(&(batch.partition, batch.first));
             match ErrorCode(part.error_code) {
                 ErrorCode::NONE if self.topics.is_live(&batch.partition.0) => {
-                    let level = Qos::from_acks(acks, Qos::Flushed, Qos::Durable);
-                    let level = level.unwrap_or(Qos::Durable);
+                    let level = AckLevel::from_acks(acks, AckLevel::Flushed, AckLevel::Durable);
+                    let level = level.unwrap_or(AckLevel::Durable);
                     let consensus = &self.checks.consensus;
                     let group = consensus.group_of(&batch.partition);
                     let (node, since) = (place.node, asked.sent_at);

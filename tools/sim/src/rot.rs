@@ -18,11 +18,11 @@ use hutong_core::journal::format::Entry;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
-    DamageAtStart, Mended, OtherNode, RunningNode, give_held, held,
+    DamageAtStart, OtherNode, Repaired, RunningNode, give_held, held,
 };
 use hutong_core::shard::repair::questions::{gives_snapshot, leads_since};
 use hutong_core::shard::start::open::damage_at_start;
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId, WriteId, shard_of_group};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteId, shard_of_group};
 use hutong_protocol::model::position::{Position, Term};
 
 use crate::checkers::consensus::is_clear;
@@ -43,7 +43,7 @@ impl World {
         let next = self.now + self.random.around(self.plan.rot_every);
         self.events.push(next, Event::Rot);
         let (node, chance) = (self.random_node(), self.random.next());
-        let entry = self.checks.consensus.settled_entry(node, chance);
+        let entry = self.checks.consensus.safe_entry(node, chance);
         let Some((group, position, bytes)) = entry else { return };
         if !self.may_rot(node, group, position) {
             return;
@@ -65,7 +65,7 @@ impl World {
 
     /// Whether this entry may be damaged on this node. It must stay intact on a majority, and a
     /// majority of its group must still be able to start.
-    fn may_rot(&self, node: usize, group: GroupId, position: Position) -> bool {
+    fn may_rot(&self, node: usize, group: RaftGroupId, position: Position) -> bool {
         if !self.is_cluster() {
             return true;
         }
@@ -89,12 +89,12 @@ impl World {
     }
 
     /// A damaged entry was written again.
-    pub(crate) fn mended(&mut self, node: usize, group: GroupId, write: WriteId) {
+    pub(crate) fn repaired(&mut self, node: usize, group: RaftGroupId, write: WriteId) {
         let host = &mut self.hosts[node];
-        if let Some(position) = host.mending.remove(&(group, write)) {
+        if let Some(position) = host.repairing.remove(&(group, write)) {
             host.rotten.retain(|place| *place != (group, position));
-            host.mended_at = self.now;
-            self.report.mended += 1;
+            host.repaired_at = self.now;
+            self.report.repaired += 1;
         }
     }
 
@@ -104,16 +104,16 @@ impl World {
     ///
     /// # Errors
     /// If journals differ.
-    pub(crate) fn mend_at_start(
+    pub(crate) fn repair_at_start(
         &mut self,
         node: usize,
-    ) -> Result<Option<BTreeSet<GroupId>>, String> {
+    ) -> Result<Option<BTreeSet<RaftGroupId>>, String> {
         let mut given_up = BTreeSet::new();
         if !self.is_cluster() {
             return Ok(Some(given_up));
         }
         for group in self.hosts[node].disk.groups_here().collect::<Vec<_>>() {
-            let mut mended = None;
+            let mut repaired = None;
             loop {
                 let Host { disk, shards, .. } = &mut self.hosts[node];
                 let shard = shard_of_group(group, *shards);
@@ -121,10 +121,10 @@ impl World {
                 let files = disk.group_files(group);
                 let Some(mut damage) = damage_at_start(&config, &files, disk) else { break };
                 let position = damage.position();
-                match self.mend_some(node, &mut damage)? {
-                    Mended::Entries(_) if mended.replace(position) != Some(position) => {}
-                    Mended::Entries(_) | Mended::Nothing => return Ok(None),
-                    Mended::Trimmed => {
+                match self.repair_some(node, &mut damage)? {
+                    Repaired::Entries(_) if repaired.replace(position) != Some(position) => {}
+                    Repaired::Entries(_) | Repaired::Nothing => return Ok(None),
+                    Repaired::Trimmed => {
                         self.report.given_up += 1;
                         given_up.insert(group);
                         break;
@@ -142,7 +142,7 @@ impl World {
     /// It has no errors of its own.
     pub(crate) fn give_at_start(&mut self, node: usize) -> Result<(), String> {
         let segment_bytes = self.plan.segment_bytes;
-        let groups: Vec<GroupId> = self.hosts[node].disk.groups_here().collect();
+        let groups: Vec<RaftGroupId> = self.hosts[node].disk.groups_here().collect();
         let mut disk = self.take_disk(node);
         let others = (0..self.hosts.len()).filter(|other| *other != node);
         for other in others.collect::<Vec<_>>() {
@@ -173,28 +173,28 @@ impl World {
     }
 
     /// Asks one node after the other, until one has the entries.
-    fn mend_some(&mut self, node: usize, damage: &mut DamageAtStart) -> Result<Mended, String> {
+    fn repair_some(&mut self, node: usize, damage: &mut DamageAtStart) -> Result<Repaired, String> {
         let (group, segment_bytes) = (damage.group, self.plan.segment_bytes);
         let mut disk = self.take_disk(node);
-        let (mut written, mut outcome) = (Vec::new(), Mended::Nothing);
+        let (mut written, mut outcome) = (Vec::new(), Repaired::Nothing);
         for other in (0..self.hosts.len()).filter(|other| *other != node) {
             if !self.is_heard(node, other) {
                 continue;
             }
             let host = &mut self.hosts[other];
             let mut other_node = Asked { host, segment_bytes };
-            let mended =
-                damage.mend(&mut disk, &mut other_node, &mut |SegmentId(segment), at, bytes| {
+            let repaired =
+                damage.repair(&mut disk, &mut other_node, &mut |SegmentId(segment), at, bytes| {
                     written.push((Position(segment * segment_bytes + at), bytes.to_vec()));
                     Ok(())
                 });
-            let mended = mended.map_err(|why| {
+            let repaired = repaired.map_err(|why| {
                 format!("consensus: node {node} asks node {other} for what is damaged: {why}")
             })?;
-            if mended != Mended::Nothing {
-                outcome = mended;
+            if repaired != Repaired::Nothing {
+                outcome = repaired;
             }
-            if matches!(mended, Mended::Entries(_)) {
+            if matches!(repaired, Repaired::Entries(_)) {
                 break;
             }
         }
@@ -208,11 +208,11 @@ impl World {
             let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
             host.was_overwritten |=
                 host.disk.entry(group, *position).is_some_and(|it| it != *bytes);
-            host.disk.mend(group, SegmentId(segment), at, bytes);
+            host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
             let page = MemoryPage::from(bytes.clone());
-            self.checks.consensus.mended_at_start(node, group, *position, &page)?;
-            self.report.mended += u64::from(!is_clear(&page));
+            self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
+            self.report.repaired += u64::from(!is_clear(&page));
         }
         Ok(outcome)
     }
@@ -231,7 +231,7 @@ impl World {
     ///
     /// # Errors
     /// What isn't repaired yet.
-    pub(crate) fn all_mended(&self) -> Result<(), String> {
+    pub(crate) fn all_repaired(&self) -> Result<(), String> {
         for (node, host) in self.hosts.iter().enumerate() {
             let shards = host.node.iter().flat_map(|node| &node.shards);
             let mut groups = shards.flat_map(|running| running.shard.groups().iter());
@@ -267,7 +267,7 @@ impl World {
 }
 
 /// Whether a start would read this entry.
-fn is_read_at_start(host: &Host, group: GroupId, position: Position) -> bool {
+fn is_read_at_start(host: &Host, group: RaftGroupId, position: Position) -> bool {
     position >= host.disk.read_from(group)
 }
 
@@ -282,7 +282,7 @@ fn needs_others(host: &Host) -> bool {
 }
 
 /// The part of a group's journal that a node has on disk and knows to be committed.
-fn reach(host: &Host, group: GroupId) -> Option<(Position, Position)> {
+fn reach(host: &Host, group: RaftGroupId) -> Option<(Position, Position)> {
     let node = host.node.as_ref()?;
     let group = node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)?;
     let end = group.applied().end.min(group.journal.flush_position());
@@ -330,7 +330,7 @@ struct GivenTo<'a> {
 
 impl GivenTo<'_> {
     /// The shard that runs a group on that node.
-    fn running(&mut self, group: GroupId) -> Option<&mut Running> {
+    fn running(&mut self, group: RaftGroupId) -> Option<&mut Running> {
         let node = self.host.node.as_mut()?;
         let shard = usize::from(node.shard_of(group));
         node.shards.get_mut(shard)
@@ -338,7 +338,7 @@ impl GivenTo<'_> {
 }
 
 impl RunningNode for GivenTo<'_> {
-    fn damaged(&mut self, group: GroupId) -> Result<Vec<JournalPlace>, String> {
+    fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String> {
         let running = self.running(group);
         Ok(running.map_or(Vec::new(), |running| running.shard.damaged_everywhere(group)))
     }

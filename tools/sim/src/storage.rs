@@ -4,9 +4,9 @@ use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::log::marker::is_marker;
 use hutong_core::shard::output::Output;
-use hutong_protocol::model::ids::{GroupId, SegmentId, WriteFor};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteFor};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::dense::work::Work;
 use crate::disk::Done;
@@ -39,7 +39,7 @@ impl World {
                     }
                     WriteFor::Repair => {
                         self.checks.consensus.repairs(node, group, position, &page)?;
-                        self.hosts[node].mending.insert((group, write), position);
+                        self.hosts[node].repairing.insert((group, write), position);
                     }
                 }
                 self.hosts[node].disk.write_journal(group, write, segment, at, page)?
@@ -111,7 +111,13 @@ impl World {
         Ok(())
     }
 
-    fn saves(&mut self, node: usize, group: GroupId, position: Position, awaits_snapshot: bool) {
+    fn saves(
+        &mut self,
+        node: usize,
+        group: RaftGroupId,
+        position: Position,
+        awaits_snapshot: bool,
+    ) {
         let told = || format!("  group {group} checkpoint at {position}");
         self.trace.event(self.now, &[4, position.0], told);
         self.report.checkpoints += 1;
@@ -125,7 +131,7 @@ impl World {
         }
     }
 
-    fn removes_group(&mut self, node: usize, group: GroupId) -> Result<(), String> {
+    fn removes_group(&mut self, node: usize, group: RaftGroupId) -> Result<(), String> {
         self.trace.event(self.now, &[12, u64::from(group.0)], || {
             format!("  group {group} goes from node {node}")
         });
@@ -136,7 +142,7 @@ impl World {
         Ok(())
     }
 
-    fn removes(&mut self, node: usize, group: GroupId, segment: SegmentId) {
+    fn removes(&mut self, node: usize, group: RaftGroupId, segment: SegmentId) {
         self.trace.event(self.now, &[3, segment.0], || {
             format!("  group {group} removes segment {segment}")
         });
@@ -150,15 +156,15 @@ impl World {
         host.rotten.retain(|(of, position)| *of != group || !gone.contains(&position.0));
         if host.rotten.len() < before {
             // Requests that wait for the damaged data will soon be answered.
-            host.mended_at = self.now;
+            host.repaired_at = self.now;
         }
         self.checks.consensus.removed(node, group, gone);
     }
 
     /// A shard asks to mark its data directory.
-    pub(crate) fn mark_directory(&mut self, place: Place, level: Level) {
+    pub(crate) fn mark_directory(&mut self, place: Place, level: FeatureLevel) {
         // The shard with the same number runs this group.
-        let group = GroupId(u32::from(place.shard));
+        let group = RaftGroupId(u32::from(place.shard));
         let operation = self.hosts[place.node].disk.begin_mark(group, level);
         self.schedule_disk(place.node, operation);
     }
@@ -202,7 +208,7 @@ impl World {
             process.shards[usize::from(shard)].last_read_at = self.now;
         }
         if let Input::JournalWritten { group, write, result: Ok(()) } = &done.input {
-            self.mended(node, *group, *write);
+            self.repaired(node, *group, *write);
         }
         if matches!(done.input, Input::VoteWritten { .. })
             && self.plan.vote_crash_percent > 0

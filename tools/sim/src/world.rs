@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
-use hutong_protocol::model::ids::{ConnectionId, GroupId, ShardId};
+use hutong_protocol::model::ids::{ConnectionId, RaftGroupId, ShardId};
 use hutong_protocol::model::time::Now;
 
 use crate::access::{self, FIRST_PASSWORD, FIRST_USER};
@@ -41,7 +41,7 @@ pub enum Phase {
     /// The only faults left are full disks, which must get emptier.
     Emptying,
     /// The faults have stopped, and everything in progress must finish.
-    Settling,
+    Calming,
     /// The work on dense files must finish, which may take longer.
     Tidying,
     /// Everything is fetched and checked. The first round uses the processes that wrote the data.
@@ -378,11 +378,11 @@ impl World {
 
     /// Ends the last fault.
     fn make_room(&mut self) {
-        (self.phase, self.healed_at) = (Phase::Settling, self.now);
+        (self.phase, self.healed_at) = (Phase::Calming, self.now);
         for host in &mut self.hosts {
             (host.full_until, host.full_last) = (0, host.full_last.min(self.now));
         }
-        let rest = if self.plan.is_brief() { SECOND } else { liveness::SETTLE };
+        let rest = if self.plan.is_brief() { SECOND } else { liveness::CALM };
         self.events.push(self.now + rest, Event::Check);
     }
 
@@ -393,8 +393,8 @@ impl World {
                 None => self.make_room(),
             },
             // A brief run that doesn't come to rest is judged like a long one.
-            Phase::Settling
-                if self.plan.is_brief() && self.now < self.healed_at + liveness::SETTLE =>
+            Phase::Calming
+                if self.plan.is_brief() && self.now < self.healed_at + liveness::CALM =>
             {
                 if self.is_brief_run_at_rest() {
                     self.probe_transactions();
@@ -402,12 +402,12 @@ impl World {
                 }
                 self.events.push(self.now + self.check_every(), Event::Check);
             }
-            Phase::Settling => {
+            Phase::Calming => {
                 if let Err(why) = self.members_at_rest() {
                     return self.check_again("a change's coming into force", self.healed_at, &why);
                 }
                 liveness::serving(&self.hosts, |node| self.belongs(node))?;
-                liveness::settled(&self.connections, self.now)?;
+                liveness::all_answered(&self.connections, self.now)?;
                 if let Err(why) = self.groups_at_rest() {
                     return self.check_again("a group's coming to rest", self.healed_at, &why);
                 }
@@ -432,7 +432,7 @@ impl World {
                 }
                 // The processes that were started for this audit also check their journals.
                 if round > 1
-                    && let Err(why) = self.all_mended()
+                    && let Err(why) = self.all_repaired()
                 {
                     return self.check_again(&audit, since, &why);
                 }
@@ -441,7 +441,7 @@ impl World {
                     return self.check_again(&audit, since, &why);
                 }
                 self.checks.consensus.at_rest(&mut self.hosts)?;
-                self.audit_shelves()?;
+                self.audit_manifests()?;
                 self.after_audit(round)?;
             }
             Phase::Faults | Phase::Done => {}
@@ -451,9 +451,9 @@ impl World {
 
     /// Begins the audits once the last transactions and the work on dense files are done.
     fn tidy(&mut self) -> Result<(), String> {
-        self.check_all_shelves();
-        let shelves = self.shelves_unfinished().filter(|_| !self.plan.is_brief());
-        match self.probes_unfinished().or(shelves) {
+        self.check_all_manifests();
+        let manifests = self.manifests_unfinished().filter(|_| !self.plan.is_brief());
+        match self.probes_unfinished().or(manifests) {
             None => self.audit(1),
             Some(why) if self.now > self.healed_at + liveness::DENSE_PATIENCE => {
                 return Err(format!("liveness: {why}; {}", liveness::state(&self.hosts)));
@@ -536,12 +536,12 @@ impl World {
     /// stopped long before.
     pub fn is_calm_since(&self, at: u64) -> bool {
         let has_faults = matches!(self.phase, Phase::Faults | Phase::Emptying);
-        !self.is_cluster() || !has_faults && at > self.healed_at + liveness::SETTLE
+        !self.is_cluster() || !has_faults && at > self.healed_at + liveness::CALM
     }
 }
 
 fn new_host(plan: &Plan, node: usize, lie: Lie, random: &mut Random) -> Host {
-    let groups = (0..plan.groups).filter(|group| holds(plan, node, GroupId(*group)));
+    let groups = (0..plan.groups).filter(|group| holds(plan, node, RaftGroupId(*group)));
     let disk = Disk::new(plan.segment_bytes, groups, lie);
     if plan.nodes == 1 {
         return Host::new(disk, plan.shards, 0, 1_000_000);

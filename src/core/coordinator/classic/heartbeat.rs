@@ -84,7 +84,7 @@ impl Classic<'_> {
             check_member(group, &member_id, instance_id)?;
         }
         self.drop_member(context, &id, &member_id);
-        self.groups.settle(&id);
+        self.groups.finish_event(&id);
         Ok(())
     }
 }

@@ -33,7 +33,7 @@ impl Classic<'_> {
             let group = self.groups.classic(&id);
             if group.is_some_and(|group| group.pending().contains_key(&member_id)) {
                 self.drop_member(context, &id, &member_id);
-                self.groups.settle(&id);
+                self.groups.finish_event(&id);
             }
         }
     }
@@ -50,7 +50,7 @@ impl Classic<'_> {
         let id = self.find_or_make(context, &join.group)?;
         let result = self.join_group(context, &id, join);
         // If the group was made for a member that was refused, it isn't needed.
-        self.groups.settle(&id);
+        self.groups.finish_event(&id);
         result
     }
 

@@ -65,7 +65,7 @@ impl Classic<'_> {
         let id = self.groups.put(id, LiveGroup::Classic(group));
         self.record(&id, state, then);
         self.prepare_rebalance(context, &id);
-        self.groups.settle(&id);
+        self.groups.finish_event(&id);
     }
 
     /// The group is about to continue with the new protocol. Members with a waiting request must

@@ -21,7 +21,7 @@ impl Classic<'_> {
         if let Err(fault) = self.try_sync(context, sync) {
             self.answer(Some(caller), || Answer::Sync(Err(fault)));
         }
-        self.groups.settle(&id);
+        self.groups.finish_event(&id);
     }
 
     fn try_sync(&mut self, context: Context<'_>, sync: Sync) -> Result<(), Fault> {

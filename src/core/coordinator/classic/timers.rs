@@ -10,7 +10,7 @@ impl Classic<'_> {
     pub fn expire(&mut self, context: Context<'_>, id: &Rc<str>) {
         self.expire_group(context, id);
         self.groups.schedule(id);
-        self.groups.settle(id);
+        self.groups.finish_event(id);
     }
 
     fn expire_group(&mut self, context: Context<'_>, id: &Rc<str>) {

@@ -1,6 +1,6 @@
 //! The scrub of a dense file: reads its blocks, and both copies of its directory and footer.
 
-use crate::dense::jobs::{Desk, Done, Progress};
+use crate::dense::jobs::{Done, JobFiles, Progress};
 use crate::dense::{Block, Directory, Storage};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
@@ -28,13 +28,13 @@ impl Check {
         Check { file, file_bytes, blocks: blocks.into_iter(), rotten: Vec::new() }
     }
 
-    pub(super) fn advance(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Progress {
-        let (group, file) = (desk.group, self.file);
-        if let Some(progress) = desk.prepare(storage, self.blocks.as_slice().iter().copied()) {
+    pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
+        let (group, file) = (files.group, self.file);
+        if let Some(progress) = files.prepare(storage, self.blocks.as_slice().iter().copied()) {
             return progress;
         }
         if let Some(block) = self.blocks.next() {
-            if desk.reader.read(storage, group, block).is_err() {
+            if files.reader.read(storage, group, block).is_err() {
                 self.rotten.push(block);
             }
             return Progress::Bytes(block.1.bytes as usize);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::{Block, Class, Cleaned, Storage};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -41,17 +41,17 @@ impl Give {
         Give { parcels: parcels.into_iter(), given: Given::default() }
     }
 
-    pub(super) fn advance(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Progress {
+    pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
         let next =
             self.parcels.as_slice().iter().map_while(|(it, block)| Some((it.key, (*block)?)));
-        if let Some(progress) = desk.prepare(storage, next) {
+        if let Some(progress) = files.prepare(storage, next) {
             return progress;
         }
         let Some((mut parcel, block)) = self.parcels.next() else {
             return Progress::Done(Done::Given(std::mem::take(&mut self.given)));
         };
         if let Some(block) = block {
-            let Ok(batches) = desk.reader.read(storage, desk.group, (parcel.key, block)) else {
+            let Ok(batches) = files.reader.read(storage, files.group, (parcel.key, block)) else {
                 self.given.rotten.push((parcel.key, block));
                 return Progress::Bytes(block.read_bytes());
             };
@@ -85,15 +85,15 @@ impl Store {
 
     pub(super) fn advance(
         &mut self,
-        desk: &mut Desk,
+        files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
-        let Some(writer) = &mut desk.writer else {
+        let Some(writer) = &mut files.writer else {
             let bytes = self.parcels.iter().map(|parcel| parcel.batches.len() as u64).sum();
-            return desk.create(storage, self.output, bytes, self.frees_space);
+            return files.create(storage, self.output, bytes, self.frees_space);
         };
         let Some(parcel) = self.parcels.get(self.stored) else {
-            desk.finish(storage, std::mem::take(&mut self.cleaned))?;
+            files.finish(storage, std::mem::take(&mut self.cleaned))?;
             return Ok(Progress::Done(Done::Stored));
         };
         self.stored += 1;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::dense::block::SEAL_BYTES;
 use crate::dense::jobs::settle::{Pass, Segments, Settler, Stretch};
-use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Block, Class, Directory, Storage};
 use crate::journal::format::SEGMENT_HEADER_BYTES;
@@ -13,7 +13,7 @@ use crate::journal::page::align_up;
 use crate::journal::reader::Window;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
 /// The task. Its stretch must end with a segment, and an entry must follow that.
@@ -33,7 +33,7 @@ pub struct Keep {
 impl Keep {
     /// A task that reads the segment first, unless its `runs` are known.
     pub fn new(
-        (group, file): (GroupId, DenseId),
+        (group, file): (RaftGroupId, DenseId),
         stretch: Stretch,
         settlers: Vec<Settler>,
         runs: Option<Vec<Run>>,
@@ -53,7 +53,7 @@ impl Keep {
 
     pub(super) fn advance(
         &mut self,
-        desk: &mut Desk,
+        job_files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
         if self.reading.is_some() {
@@ -66,7 +66,7 @@ impl Keep {
             Some(false) => Class::SegmentWithCompacted,
             None => Class::Segment,
         };
-        let (group, Stretch { until, segment_bytes, .. }) = (desk.group, self.stretch);
+        let (group, Stretch { until, segment_bytes, .. }) = (job_files.group, self.stretch);
         let (mut end, blocks) = self.list_blocks();
         if !blocks.is_empty() {
             let (file, cleaned) = (self.file, Vec::new());
@@ -80,7 +80,7 @@ impl Keep {
             {
                 return Ok(Progress::Done(Done::Unkept(Some(why))));
             }
-            desk.files.push(directory);
+            job_files.files.push(directory);
         }
         let reached = Position(until.0 + SEGMENT_HEADER_BYTES);
         let settlers = std::mem::take(&mut self.settlers);

@@ -15,7 +15,7 @@ use crate::dense::writer::Writer;
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
 use hutong_protocol::limits::READ_CHUNK_BYTES;
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Wallclock;
 
 /// A step ends once it has gone through this many bytes.
@@ -34,11 +34,11 @@ pub enum Lane {
 /// A job on the files of one group.
 #[derive(Debug)]
 pub struct Job {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// Whether it should run at full speed, even if producers notice.
     pub is_urgent: bool,
     pub task: Task,
-    desk: Desk,
+    job_files: JobFiles,
 }
 
 /// The kinds of jobs.
@@ -55,7 +55,7 @@ pub enum Task {
 /// The result of a job, or of one of its pieces.
 #[derive(Debug)]
 pub struct Report {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub lane: Lane,
     /// The new files. They are on disk, even if the job has failed afterwards.
     pub files: Vec<Directory>,
@@ -104,8 +104,8 @@ impl From<IoFailure> for Stop {
 
 /// The files that a job has open, and those that it has finished.
 #[derive(Debug)]
-struct Desk {
-    group: GroupId,
+struct JobFiles {
+    group: RaftGroupId,
     reader: BlockReader,
     writer: Option<Writer>,
     files: Vec<Directory>,
@@ -120,13 +120,13 @@ enum Progress {
 
 impl Job {
     /// A job that hasn't begun. It gathers scattered blocks in `memory_bytes`.
-    pub fn new(group: GroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
+    pub fn new(group: RaftGroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
         let reader = BlockReader::new(memory_bytes);
         Job {
             group,
             is_urgent,
             task,
-            desk: Desk { group, reader, writer: None, files: Vec::new() },
+            job_files: JobFiles { group, reader, writer: None, files: Vec::new() },
         }
     }
 
@@ -141,16 +141,16 @@ impl Job {
 
     /// Reads or writes about a megabyte. Returns a report once the job or a piece of it is over.
     pub fn step(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
-        let (desk, mut bytes) = (&mut self.desk, 0);
+        let (job_files, mut bytes) = (&mut self.job_files, 0);
         let outcome = loop {
             storage.give_way();
             let progress = match &mut self.task {
-                Task::Settle(task) => task.advance(desk, storage),
-                Task::Keep(task) => task.advance(desk, storage),
-                Task::Rewrite(task) => task.advance(desk, storage, now),
-                Task::Check(task) => Ok(task.advance(desk, storage)),
-                Task::Give(task) => Ok(task.advance(desk, storage)),
-                Task::Store(task) => task.advance(desk, storage),
+                Task::Settle(task) => task.advance(job_files, storage),
+                Task::Keep(task) => task.advance(job_files, storage),
+                Task::Rewrite(task) => task.advance(job_files, storage, now),
+                Task::Check(task) => Ok(task.advance(job_files, storage)),
+                Task::Give(task) => Ok(task.advance(job_files, storage)),
+                Task::Store(task) => task.advance(job_files, storage),
             };
             match progress {
                 Ok(Progress::Bytes(more)) => bytes += more.max(ITEM_BYTES_MIN),
@@ -161,15 +161,15 @@ impl Job {
                 return None;
             }
         };
-        if let Some(writer) = desk.writer.take() {
+        if let Some(writer) = job_files.writer.take() {
             storage.discard(self.group, writer.file());
         }
-        let files = std::mem::take(&mut desk.files);
+        let files = std::mem::take(&mut job_files.files);
         Some(Report { group: self.group, lane: self.lane(), files, outcome })
     }
 }
 
-impl Desk {
+impl JobFiles {
     /// Moves on with the blocks that come next, if the first of them must be gathered.
     fn prepare(
         &mut self,

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
-use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::{Block, Class, Cleaned, Storage};
 use hutong_protocol::kafka::compact::{self, Keyed};
 use hutong_protocol::kafka::record_batch;
@@ -109,22 +109,22 @@ impl Rewrite {
 
     pub(super) fn advance(
         &mut self,
-        desk: &mut Desk,
+        job_files: &mut JobFiles,
         storage: &mut dyn Storage,
         now: Wallclock,
     ) -> Result<Progress, Stop> {
-        if let Some(progress) = desk.prepare(storage, self.next_blocks()) {
+        if let Some(progress) = job_files.prepare(storage, self.next_blocks()) {
             return Ok(progress);
         }
-        let Some(writer) = &mut desk.writer else {
+        let Some(writer) = &mut job_files.writer else {
             let bytes = self.left_bytes.min(self.room);
-            return desk.create(storage, self.output, bytes, self.frees_space);
+            return job_files.create(storage, self.output, bytes, self.frees_space);
         };
         let Some(source) = self.sources.get_mut(self.source) else {
-            return self.finish(desk, storage, now);
+            return self.finish(job_files, storage, now);
         };
         if source.round.is_some() && self.mapped < source.blocks.len() {
-            return self.map_block(desk, storage);
+            return self.map_block(job_files, storage);
         }
         let Some(&block) = source.blocks.get(self.copied) else {
             (self.source, self.mapped, self.copied) = (self.source + 1, 0, 0);
@@ -135,12 +135,12 @@ impl Rewrite {
             && self.output.0 < pieces.last
         {
             (self.output.0, self.room) = (DenseId(self.output.0.0 + 1), pieces.room);
-            return self.finish(desk, storage, now);
+            return self.finish(job_files, storage, now);
         }
         self.copied += 1;
         self.left_bytes -= u64::from(block.bytes);
         self.read_bytes += u64::from(block.bytes);
-        let mut batches = desk.reader.read(storage, desk.group, (source.key, block))?;
+        let mut batches = job_files.reader.read(storage, job_files.group, (source.key, block))?;
         if let Some(round) = source.round {
             self.kept.clear();
             source.sift(&round, batches, &self.keys, &mut self.scratch, &mut self.kept, storage);
@@ -174,7 +174,11 @@ impl Rewrite {
     }
 
     /// Notes the keys of the next block, as far as it is dirty.
-    fn map_block(&mut self, desk: &mut Desk, storage: &mut dyn Storage) -> Result<Progress, Stop> {
+    fn map_block(
+        &mut self,
+        job_files: &mut JobFiles,
+        storage: &mut dyn Storage,
+    ) -> Result<Progress, Stop> {
         let source = &mut self.sources[self.source];
         let round = source.round.as_mut().expect("only a round needs keys");
         let cleaned = source.cleaned.get_or_insert_default();
@@ -188,7 +192,7 @@ impl Rewrite {
         if block.next <= dirty {
             return Ok(Progress::Bytes(0));
         }
-        let batches = desk.reader.read(storage, desk.group, (source.key, block))?;
+        let batches = job_files.reader.read(storage, job_files.group, (source.key, block))?;
         let all = record_batch::batches(batches);
         for (range, _) in all.filter(|(_, header)| !source.outcomes.is_aborted(header)) {
             storage.give_way();
@@ -206,10 +210,11 @@ impl Rewrite {
         Ok(Progress::Bytes(block.read_bytes()))
     }
 
-    /// Ends the file. A piece states the whole round, and the shelf finds out how far it has come.
+    /// Ends the file. A piece states the whole round, and the manifest finds out how far it has
+    /// come.
     fn finish(
         &mut self,
-        desk: &mut Desk,
+        job_files: &mut JobFiles,
         storage: &mut dyn Storage,
         now: Wallclock,
     ) -> Result<Progress, Stop> {
@@ -227,7 +232,7 @@ impl Rewrite {
             }
             states.push((source.key, cleaned));
         }
-        desk.finish(storage, states)?;
+        job_files.finish(storage, states)?;
         self.first_source = self.source;
         let still_reads: BTreeSet<_> = self.next_blocks().map(|(_, block)| block.file).collect();
         let read_bytes = std::mem::take(&mut self.read_bytes);

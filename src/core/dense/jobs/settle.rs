@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
-use crate::dense::jobs::{Desk, Done, Progress, Stop};
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
 use crate::journal::format::Entry;
@@ -12,7 +12,7 @@ use crate::journal::reader::Window;
 use crate::journal::source::SegmentSource;
 use hutong_protocol::limits::READ_CHUNK_BYTES;
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Offset, Position};
 
 /// A partition that is settled. The job moves `next`, `bytes_before` and `max_timestamp` on.
@@ -118,10 +118,10 @@ impl Settle {
 
     pub(super) fn advance(
         &mut self,
-        desk: &mut Desk,
+        job_files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
-        let Some(reached) = self.reached else { return self.read_entry(desk.group, storage) };
+        let Some(reached) = self.reached else { return self.read_entry(job_files.group, storage) };
         let Some(run) = self.runs.last() else {
             self.data.clear();
             storage.swap_memory(&mut self.data);
@@ -129,21 +129,25 @@ impl Settle {
             return Ok(Progress::Done(Done::Settled(Pass { reached, settlers, damage })));
         };
         let class = run.class;
-        let Some(writer) = &mut desk.writer else {
+        let Some(writer) = &mut job_files.writer else {
             let runs = self.runs.iter().filter(|run| run.class == class);
             let bytes = runs.map(|run| run.data.len() as u64).sum();
-            return desk.create(storage, (self.files[class as usize - 1], class), bytes, true);
+            return job_files.create(storage, (self.files[class as usize - 1], class), bytes, true);
         };
         let batches = &self.data[run.data.start as usize..run.data.end as usize];
         writer.add(storage, (run.key, run.offsets.clone()), batches, run.timestamp)?;
         self.runs.pop();
         if self.runs.last().is_none_or(|next| next.class != class) {
-            desk.finish(storage, Vec::new())?;
+            job_files.finish(storage, Vec::new())?;
         }
         Ok(Progress::Bytes(batches.len()))
     }
 
-    fn read_entry(&mut self, group: GroupId, storage: &mut dyn Storage) -> Result<Progress, Stop> {
+    fn read_entry(
+        &mut self,
+        group: RaftGroupId,
+        storage: &mut dyn Storage,
+    ) -> Result<Progress, Stop> {
         let mut window = self.window.take().unwrap_or_else(|| {
             storage.swap_memory(&mut self.data);
             self.by_key.extend(self.settlers.iter().enumerate().map(|(at, it)| (it.key, at)));
@@ -195,7 +199,7 @@ pub(super) struct Segments<'a>(pub &'a mut dyn Storage);
 impl SegmentSource for Segments<'_> {
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],

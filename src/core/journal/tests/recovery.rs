@@ -10,7 +10,7 @@ use super::super::segments::Segments;
 use super::super::source::SegmentSource;
 use super::super::{Blocked, EntryStamp, Journal, JournalOutput, JournalTail};
 use hutong_protocol::limits::SEGMENT_BYTES_MIN;
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, SegmentId, WriteId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId, WriteId};
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Wallclock;
 
@@ -42,7 +42,7 @@ impl Disk {
     fn recover(&mut self) -> Result<(Recovered, Vec<LogIndex>), RecoverError> {
         let segments = self.segments();
         let files = JournalFiles {
-            group: GroupId(3),
+            group: RaftGroupId(3),
             node: NODE,
             segment_bytes: SEGMENT_BYTES,
             segments: &segments,
@@ -60,7 +60,7 @@ impl Disk {
 impl SegmentSource for Disk {
     fn read(
         &mut self,
-        _: GroupId,
+        _: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -90,7 +90,7 @@ impl Rig {
     fn new() -> Rig {
         let segments = Segments::new(SEGMENT_BYTES, SegmentId(0), SegmentId(0));
         let tail = JournalTail { append: START, last_crc: 0 };
-        let mut journal = Journal::new(GroupId(3), NODE, segments, tail, 1 << 20);
+        let mut journal = Journal::new(RaftGroupId(3), NODE, segments, tail, 1 << 20);
         journal.prepare_segments();
         let (disk, writes) = (Disk::default(), Vec::new());
         let mut rig = Rig { journal, disk, writes, index: 0, term: Term(1) };
@@ -281,7 +281,7 @@ fn damage_before_a_later_flushed_entry_is_refused_and_named() {
     rig.disk.flip(Position(damaged.0 + 130));
     match rig.disk.recover() {
         Err(RecoverError::Damaged { group, segment, position, .. }) => {
-            assert_eq!((group, segment, position), (GroupId(3), SegmentId(0), damaged));
+            assert_eq!((group, segment, position), (RaftGroupId(3), SegmentId(0), damaged));
         }
         other => panic!("damage was not seen: {other:?}"),
     }
@@ -313,7 +313,7 @@ fn space_made_ahead_is_not_read_through() {
     let mut rig = Rig::new();
     rig.append_flushed(100);
     for segment in (rig.disk.segments().len() as u64..40).map(SegmentId) {
-        let (group, segment_bytes, node) = (GroupId(3), SEGMENT_BYTES, NODE);
+        let (group, segment_bytes, node) = (RaftGroupId(3), SEGMENT_BYTES, NODE);
         let header = SegmentHeader { group, segment, segment_bytes, node };
         rig.disk.write(segment, 0, &header.encode());
     }
@@ -336,7 +336,7 @@ fn what_a_cut_left_behind_does_not_come_back() {
     // on disk.
     let mut next = Rig::new();
     next.disk = rig.disk.clone();
-    next.journal = Journal::new(GroupId(3), NODE, recovered.segments, recovered.tail, 1 << 20);
+    next.journal = Journal::new(RaftGroupId(3), NODE, recovered.segments, recovered.tail, 1 << 20);
     next.index = 1;
     next.append_flushed(50);
     let (recovered, seen) = next.disk.recover().unwrap();
@@ -399,7 +399,7 @@ fn a_missing_segment_is_named() {
     }
     rig.disk.0.remove(&1);
     let error = rig.disk.recover().unwrap_err();
-    assert_eq!(error, RecoverError::Missing { group: GroupId(3), segment: SegmentId(1) });
+    assert_eq!(error, RecoverError::Missing { group: RaftGroupId(3), segment: SegmentId(1) });
 }
 
 #[test]
@@ -462,7 +462,7 @@ fn page_at(disk: &mut Disk, position: Position) -> MemoryPage {
     let segment = SegmentId(position.0 / SEGMENT_BYTES);
     let bytes = (SEGMENT_BYTES - position.0 % SEGMENT_BYTES).min(10 << 20) as usize;
     let mut block = vec![0; bytes];
-    disk.read(GroupId(3), segment, position.0 % SEGMENT_BYTES, &mut block).unwrap();
+    disk.read(RaftGroupId(3), segment, position.0 % SEGMENT_BYTES, &mut block).unwrap();
     let entry = Entry::read(&block, position).expect("it is whole");
     let length = (entry.end().0 - position.0) as usize;
     MemoryPage::build(length, |into| into.copy_from_slice(&block[..length]))

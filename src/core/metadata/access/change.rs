@@ -10,14 +10,14 @@ use hutong_protocol::limits::{
     ACL_CHANGE_BYTES_MAX, ACLS_BYTES_MAX, ACLS_MAX, ACLS_PER_CHANGE_MAX, QUOTAS_MAX,
     SALT_BYTES_MAX, SUPER_USERS_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX,
 };
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{Acl, is_principal};
 use hutong_protocol::security::names::{EVERYONE, Mechanism, is_user_name, principal_of};
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MAX, ITERATIONS_MIN};
 use hutong_protocol::security::secret::Secret;
 
 /// The cluster level from which the catalog takes these changes.
-pub const ACCESS_LEVEL: Level = Level(2);
+pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// One change. It is made wholly or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,11 @@ fn refused(fault: AccessFault, why: impl Into<String>) -> Result<(), CatalogErro
 
 impl Access {
     /// Whether a change can be made at this level of the cluster.
-    pub(crate) fn check(&self, change: &AccessChange, level: Level) -> Result<(), CatalogError> {
+    pub(crate) fn check(
+        &self,
+        change: &AccessChange,
+        level: FeatureLevel,
+    ) -> Result<(), CatalogError> {
         if level < ACCESS_LEVEL {
             let why = format!(
                 "Users, ACLs and quotas need cluster level {ACCESS_LEVEL}, and this cluster is at \
@@ -135,7 +139,12 @@ impl Access {
         }
     }
 
-    fn check_acls(&self, acls: &[Acl], are_new: bool, level: Level) -> Result<(), CatalogError> {
+    fn check_acls(
+        &self,
+        acls: &[Acl],
+        are_new: bool,
+        level: FeatureLevel,
+    ) -> Result<(), CatalogError> {
         let bytes: usize = acls.iter().map(Acl::bytes).sum();
         if acls.len() > ACLS_PER_CHANGE_MAX || bytes > ACL_CHANGE_BYTES_MAX {
             let why = "The request changes too many ACLs: split it.";

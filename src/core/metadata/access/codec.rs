@@ -12,7 +12,7 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_bytes, put_count, put_option, put_text,
 };
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind};
 use hutong_protocol::security::scram::{Credential, Hash};
 use hutong_protocol::security::secret::Secret;
@@ -112,7 +112,7 @@ impl Access {
     }
 
     /// Reads a snapshot of a cluster at this level.
-    pub(crate) fn decode(reader: &mut Reader<'_>, level: Level) -> Decoded<Access> {
+    pub(crate) fn decode(reader: &mut Reader<'_>, level: FeatureLevel) -> Decoded<Access> {
         let version = reader.u64()?;
         if version == 0 {
             return Err(DecodeError::Inconsistent("unchanged access needs no place".into()));

@@ -4,7 +4,7 @@ use super::quota::{Entity, Name, QuotaKey, Rate};
 use super::*;
 use crate::metadata::{Catalog, Command};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind};
 
 fn acl() -> Acl {
@@ -73,7 +73,7 @@ fn bytes_stay_what_they_are() {
 
 #[test]
 fn the_first_level_takes_none_of_it() {
-    let mut catalog = Catalog::new(1, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::FIRST);
     for command in commands() {
         let refusal = catalog.apply(&command).unwrap_err().to_string();
         assert!(refusal.contains("hutong cluster upgrade"), "{refusal}");

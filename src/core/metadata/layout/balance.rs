@@ -11,13 +11,13 @@
 use super::spread::{Duty, MayMove};
 use super::{Layout, NodeState};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 #[cfg(test)]
 mod tests;
 
 /// The level from which the layout has each node's number of shards.
-pub const SHARDS_FROM: Level = Level(3);
+pub const SHARDS_FROM: FeatureLevel = FeatureLevel(3);
 
 /// Part of the refusal of a balance while the layout lacks a node's number of shards.
 pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
@@ -26,7 +26,7 @@ pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
 ///
 /// # Errors
 /// A sentence with the cure.
-pub fn check_level(level: Level) -> Result<(), String> {
+pub fn check_level(level: FeatureLevel) -> Result<(), String> {
     if level >= SHARDS_FROM {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{GroupPlace, Layout};
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 /// A group, by its index in the layout, and the node that should lead it from now on.
 type Handover = (usize, NodeId);
@@ -17,12 +17,12 @@ impl Layout {
     pub(in crate::metadata) fn first_copies_default(&self) -> usize {
         let usual = self.copies_usual();
         match self.groups_with(usual).is_empty() {
-            true => self.holders(GroupId(0)).len(),
+            true => self.holders(RaftGroupId(0)).len(),
             false => usual,
         }
     }
 
-    pub(in crate::metadata) fn first_groups_of(&self, copies: usize) -> Vec<GroupId> {
+    pub(in crate::metadata) fn first_groups_of(&self, copies: usize) -> Vec<RaftGroupId> {
         self.groups_with(copies)
     }
 
@@ -116,7 +116,7 @@ impl Layout {
         let mut led: BTreeMap<NodeId, Vec<usize>> = members.map(|node| (node, vec![])).collect();
         for moves in [true, false] {
             for group in (0..self.groups.len()).rev() {
-                let id = GroupId(group as u32);
+                let id = RaftGroupId(group as u32);
                 let first = self.first(id);
                 if (first != before.first(id)) == moves
                     && let Some(groups) = first.and_then(|first| led.get_mut(&first))

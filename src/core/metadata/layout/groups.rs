@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use super::{GroupPlace, Layout};
 use crate::metadata::placement;
 use hutong_protocol::limits::GROUPS_MAX;
-use hutong_protocol::model::ids::{GroupId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 
 impl Layout {
     /// The usual number of replicas of a group, with which any one of them may be lost.
@@ -24,14 +24,14 @@ impl Layout {
     pub fn copies_default(&self) -> usize {
         let usual = self.copies_usual();
         match self.formed_groups == 1 && self.groups_with(usual).is_empty() {
-            true => self.holders(GroupId(0)).len(),
+            true => self.holders(RaftGroupId(0)).len(),
             false => usual,
         }
     }
 
     /// The groups for partitions with this many replicas. Groups that have no majority without the
     /// `down` nodes are left out, unless there are no others.
-    pub fn groups_of(&self, copies: usize, down: &[NodeId]) -> Vec<GroupId> {
+    pub fn groups_of(&self, copies: usize, down: &[NodeId]) -> Vec<RaftGroupId> {
         let mut groups = self.groups_with(copies);
         // Group 0, which has the catalog, is on all nodes, so it may have the right number of
         // replicas by chance. It only takes partitions if other groups of the cluster's formation
@@ -40,7 +40,7 @@ impl Layout {
         if !formed.is_empty() && !groups.iter().any(|group| formed.contains(&group.0)) {
             groups.retain(|group| group.0 > 0);
         }
-        let has_majority = |group: &GroupId| {
+        let has_majority = |group: &RaftGroupId| {
             let lost = self.holders(*group).iter().filter(|node| down.contains(node)).count();
             lost < copies.div_ceil(2)
         };
@@ -99,7 +99,7 @@ impl Layout {
         let mut next = self.next();
         let (mut led, mut held) = (Tally::default(), Tally::default());
         let mut nodes: Vec<_> = self.staying().map(|id| (id, self.shards_of(id))).collect();
-        for group in (self.groups.len() as u32..).take(count as usize).map(GroupId) {
+        for group in (self.groups.len() as u32..).take(count as usize).map(RaftGroupId) {
             let at = |(id, shards): (NodeId, u16)| (id, shard_of_group(group, shards));
             nodes.sort_by_cached_key(|&node @ (id, _)| {
                 let ((leads, node_leads), (holds, _)) = (led.of(at(node)), held.of(at(node)));
@@ -137,8 +137,8 @@ impl Layout {
     }
 
     /// All groups with this many replicas.
-    pub(super) fn groups_with(&self, copies: usize) -> Vec<GroupId> {
-        let all = (0..).map(GroupId).zip(&self.groups);
+    pub(super) fn groups_with(&self, copies: usize) -> Vec<RaftGroupId> {
+        let all = (0..).map(RaftGroupId).zip(&self.groups);
         all.filter(|(_, place)| place.nodes.len() == copies).map(|(group, _)| group).collect()
     }
 }

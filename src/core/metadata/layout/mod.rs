@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::placement;
 use hutong_protocol::limits::{GROUPS_MAX, HOST_BYTES_MAX, NODES_FORGOTTEN_MAX, NODES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 pub mod balance;
 mod earlier;
@@ -95,7 +95,8 @@ impl Layout {
             let born = placement::replicas(group, nodes);
             // This also applies if there are fewer nodes now, because these groups keep consumer
             // groups forever.
-            let copies = if group == GroupId(0) { 0 } else { placement::REPLICAS_DEFAULT as u16 };
+            let copies =
+                if group == RaftGroupId(0) { 0 } else { placement::REPLICAS_DEFAULT as u16 };
             GroupPlace { nodes: born.clone(), born, copies }
         };
         Layout {
@@ -103,27 +104,27 @@ impl Layout {
             formed_groups: groups.max(1),
             nodes: nodes.iter().map(|node| (*node, LayoutNode::default())).collect(),
             forgotten: BTreeSet::new(),
-            groups: (0..groups.max(1)).map(GroupId).map(place).collect(),
+            groups: (0..groups.max(1)).map(RaftGroupId).map(place).collect(),
         }
     }
 
     /// The nodes that should hold a group. There are none if the group doesn't exist.
-    pub fn holders(&self, group: GroupId) -> &[NodeId] {
+    pub fn holders(&self, group: RaftGroupId) -> &[NodeId] {
         self.groups.get(group.0 as usize).map_or(&[], |place| &place.nodes)
     }
 
     /// All groups, including those that were given up.
-    pub fn group_ids(&self) -> impl Iterator<Item = GroupId> + use<> {
-        (0..self.groups.len() as u32).map(GroupId)
+    pub fn group_ids(&self) -> impl Iterator<Item = RaftGroupId> + use<> {
+        (0..self.groups.len() as u32).map(RaftGroupId)
     }
 
     /// Whether a group was given up.
-    pub fn is_given_up(&self, group: GroupId) -> bool {
+    pub fn is_given_up(&self, group: RaftGroupId) -> bool {
         self.groups.get(group.0 as usize).is_some_and(|place| place.nodes.is_empty())
     }
 
     /// The groups from which the next layout removes a node.
-    pub fn taken_by(&self, next: &Layout) -> impl Iterator<Item = GroupId> {
+    pub fn taken_by(&self, next: &Layout) -> impl Iterator<Item = RaftGroupId> {
         self.group_ids().filter(|group| {
             let after = next.holders(*group);
             self.holders(*group).iter().any(|node| !after.contains(node))
@@ -131,7 +132,7 @@ impl Layout {
     }
 
     /// The node that should lead a group.
-    pub fn first(&self, group: GroupId) -> Option<NodeId> {
+    pub fn first(&self, group: RaftGroupId) -> Option<NodeId> {
         let holders = self.holders(group).iter().copied();
         holders.clone().find(|node| self.is_member(*node)).or(holders.clone().next())
     }

@@ -3,7 +3,7 @@
 
 use super::{GroupPlace, Layout, LayoutNode, NodeState, no_such};
 use hutong_protocol::limits::{HOST_BYTES_MAX, NODE_ID_MAX, NODES_FORGOTTEN_MAX, NODES_MAX};
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 impl Layout {
     /// The layout with another node. The node gets its share of the groups and leads its share of
@@ -116,7 +116,7 @@ impl Layout {
     ///
     /// # Errors
     /// Why that isn't possible.
-    pub fn preferring(&self, group: GroupId, to: NodeId) -> Result<Layout, String> {
+    pub fn preferring(&self, group: RaftGroupId, to: NodeId) -> Result<Layout, String> {
         let mut next = self.next();
         let place = next.groups.get_mut(group.0 as usize);
         let place = place.ok_or_else(|| format!("there is no group {group}"))?;
@@ -146,7 +146,7 @@ impl Layout {
     /// Makes a holder the leader of a group. A drained node keeps its place before the new leader,
     /// so that it leads the group again when it is no longer drained.
     pub(super) fn put_first(&mut self, group: usize, to: NodeId) {
-        let first = self.first(GroupId(group as u32));
+        let first = self.first(RaftGroupId(group as u32));
         let nodes = &mut self.groups[group].nodes;
         let place = |node: Option<NodeId>| nodes.iter().position(|it| Some(*it) == node);
         if let (Some(at), Some(from)) = (place(first), place(Some(to))) {
@@ -183,7 +183,7 @@ pub(super) mod tests {
         layout
     }
 
-    pub fn none(_: GroupId) -> Vec<String> {
+    pub fn none(_: RaftGroupId) -> Vec<String> {
         Vec::new()
     }
 
@@ -232,7 +232,7 @@ pub(super) mod tests {
         assert!(layout.without_node(NodeId(3), |_| true, none).is_err(), "twice");
         assert!(layout.with_node(NodeId(3), "localhost", 1).is_err(), "its id is used");
         let four = add(&three(), 4);
-        let groups = (0..3).map(GroupId);
+        let groups = (0..3).map(RaftGroupId);
         let on_three = groups.filter(|group| four.holders(*group).contains(&NodeId(3)));
         assert!(four.taken_by(&layout).eq(on_three));
         assert_eq!(three().taken_by(&three().with_groups(1, 3, |_| true).unwrap()).count(), 0);
@@ -258,15 +258,15 @@ pub(super) mod tests {
     #[test]
     fn who_drains_is_not_the_first() {
         let layout = three();
-        let first = layout.first(GroupId(1)).unwrap();
+        let first = layout.first(RaftGroupId(1)).unwrap();
         let drained = layout.draining(first, true).unwrap();
-        assert_ne!(drained.first(GroupId(1)), Some(first));
+        assert_ne!(drained.first(RaftGroupId(1)), Some(first));
         assert!(drained.draining(first, true).is_err());
-        assert_eq!(drained.draining(first, false).unwrap().first(GroupId(1)), Some(first));
-        assert!(drained.preferring(GroupId(1), first).unwrap_err().contains("drained"));
+        assert_eq!(drained.draining(first, false).unwrap().first(RaftGroupId(1)), Some(first));
+        assert!(drained.preferring(RaftGroupId(1), first).unwrap_err().contains("drained"));
         let to = NodeId(1);
-        assert_eq!(layout.preferring(GroupId(1), to).unwrap().first(GroupId(1)), Some(to));
-        assert!(layout.preferring(GroupId(1), NodeId(9)).is_err());
+        assert_eq!(layout.preferring(RaftGroupId(1), to).unwrap().first(RaftGroupId(1)), Some(to));
+        assert!(layout.preferring(RaftGroupId(1), NodeId(9)).is_err());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::{Layout, LayoutNode, NodeState, no_such};
 use hutong_protocol::limits::NODES_FORGOTTEN_MAX;
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 /// How many topics an error names.
 const NAMED_MAX: usize = 3;
@@ -22,7 +22,7 @@ impl Layout {
         &self,
         id: NodeId,
         is_up: impl Fn(NodeId) -> bool,
-        topics_in: impl Fn(GroupId) -> Vec<String>,
+        topics_in: impl Fn(RaftGroupId) -> Vec<String>,
     ) -> Result<Layout, String> {
         let mut next = self.next();
         let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
@@ -40,7 +40,7 @@ impl Layout {
             if let Err(lost) = check_majority(&self.groups[group].nodes, &is_up) {
                 let why = match is_up(id) {
                     true => Some("Start the others first".to_owned()),
-                    false => self.why_kept(group, &topics_in(GroupId(group as u32))),
+                    false => self.why_kept(group, &topics_in(RaftGroupId(group as u32))),
                 };
                 match why {
                     Some(why) => return Err(format!("group {group} lies on {lost}. {why}")),
@@ -151,7 +151,7 @@ mod tests {
                 .map(|group| (group, &layout.groups[group].nodes))
                 .find(|(_, nodes)| nodes.contains(&NodeId(3)))
                 .unwrap();
-            let topics_in = |group: GroupId| match group.0 as usize == alone {
+            let topics_in = |group: RaftGroupId| match group.0 as usize == alone {
                 true => ["a", "b", "c", "d", "e"].map(str::to_owned).to_vec(),
                 false => Vec::new(),
             };
@@ -170,7 +170,7 @@ mod tests {
         let next = layout.without_node(NodeId(3), |node| node != NodeId(3), none).unwrap();
         next.check().unwrap();
         let given_up = |layout: &Layout| {
-            let groups = (0..layout.groups.len() as u32).map(GroupId);
+            let groups = (0..layout.groups.len() as u32).map(RaftGroupId);
             groups.filter(|group| layout.is_given_up(*group)).count()
         };
         assert_eq!((given_up(&layout), given_up(&next)), (0, 1));
@@ -200,7 +200,7 @@ mod tests {
             assert!(refused.contains("never used"), "{refused}");
         }
         let grown = alone.with_node(NodeId(4), "h", 9092).unwrap();
-        assert_eq!(grown.holders(GroupId(0)), nodes(&[2, 4]));
+        assert_eq!(grown.holders(RaftGroupId(0)), nodes(&[2, 4]));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::collections::BinaryHeap;
 use std::ops::Range;
 
 use super::{Layout, NodeState};
-use hutong_protocol::model::ids::{GroupId, NodeId, shard_of_group};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, shard_of_group};
 
 /// The work that a node does for a group.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) enum Duty {
 }
 
 /// Whether a group may move from the first node to the second.
-pub(super) type MayMove<'a> = &'a dyn Fn(GroupId, NodeId, NodeId) -> bool;
+pub(super) type MayMove<'a> = &'a dyn Fn(RaftGroupId, NodeId, NodeId) -> bool;
 
 /// How busy a shard is. An earlier field outweighs the later ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,7 @@ struct Node {
 }
 
 impl Node {
-    fn shard_of(&self, group: GroupId) -> usize {
+    fn shard_of(&self, group: RaftGroupId) -> usize {
         self.shards.start + usize::from(shard_of_group(group, self.shards.len() as u16).0)
     }
 }
@@ -56,13 +56,13 @@ impl Node {
 struct Shard {
     node: usize,
     /// Its groups of the kind that is being spread. The last one is the cheapest to move.
-    groups: Vec<GroupId>,
+    groups: Vec<RaftGroupId>,
     load: usize,
 }
 
 #[derive(Clone, Copy)]
 struct Move {
-    group: GroupId,
+    group: RaftGroupId,
     from: usize,
     to: usize,
 }
@@ -98,7 +98,7 @@ impl Layout {
     }
 
     /// The number of a group's replicas. The catalog's group counts as one of the usual kind.
-    fn kind_of(&self, group: GroupId) -> usize {
+    fn kind_of(&self, group: RaftGroupId) -> usize {
         match &self.groups[group.0 as usize] {
             place if place.copies == 0 => self.copies_usual(),
             place => place.nodes.len(),

@@ -4,7 +4,7 @@ use super::*;
 use crate::metadata::command::PRODUCER_IDS_PER_BLOCK_MAX;
 use crate::metadata::{ConfigChange, DecodeError};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 fn refusal(catalog: &mut Catalog, command: &Command) -> CatalogError {
     let mut expected = catalog.clone();
@@ -16,7 +16,7 @@ fn refusal(catalog: &mut Catalog, command: &Command) -> CatalogError {
 
 #[test]
 fn a_topic_lives_and_dies() {
-    let mut catalog = Catalog::new(2, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
     let keys = vec![PartitionKey(1), PartitionKey(2), PartitionKey(3)];
     let created = apply(&mut catalog, &create("orders", 1, 3)).unwrap();
     assert_eq!(created, Applied::TopicCreated { id: id(1), keys: keys.clone() });
@@ -40,7 +40,7 @@ fn a_topic_lives_and_dies() {
 
 #[test]
 fn topics_come_in_name_order_and_spread_over_groups() {
-    let mut catalog = Catalog::new(3, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(3, &[NodeId(0)], FeatureLevel::FIRST);
     for (number, name) in (1..).zip(["c", "a", "b"]) {
         apply(&mut catalog, &create(name, number, 1)).unwrap();
     }
@@ -50,7 +50,7 @@ fn topics_come_in_name_order_and_spread_over_groups() {
 
 #[test]
 fn partitions_grow_on_the_next_groups() {
-    let mut catalog = Catalog::new(3, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(3, &[NodeId(0)], FeatureLevel::FIRST);
     apply(&mut catalog, &create("other", 1, 1)).unwrap();
     apply(&mut catalog, &create("t", 2, 1)).unwrap();
     let grow = |total| Command::CreatePartitions { id: id(2), total, down: Some(vec![]) };
@@ -59,7 +59,7 @@ fn partitions_grow_on_the_next_groups() {
     assert_eq!(grown, Applied::PartitionsCreated { id: id(2), first: 1, keys });
     let topic = catalog.topic(b"t").unwrap();
     let groups: Vec<_> = topic.partitions.iter().map(|p| p.group).collect();
-    assert_eq!(groups, [1, 2, 0].map(GroupId));
+    assert_eq!(groups, [1, 2, 0].map(RaftGroupId));
     assert_eq!(catalog.partition(PartitionKey(4)), Some((topic, 2)));
     for total in [3, 2, 0, i32::MIN, TOPIC_PARTITIONS_MAX + 1] {
         let error = refusal(&mut catalog, &grow(total));
@@ -69,7 +69,7 @@ fn partitions_grow_on_the_next_groups() {
 
 #[test]
 fn creation_is_refused_for_what_is_wrong() {
-    let mut catalog = Catalog::new(2, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
     apply(&mut catalog, &create("a_b", 1, 1)).unwrap();
     let mut refused = |command: &Command| refusal(&mut catalog, command);
     assert_eq!(refused(&create("a_b", 2, 1)), CatalogError::TopicExists("a_b".to_owned()));
@@ -113,19 +113,19 @@ fn an_old_journal_puts_partitions_where_they_were() {
         let topic = catalog.topic(b"wide").unwrap();
         topic.partitions.iter().map(|partition| partition.group.0).collect::<Vec<_>>()
     };
-    let mut old = Catalog::new(5, &nodes, Level::FIRST);
+    let mut old = Catalog::new(5, &nodes, FeatureLevel::FIRST);
     apply(&mut old, &of_the_first(wide.clone())).unwrap();
     let grow = Command::CreatePartitions { id: id(1), total: 6, down: None };
     apply(&mut old, &grow).unwrap();
     assert_eq!((groups(&old), old.groups(), old.layout().epoch), (vec![0; 6], 5, 0));
 
-    let mut new = Catalog::new(5, &nodes, Level::FIRST);
+    let mut new = Catalog::new(5, &nodes, FeatureLevel::FIRST);
     apply(&mut new, &wide).unwrap();
     assert_eq!((groups(&new), new.layout().epoch), (vec![5, 6, 7, 8, 9], 1));
 
     // The cluster had one node and two groups, and has grown to three nodes. Only group 0 is on all
     // of them.
-    let mut lone = Catalog::new(2, &nodes[..1], Level::FIRST);
+    let mut lone = Catalog::new(2, &nodes[..1], FeatureLevel::FIRST);
     for node in &nodes[1..3] {
         // In old releases, the other groups got no more replicas.
         let mut layout = lone.layout().clone();
@@ -142,12 +142,12 @@ fn an_old_journal_puts_partitions_where_they_were() {
 
 #[test]
 fn a_group_in_which_there_are_partitions_is_not_given_up() {
-    let mut catalog = Catalog::new(3, &[1, 2, 3].map(NodeId), Level::FIRST);
+    let mut catalog = Catalog::new(3, &[1, 2, 3].map(NodeId), FeatureLevel::FIRST);
     let mut single = create("single", 1, 3);
     let Command::CreateTopic { replication_factor, .. } = &mut single else { unreachable!() };
     *replication_factor = 1;
     apply(&mut catalog, &single).unwrap();
-    assert_eq!(catalog.topics_in(GroupId(5)).count(), 1);
+    assert_eq!(catalog.topics_in(RaftGroupId(5)).count(), 1);
     let is_up = |node| node != NodeId(3);
     let without = |catalog: &Catalog| {
         // Whoever made the change didn't know about the topic yet.
@@ -159,7 +159,7 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
     apply(&mut catalog, &Command::DeleteTopic { id: id(1) }).unwrap();
     let command = without(&catalog);
     apply(&mut catalog, &command).unwrap();
-    assert!(catalog.layout().is_given_up(GroupId(5)));
+    assert!(catalog.layout().is_given_up(RaftGroupId(5)));
     let mut layout = catalog.layout().with_groups(1, 1, |_| true).unwrap();
     layout.groups[5].nodes = vec![NodeId(1)];
     let back = Command::SetLayout { layout: Box::new(layout) };
@@ -168,7 +168,7 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
 
 #[test]
 fn a_deleted_name_collides_no_more() {
-    let mut catalog = Catalog::new(2, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
     apply(&mut catalog, &create("a_b", 1, 1)).unwrap();
     apply(&mut catalog, &Command::DeleteTopic { id: id(1) }).unwrap();
     // This topic reuses the slot of the deleted one.
@@ -180,14 +180,14 @@ fn a_deleted_name_collides_no_more() {
 
 #[test]
 fn partitions_of_all_topics_are_bounded_and_keys_run_out_politely() {
-    let mut catalog = Catalog::new(2, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
     let largest = TOPIC_PARTITIONS_MAX;
     for number in 1..=(PARTITIONS_MAX / largest as usize) as u8 {
         catalog.apply(&create(&format!("t{number}"), number, largest)).unwrap();
     }
     let error = catalog.apply(&create("more", 200, 1)).unwrap_err();
     assert!(matches!(error, CatalogError::TooManyPartitions(_)));
-    let mut catalog = Catalog::new(2, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
     catalog.next_key = u32::MAX - 1;
     assert!(apply(&mut catalog, &create("two", 1, 2)).is_err());
     apply(&mut catalog, &create("one", 1, 1)).unwrap();
@@ -197,7 +197,7 @@ fn partitions_of_all_topics_are_bounded_and_keys_run_out_politely() {
 
 #[test]
 fn unknown_topics_are_named() {
-    let mut catalog = Catalog::new(1, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::FIRST);
     let unknown = CatalogError::UnknownTopic(id(9));
     let alter = Command::AlterTopicConfig { id: id(9), changes: Vec::new(), replace_all: false };
     let grow = Command::CreatePartitions { id: id(9), total: 2, down: None };
@@ -208,7 +208,7 @@ fn unknown_topics_are_named() {
 
 #[test]
 fn settings_change() {
-    let mut catalog = Catalog::new(1, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::FIRST);
     apply(&mut catalog, &create("t", 1, 1)).unwrap();
     let set =
         |name: &str, value: &str| vec![(name.to_owned(), ConfigChange::Set(value.to_owned()))];
@@ -227,7 +227,7 @@ fn settings_change() {
 
 #[test]
 fn producer_ids_are_given_once() {
-    let mut catalog = Catalog::new(1, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::FIRST);
     let take = |count| Command::AllocateProducerIds { count };
     let first = apply(&mut catalog, &take(1000)).unwrap();
     assert_eq!(first, Applied::ProducerIds { first: 0, count: 1000 });
@@ -243,7 +243,7 @@ fn producer_ids_are_given_once() {
 
 #[test]
 fn snapshots_that_contradict_themselves_are_refused() {
-    let mut catalog = Catalog::new(2, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
     apply(&mut catalog, &create("t", 1, 2)).unwrap();
     let good = bytes(&catalog);
     let group_of_last = good.len() - 4;
@@ -260,7 +260,7 @@ fn snapshots_that_contradict_themselves_are_refused() {
 /// Journals and checkpoints may have such a topic, though no client can create one.
 #[test]
 fn a_topic_with_a_reserved_name_is_replayed_and_decoded() {
-    let mut catalog = Catalog::new(1, &[NodeId(0)], Level::NEWEST);
+    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::NEWEST);
     apply(&mut catalog, &create("__consumer_offsets", 1, 1)).unwrap();
     assert!(Catalog::decode(&bytes(&catalog)).unwrap().topic(b"__consumer_offsets").is_some());
 }
@@ -268,7 +268,7 @@ fn a_topic_with_a_reserved_name_is_replayed_and_decoded() {
 #[test]
 fn the_last_settings_without_effect_are_only_stored_from_the_third_level_on() {
     let set = |name: &str| vec![(name.to_owned(), ConfigChange::Set("5".to_owned()))];
-    let mut catalog = Catalog::new(1, &[NodeId(0)], Level(2));
+    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel(2));
     apply(&mut catalog, &create("orders", 1, 1)).unwrap();
     let replace_all = false;
     let commands = [
@@ -278,7 +278,7 @@ fn the_last_settings_without_effect_are_only_stored_from_the_third_level_on() {
     for command in &commands {
         assert!(matches!(refusal(&mut catalog, command), CatalogError::InvalidConfig(_)));
     }
-    let raise = Command::RaiseLevel { to: Level(3), epoch: catalog.layout().epoch };
+    let raise = Command::RaiseLevel { to: FeatureLevel(3), epoch: catalog.layout().epoch };
     for command in [raise].iter().chain(&commands) {
         apply(&mut catalog, command).unwrap();
     }

@@ -62,13 +62,13 @@ fn command() -> impl Strategy<Value = Command> {
             Command::AlterBrokerConfig { changes, replace_all }
         }),
         1 => (0..4i16).prop_map(Command::SetTransactionVersion),
-        1 => (0..2u64).prop_map(|epoch| Command::RaiseLevel { to: Level(2), epoch }),
+        1 => (0..2u64).prop_map(|epoch| Command::RaiseLevel { to: FeatureLevel(2), epoch }),
         1 => (0..2000u32).prop_map(|count| Command::AllocateProducerIds { count }),
     ]
 }
 
 fn catalog_after(commands: &[Command]) -> Catalog {
-    let mut catalog = Catalog::new(3, &[NodeId(0)], Level::FIRST);
+    let mut catalog = Catalog::new(3, &[NodeId(0)], FeatureLevel::FIRST);
     for command in commands {
         let _ = apply(&mut catalog, command);
     }
@@ -110,7 +110,7 @@ proptest! {
 
     #[test]
     fn keys_and_producer_ids_are_never_given_again(commands in vec(command(), 0..60)) {
-        let mut catalog = Catalog::new(3, &[NodeId(0)], Level::FIRST);
+        let mut catalog = Catalog::new(3, &[NodeId(0)], FeatureLevel::FIRST);
         let (mut given, mut producers) = (BTreeSet::new(), 0);
         for command in &commands {
             match apply(&mut catalog, command) {

@@ -39,14 +39,14 @@ fn typed_fields_follow_the_settings() {
     .unwrap();
     assert_eq!((config.retention_ms, config.retention_bytes), (None, Some(4096)));
     assert_eq!((config.max_message_bytes, config.append_time), (100, true));
-    assert_eq!((config.acks_one, config.acks_all), (Qos::Received, Qos::Replicated));
+    assert_eq!((config.acks_one, config.acks_all), (AckLevel::Received, AckLevel::Replicated));
     assert_eq!(config.raw["retention.bytes"], "4096");
 }
 
 #[test]
 fn acks_settings_take_every_level_with_a_response() {
-    for qos in Qos::WITH_RESPONSE {
-        assert_eq!(config(&[(ACKS_ONE, qos.name())]).unwrap().acks_one, qos);
+    for ack_level in AckLevel::WITH_RESPONSE {
+        assert_eq!(config(&[(ACKS_ONE, ack_level.name())]).unwrap().acks_one, ack_level);
     }
     assert!(refusal(ACKS_ONE, "one-way").contains("received, flushed, replicated, durable"));
 }
@@ -96,7 +96,7 @@ fn description_tells_values_and_where_they_come_from() {
 #[test]
 fn what_is_set_for_all_topics_counts_where_a_topic_sets_nothing() {
     let defaults = [(RETENTION_MS, "5".to_owned()), (MAX_MESSAGE_BYTES, "100".to_owned())];
-    let all = ForAllTopics { level: Level(2), defaults: &defaults.into() };
+    let all = ForAllTopics { level: FeatureLevel(2), defaults: &defaults.into() };
     let raw = [(RETENTION_MS.to_owned(), "7".to_owned())].into();
     let config = TopicConfig::from_map(&raw, all).unwrap();
     assert_eq!((config.retention_ms, config.max_message_bytes), (Some(7), 100));
@@ -116,12 +116,12 @@ fn what_is_set_for_all_topics_counts_where_a_topic_sets_nothing() {
 fn a_later_level_keeps_what_does_nothing() {
     let raw = [("compression.type".to_owned(), "zstd".to_owned())].into();
     assert!(TopicConfig::from_map(&raw, ForAllTopics::NOTHING).is_err());
-    let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
+    let all = ForAllTopics { level: FeatureLevel(2), ..ForAllTopics::NOTHING };
     assert_eq!(TopicConfig::from_map(&raw, all).unwrap().raw, raw);
 }
 
 fn at_level_two(pairs: &[(&str, &str)]) -> TopicConfig {
-    let all = ForAllTopics { level: Level(2), ..ForAllTopics::NOTHING };
+    let all = ForAllTopics { level: FeatureLevel(2), ..ForAllTopics::NOTHING };
     TopicConfig::from_map(&pairs.iter().map(|&(k, v)| (k.into(), v.into())).collect(), all).unwrap()
 }
 

@@ -6,7 +6,7 @@ use crate::shard::boundary::access::AccessConfig;
 use crate::shard::boundary::endpoints::Endpoints;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{NodeId, ShardId};
-use hutong_protocol::model::release::{Level, Release};
+use hutong_protocol::model::release::{FeatureLevel, Release};
 
 /// A node of the cluster, and the address of its shard 0. Shard s listens at `port + s`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,10 +71,10 @@ pub struct ShardConfig {
     /// The release that this node runs.
     pub release: Release,
     /// The level that the cluster was formed at.
-    pub formed_level: Level,
+    pub formed_level: FeatureLevel,
     /// The level that the data directory is marked for. Releases that don't support it refuse to
     /// open the directory.
-    pub marked_level: Level,
+    pub marked_level: FeatureLevel,
     /// How clients and other nodes prove who they are.
     pub access: AccessConfig,
 }
@@ -127,8 +127,8 @@ pub(crate) mod tests {
             producer_epoch_max: PRODUCER_EPOCH_MAX,
             seed: 7,
             release: Release::this(),
-            formed_level: Level::NEWEST,
-            marked_level: Level::NEWEST,
+            formed_level: FeatureLevel::NEWEST,
+            marked_level: FeatureLevel::NEWEST,
             access: AccessConfig::default(),
         }
     }

@@ -7,10 +7,10 @@ use crate::journal::source::GroupFiles;
 use crate::shard::boundary::message::ShardMessage;
 pub use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{
-    ConnectionId, GroupId, ListenerId, ReadId, SegmentId, ShardId, WriteId,
+    ConnectionId, ListenerId, RaftGroupId, ReadId, SegmentId, ShardId, WriteId,
 };
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::check::Verdict;
 use hutong_protocol::security::names::TlsPeer;
 
@@ -44,26 +44,26 @@ pub enum Input<P> {
     /// A message from another shard of this node. Messages from the same shard arrive in order.
     FromShard { from: ShardId, message: ShardMessage },
     /// `Output::WriteJournal` is done. The page is on disk, or the write has failed.
-    JournalWritten { group: GroupId, write: WriteId, result: Result<(), IoFailure> },
+    JournalWritten { group: RaftGroupId, write: WriteId, result: Result<(), IoFailure> },
     /// `Output::ReadJournal` is done.
-    JournalRead { group: GroupId, read: ReadId, result: Result<P, IoFailure> },
+    JournalRead { group: RaftGroupId, read: ReadId, result: Result<P, IoFailure> },
     /// `Output::ReadDense` is done.
     DenseRead { read: u64, result: Result<P, IoFailure> },
     /// `Output::RunJob` is done.
     JobDone(Box<Report>),
     /// `Output::WriteVote` is done. The page is on disk, or the write has failed.
-    VoteWritten { group: GroupId, result: Result<(), IoFailure> },
+    VoteWritten { group: RaftGroupId, result: Result<(), IoFailure> },
     /// `Output::CreateSegment` is done. The file is on disk with its header, zeros and name, or it
     /// couldn't be created.
-    SegmentCreated { group: GroupId, segment: SegmentId, result: Result<(), IoFailure> },
+    SegmentCreated { group: RaftGroupId, segment: SegmentId, result: Result<(), IoFailure> },
     /// `Output::WriteCheckpoint` is done. It has replaced the previous checkpoint, or it couldn't
     /// be written.
-    CheckpointWritten { group: GroupId, position: Position, result: Result<(), IoFailure> },
+    CheckpointWritten { group: RaftGroupId, position: Position, result: Result<(), IoFailure> },
     /// `Output::CreateGroup` is done. The result has the group's files on disk, or the reason why
     /// it failed.
-    GroupCreated { group: GroupId, result: Result<GroupFiles, IoFailure> },
+    GroupCreated { group: RaftGroupId, result: Result<GroupFiles, IoFailure> },
     /// `Output::MarkDirectory` is done. The mark is on disk, or it couldn't be written.
-    DirectoryMarked { level: Level, result: Result<(), IoFailure> },
+    DirectoryMarked { level: FeatureLevel, result: Result<(), IoFailure> },
     /// `Output::MeasureDisk` is done. `space` is `None` if the system doesn't know the size.
     DiskMeasured { space: Option<DiskSpace> },
     /// The node stops. The shard must finish everything in progress, and then return

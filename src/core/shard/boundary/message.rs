@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::endpoints::Endpoints;
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 
 /// A message from one shard to another.
@@ -27,13 +27,13 @@ pub enum ShardMessage {
     /// From shard 0: the command has been applied on every shard, or it was refused.
     Done { request: u64, result: Result<Applied, CatalogError> },
     /// A group has this leader.
-    Leads { group: GroupId, leader: Leader },
+    Leads { group: RaftGroupId, leader: Leader },
     /// This node no longer leads a group, and the sender doesn't know who does.
-    Resigned { group: GroupId },
+    Resigned { group: RaftGroupId },
     /// The sender has connected to another node or lost the connection.
     Node { id: NodeId, node: Node },
     /// A client asks about the state of these groups, which run on the receiver.
-    AskQuorum { request: u64, groups: Vec<GroupId> },
+    AskQuorum { request: u64, groups: Vec<RaftGroupId> },
     /// What the sender knows about these groups, in the form of the client's response.
     Quorum { request: u64, told: Vec<PartitionData> },
     /// What the sender's clients have spent of each budget of a quota, since the last such message.
@@ -45,7 +45,7 @@ pub enum ShardMessage {
     /// Another node stops in order, and needn't linger.
     Leaves { id: NodeId },
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
-    Transactions { group: GroupId, messages: Bytes },
+    Transactions { group: RaftGroupId, messages: Bytes },
 }
 
 impl ShardMessage {

@@ -5,7 +5,7 @@
 //! - `message`: the messages between the shards of a node
 //! - `config`: the settings that a shard gets when it is created
 //! - `access`: the settings about security, and the result of a TLS handshake
-//! - `tickets`: identify the client, node or shard that waits for an answer
+//! - `request_ids`: identify the client, node or shard that waits for an answer
 //! - `endpoints`: where clients reach a node, by listener
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
 
@@ -16,4 +16,7 @@ pub mod ends;
 pub mod input;
 pub mod message;
 pub mod output;
-pub mod tickets;
+pub mod request_ids;
+
+#[doc(hidden)]
+pub use request_ids as tickets;

@@ -8,10 +8,10 @@ use crate::dense::{Job, Lane};
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::message::ShardMessage;
 use hutong_protocol::model::ids::{
-    ConnectionId, DenseId, GroupId, ReadId, SegmentId, ShardId, WriteId,
+    ConnectionId, DenseId, RaftGroupId, ReadId, SegmentId, ShardId, WriteId,
 };
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::audit::AuditEvent;
 use hutong_protocol::security::check::LoginCheck;
 
@@ -20,14 +20,14 @@ use hutong_protocol::security::check::LoginCheck;
 #[derive(Debug)]
 pub enum Output<P> {
     /// Send these bytes to a client. They are already in the order of its requests.
-    Respond { connection: ConnectionId, parts: Vec<Part<P>> },
+    Respond { connection: ConnectionId, parts: Vec<ResponseSlice<P>> },
     /// Close the connection once everything before this has been sent.
     CloseConnection { connection: ConnectionId },
     /// Stop reading from this connection until `ResumeReading`.
     PauseReading { connection: ConnectionId },
     /// Read from this connection again.
     ResumeReading { connection: ConnectionId },
-    /// The client has logged in by SASL, so the limits for strangers end for this connection.
+    /// The client has logged in by SASL, so the limits for unauthenticated connections end.
     Admit { connection: ConnectionId },
     /// Check a password or a token, away from the shard's thread. It gets exactly one
     /// `Input::LoginChecked`. A shard has up to `LOGIN_CHECKS_MAX` of them under way.
@@ -44,51 +44,51 @@ pub enum Output<P> {
     /// up to `JOURNAL_WRITES_IN_FLIGHT_MAX` such writes in flight, which never overlap. In
     /// addition, damaged entries are written again in their places (`WriteFor::Repair`), up to
     /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
-    WriteJournal { group: GroupId, write: WriteId, segment: SegmentId, at: u64, page: P },
+    WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, page: P },
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
     /// bytes lie within the file.
-    ReadJournal { group: GroupId, read: ReadId, segment: SegmentId, at: u64, bytes: usize },
+    ReadJournal { group: RaftGroupId, read: ReadId, segment: SegmentId, at: u64, bytes: usize },
     /// Read `bytes` bytes at byte `at` of a dense file. Both numbers are aligned. The file may be
     /// removed meanwhile, and the read may fail then.
-    ReadDense { group: GroupId, file: DenseId, read: u64, at: u64, bytes: usize },
+    ReadDense { group: RaftGroupId, file: DenseId, read: u64, at: u64, bytes: usize },
     /// Delete a dense file. It does no harm if the file is back after a crash.
-    RemoveDense { group: GroupId, file: DenseId },
+    RemoveDense { group: RaftGroupId, file: DenseId },
     /// Do the steps of a job, away from the shard's thread. It gets an `Input::JobDone` for each
     /// of its pieces, in their order, and a last one, unless the node stops. A group has one job of
     /// each lane at a time.
     RunJob(Box<Job>),
     /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
-    HurryJob { group: GroupId, lane: Lane },
+    HurryJob { group: RaftGroupId, lane: Lane },
     /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one
     /// such write at a time.
-    WriteVote { group: GroupId, at: u64, page: P },
+    WriteVote { group: RaftGroupId, at: u64, page: P },
     /// Create the segment's file in its full size, with `header` at its start and zeros after that.
     /// It must be on disk and have its name. A group creates one segment at a time.
-    CreateSegment { group: GroupId, segment: SegmentId, header: Bytes },
+    CreateSegment { group: RaftGroupId, segment: SegmentId, header: Bytes },
     /// Reserve disk space for these bytes of the segment's file. They have no entries, and may be
     /// overwritten with zeros. If they begin at 0, create the file. The result comes as
     /// `Input::SegmentCreated`.
-    GrowSegment { group: GroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
+    GrowSegment { group: RaftGroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
     /// Delete the segment's file, or keep it for reuse, because nobody needs the segment any more.
     /// Segments of a group must be deleted in the order of these actions, the oldest first, so that
     /// a crash leaves no gap.
-    RemoveSegment { group: GroupId, segment: SegmentId },
+    RemoveSegment { group: RaftGroupId, segment: SegmentId },
     /// While this is on, the group's files are deleted as soon as they are removed, and none is
     /// used again. Those that wait for either are deleted now. `RemoveGroup` turns it off.
-    SetErasing { group: GroupId, is_on: bool },
+    SetErasing { group: RaftGroupId, is_on: bool },
     /// Replace the group's checkpoint atomically. A group has one such write at a time.
-    WriteCheckpoint { group: GroupId, position: Position, bytes: Bytes },
+    WriteCheckpoint { group: RaftGroupId, position: Position, bytes: Bytes },
     /// Create a group's directory. If it still has files from when this node last had the group,
     /// they stay. Otherwise it gets an empty vote file and this checkpoint.
-    CreateGroup { group: GroupId, checkpoint: Bytes },
+    CreateGroup { group: RaftGroupId, checkpoint: Bytes },
     /// Delete all files of a group except for its vote file, and replace its checkpoint by this
     /// one. This node no longer has the group, and nothing of it is in progress.
-    RemoveGroup { group: GroupId, checkpoint: Bytes },
+    RemoveGroup { group: RaftGroupId, checkpoint: Bytes },
     /// Store the list of nodes with their addresses for the next start.
     RememberNodes { nodes: Vec<NodeAddress> },
     /// Mark the data directory for a level, so that releases that don't support it refuse to open
     /// it.
-    MarkDirectory { level: Level },
+    MarkDirectory { level: FeatureLevel },
     /// Find out how large the disk is, and how much of it is free.
     MeasureDisk,
     /// Write a line into the log.
@@ -103,7 +103,7 @@ pub enum Output<P> {
 
 /// A part of a response.
 #[derive(Clone, Debug)]
-pub enum Part<P> {
+pub enum ResponseSlice<P> {
     /// Bytes that were made for this response.
     Bytes(Bytes),
     /// The bytes from `start` to `end` of a journal page. They are sent without a copy.
@@ -119,12 +119,12 @@ pub enum LogLevel {
     Debug,
 }
 
-impl<P> Part<P> {
+impl<P> ResponseSlice<P> {
     /// How many bytes it has.
     pub fn len(&self) -> usize {
         match self {
-            Part::Bytes(bytes) => bytes.len(),
-            Part::Page { start, end, .. } => end - start,
+            ResponseSlice::Bytes(bytes) => bytes.len(),
+            ResponseSlice::Page { start, end, .. } => end - start,
         }
     }
 
@@ -133,3 +133,6 @@ impl<P> Part<P> {
         self.len() == 0
     }
 }
+
+#[doc(hidden)]
+pub use ResponseSlice as Part;

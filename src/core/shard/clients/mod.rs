@@ -14,8 +14,9 @@
 //!   and created again
 //! - `produce/transactional`: checks that a batch belongs to an open transaction
 //! - `producer_ids`: ids for idempotent and transactional producers
-//! - `transactions/home`: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn
-//! - `transactions/enrol`: parks a request with records or offsets while its groups ask the home
+//! - `transactions/coordinator`: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn
+//! - `transactions/enrol`: parks a request with records or offsets while its groups ask the
+//! coordinator
 //! - `transactions/describe`, `transactions/abort`: the requests of operators
 //! - `transactions/waiting`, `transactions/codes`: the requests that wait, their responses, and the
 //!   error codes of each version

@@ -12,12 +12,12 @@ use kafka_protocol::messages::{InitProducerIdResponse, ProducerId};
 use crate::journal::page::Page;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::PRODUCER_IDS_PER_BLOCK;
@@ -33,9 +33,9 @@ pub struct ProducerIds {
     next: i64,
     left: u32,
     /// The waiting requests with their deadlines, oldest first.
-    waiting: VecDeque<(Time, Ticket, RequestHeader)>,
+    waiting: VecDeque<(Time, RequestId, RequestHeader)>,
     asked: bool,
-    /// Whether the home of a transactional id has found none left.
+    /// Whether the coordinator of a transactional id has found none left.
     wanted: bool,
 }
 
@@ -69,19 +69,19 @@ impl ProducerIds {
     pub fn on_request<P: Page>(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         rights: Rights<'_>,
         connections: &mut Connections<P>,
     ) {
         let allowed = if rights.writes_any_topic() { Ok(()) } else { rights.cluster() };
         if let Err(code) = allowed {
-            return connections.respond(ticket, &header, &refusal(code));
+            return connections.respond(request_id, &header, &refusal(code));
         }
         // A producer that sends its id wants a new epoch for it (KIP-360). A new id with epoch 0 is
         // just as good, and nobody has to remember which producer had which id.
-        connections.hold(ticket);
-        self.waiting.push_back((now + BLOCK_WAIT_MAX, ticket, header));
+        connections.hold(request_id);
+        self.waiting.push_back((now + BLOCK_WAIT_MAX, request_id, header));
     }
 
     /// Gives ids to the waiting producers, and requests more when they run out.
@@ -89,18 +89,18 @@ impl ProducerIds {
         &mut self,
         control: &mut CatalogControl,
         cluster: &Cluster,
-        groups: &mut Groups<P>,
+        groups: &mut RaftGroups<P>,
         connections: &mut Connections<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         while self.has_one()
-            && let Some((_, ticket, header)) = self.waiting.pop_front()
+            && let Some((_, request_id, header)) = self.waiting.pop_front()
             && let Some(id) = self.take()
         {
             let response = InitProducerIdResponse::default()
                 .with_producer_id(ProducerId(id))
                 .with_producer_epoch(0);
-            connections.respond(ticket, &header, &response);
+            connections.respond(request_id, &header, &response);
         }
         if (self.wanted || !self.waiting.is_empty()) && !self.asked {
             (self.asked, self.wanted) = (true, false);
@@ -131,18 +131,18 @@ impl ProducerIds {
     }
 
     fn refuse_all<P: Page>(&mut self, code: ErrorCode, connections: &mut Connections<P>) {
-        for (_, ticket, header) in self.waiting.drain(..) {
-            connections.respond(ticket, &header, &refusal(code));
+        for (_, request_id, header) in self.waiting.drain(..) {
+            connections.respond(request_id, &header, &refusal(code));
         }
     }
 
     /// Tells the requests that have waited too long to try again.
     pub fn expire<P: Page>(&mut self, now: Time, connections: &mut Connections<P>) {
         while self.next_deadline().is_some_and(|until| until <= now)
-            && let Some((_, ticket, header)) = self.waiting.pop_front()
+            && let Some((_, request_id, header)) = self.waiting.pop_front()
         {
             let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
-            connections.respond(ticket, &header, &refusal(code));
+            connections.respond(request_id, &header, &refusal(code));
         }
     }
 

@@ -17,14 +17,16 @@ use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
 use crate::partition::Partition;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::{CommandTicket, ReplyTo};
+use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::changes::Changes;
 use crate::shard::log::entry::ControlItem;
-use crate::shard::replication::Group;
-use crate::shard::replication::groups::Groups;
-use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, GroupId, PartitionKey, ShardId};
-use hutong_protocol::model::release::Level;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::model::ids::{
+    CATALOG_GROUP, CATALOG_SHARD, PartitionKey, RaftGroupId, ShardId,
+};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How many results of recent commands shard 0 remembers. If another node is the leader, its answer
@@ -41,7 +43,7 @@ const PROPOSALS_MAX: usize = 16_384;
 pub struct Proposal {
     pub number: u64,
     pub command: Command,
-    ticket: CommandTicket,
+    request_id: CommandId,
 }
 
 /// Who waits on this shard for the result of a command.
@@ -84,9 +86,9 @@ pub struct CatalogControl {
     proposals: VecDeque<Proposal>,
     next_proposal: u64,
     /// Commands that were sent, by their proposal numbers.
-    proposed: FxHashMap<u64, CommandTicket>,
+    proposed: FxHashMap<u64, CommandId>,
     /// Accepted commands that weren't applied here yet, by the catalog version that they lead to.
-    accepted: FxHashMap<u64, CommandTicket>,
+    accepted: FxHashMap<u64, CommandId>,
     /// The results of the last commands, in order, each with its catalog version.
     results: VecDeque<(u64, Result<Applied, CatalogError>)>,
     /// Answers to proposals of other nodes.
@@ -100,7 +102,7 @@ pub struct CatalogControl {
 struct Spreading {
     version: u64,
     missing: u16,
-    ticket: Option<CommandTicket>,
+    request_id: Option<CommandId>,
     result: Result<Applied, CatalogError>,
 }
 
@@ -154,7 +156,7 @@ impl CatalogControl {
         command: Command,
         waiter: CommandWaiter,
         cluster: &Cluster,
-        groups: &mut Groups<P>,
+        groups: &mut RaftGroups<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         let request = self.next_request;
@@ -170,8 +172,8 @@ impl CatalogControl {
         }
         match groups.get_mut(CATALOG_GROUP) {
             Some(group) => {
-                let ticket = CommandTicket::Shard { from: cluster.shard(), request };
-                self.queue(command, ticket, group, outputs);
+                let request_id = CommandId::Shard { from: cluster.shard(), request };
+                self.queue(command, request_id, group, outputs);
             }
             None if cluster.shard() == CATALOG_SHARD => self.finish(request, Err(NO_CATALOG)),
             None => outputs.push_back(Output::SendShard {
@@ -186,32 +188,37 @@ impl CatalogControl {
     fn queue<P: Page>(
         &mut self,
         command: Command,
-        ticket: CommandTicket,
-        group: &mut Group<P>,
+        request_id: CommandId,
+        group: &mut RaftGroup<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         if group.replica.is_leader() {
-            group.log.control.push(ControlItem::Command { command, ticket: Some(ticket) });
+            group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
         } else if self.proposals.len() < PROPOSALS_MAX {
             let number = self.next_proposal;
             self.next_proposal += 1;
-            self.proposals.push_back(Proposal { number, command, ticket });
+            self.proposals.push_back(Proposal { number, command, request_id });
         } else {
-            self.tell(ticket, Err(CatalogError::NoLeader), ShardId(0), outputs);
+            self.tell(request_id, Err(CatalogError::NoLeader), ShardId(0), outputs);
         }
     }
 
     /// On shard 0: another node has sent a command. It is appended if this node leads group 0.
-    pub fn on_proposal<P: Page>(&mut self, command: &[u8], reply: ReplyTo, groups: &mut Groups<P>) {
+    pub fn on_proposal<P: Page>(
+        &mut self,
+        command: &[u8],
+        reply: ReplyTo,
+        groups: &mut RaftGroups<P>,
+    ) {
         let group = groups.get_mut(CATALOG_GROUP).filter(|group| group.is_serving());
         match (group, Command::decode(command)) {
             // A level that this release doesn't know would stop the nodes for good.
-            (_, Ok(Command::RaiseLevel { to, .. })) if to > Level::NEWEST => {
+            (_, Ok(Command::RaiseLevel { to, .. })) if to > FeatureLevel::NEWEST => {
                 self.answers.push((reply, None));
             }
             (Some(group), Ok(command)) => {
-                let ticket = Some(CommandTicket::Peer(reply));
-                group.log.control.push(ControlItem::Command { command, ticket });
+                let request_id = Some(CommandId::Peer(reply));
+                group.log.control.push(ControlItem::Command { command, request_id });
             }
             _ => self.answers.push((reply, None)),
         }
@@ -229,13 +236,13 @@ impl CatalogControl {
 
     /// A command was sent to the leader of group 0.
     pub fn sent(&mut self, proposal: &Proposal) {
-        self.proposed.insert(proposal.number, proposal.ticket);
+        self.proposed.insert(proposal.number, proposal.request_id);
     }
 
     /// This node now leads group 0, so it appends the commands that wait to be sent.
-    pub fn append_proposals<P: Page>(&mut self, group: &mut Group<P>) {
-        for Proposal { command, ticket, .. } in self.proposals.drain(..) {
-            group.log.control.push(ControlItem::Command { command, ticket: Some(ticket) });
+    pub fn append_proposals<P: Page>(&mut self, group: &mut RaftGroup<P>) {
+        for Proposal { command, request_id, .. } in self.proposals.drain(..) {
+            group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
         }
     }
 
@@ -248,32 +255,32 @@ impl CatalogControl {
         cluster: &Cluster,
         outputs: &mut VecDeque<Output<P>>,
     ) {
-        let Some(ticket) = self.proposed.remove(&proposal) else { return };
+        let Some(request_id) = self.proposed.remove(&proposal) else { return };
         let Some(version) = version else {
-            return self.tell(ticket, Err(CatalogError::NoLeader), cluster.shard(), outputs);
+            return self.tell(request_id, Err(CatalogError::NoLeader), cluster.shard(), outputs);
         };
         if version > self.catalog.version {
-            self.accepted.insert(version, ticket);
+            self.accepted.insert(version, request_id);
             return;
         }
         if let Some(spreading) = self.spreading.iter_mut().find(|it| it.version == version) {
-            spreading.ticket = Some(ticket);
+            spreading.request_id = Some(request_id);
             return;
         }
         let known = self.results.iter().find(|(known, _)| *known == version);
         let result = known.map_or(Err(CatalogError::NoLeader), |(_, result)| result.clone());
-        self.tell(ticket, result, cluster.shard(), outputs);
+        self.tell(request_id, result, cluster.shard(), outputs);
     }
 
     /// A command was never appended, or was removed from the log before it was committed.
     pub fn lost<P: Page>(
         &mut self,
-        ticket: Option<CommandTicket>,
+        request_id: Option<CommandId>,
         cluster: &Cluster,
         outputs: &mut VecDeque<Output<P>>,
     ) {
-        if let Some(ticket) = ticket {
-            self.tell(ticket, Err(CatalogError::NoLeader), cluster.shard(), outputs);
+        if let Some(request_id) = request_id {
+            self.tell(request_id, Err(CatalogError::NoLeader), cluster.shard(), outputs);
         }
     }
 
@@ -287,9 +294,9 @@ impl CatalogControl {
     pub fn committed<P: Page>(
         &mut self,
         command: Command,
-        ticket: Option<CommandTicket>,
+        request_id: Option<CommandId>,
         cluster: &Cluster,
-        groups: &mut Groups<P>,
+        groups: &mut RaftGroups<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         let result = self.catalog.apply(&command);
@@ -297,7 +304,7 @@ impl CatalogControl {
             self.follow(applied, groups);
         }
         let version = self.catalog.version;
-        let ticket = ticket.or_else(|| self.accepted.remove(&version));
+        let request_id = request_id.or_else(|| self.accepted.remove(&version));
         if cluster.has_others() {
             if self.results.len() == RESULTS_KEPT {
                 self.results.pop_front();
@@ -312,15 +319,15 @@ impl CatalogControl {
                 outputs.push_back(Output::SendShard { to, message });
             }
         }
-        self.spreading.push_back(Spreading { version, missing, ticket, result });
-        self.settle(cluster, outputs);
+        self.spreading.push_back(Spreading { version, missing, request_id, result });
+        self.report_applied(cluster, outputs);
     }
 
     /// On shard 0, once its groups serve clients: sends the catalog to the other shards.
     pub fn publish<P: Page>(
         &mut self,
         cluster: &Cluster,
-        groups: &mut Groups<P>,
+        groups: &mut RaftGroups<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         self.has_catalog = true;
@@ -339,7 +346,7 @@ impl CatalogControl {
         &mut self,
         catalog: Catalog,
         cluster: &Cluster,
-        groups: &mut Groups<P>,
+        groups: &mut RaftGroups<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         self.catalog = catalog;
@@ -348,8 +355,8 @@ impl CatalogControl {
             self.accepted.keys().copied().filter(|it| *it <= version).collect();
         passed.sort_unstable();
         for version in passed {
-            if let Some(ticket) = self.accepted.remove(&version) {
-                self.tell(ticket, Err(CatalogError::NoLeader), cluster.shard(), outputs);
+            if let Some(request_id) = self.accepted.remove(&version) {
+                self.tell(request_id, Err(CatalogError::NoLeader), cluster.shard(), outputs);
             }
         }
         if self.has_catalog {
@@ -358,14 +365,14 @@ impl CatalogControl {
     }
 
     /// A group continues from a snapshot. Adapts its partitions to the catalog.
-    pub fn adopt_partitions<P: Page>(&self, groups: &mut Groups<P>) {
+    pub fn adopt_partitions<P: Page>(&self, groups: &mut RaftGroups<P>) {
         if self.has_catalog {
             adopt(&self.catalog, groups);
         }
     }
 
     /// A group was created here. Adds its partitions according to the catalog.
-    pub fn fill_group<P: Page>(&self, group: GroupId, groups: &mut Groups<P>) {
+    pub fn fill_group<P: Page>(&self, group: RaftGroupId, groups: &mut RaftGroups<P>) {
         let placed = self.catalog.topics().flat_map(|topic| &topic.partitions);
         for placement in placed.filter(|placement| placement.group == group) {
             add_partition(&self.catalog, placement.key, groups);
@@ -378,7 +385,7 @@ impl CatalogControl {
         from: ShardId,
         message: ShardMessage,
         cluster: &Cluster,
-        groups: &mut Groups<P>,
+        groups: &mut RaftGroups<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
         match message {
@@ -401,13 +408,13 @@ impl CatalogControl {
                         spreading.missing -= 1;
                     }
                 }
-                self.settle(cluster, outputs);
+                self.report_applied(cluster, outputs);
             }
             ShardMessage::Propose { request, command } => {
-                let ticket = CommandTicket::Shard { from, request };
+                let request_id = CommandId::Shard { from, request };
                 match groups.get_mut(CATALOG_GROUP) {
-                    Some(group) => self.queue(command, ticket, group, outputs),
-                    None => self.tell(ticket, Err(NO_CATALOG), cluster.shard(), outputs),
+                    Some(group) => self.queue(command, request_id, group, outputs),
+                    None => self.tell(request_id, Err(NO_CATALOG), cluster.shard(), outputs),
                 }
             }
             ShardMessage::Done { request, result } => self.finish(request, result),
@@ -417,14 +424,16 @@ impl CatalogControl {
     }
 
     /// Reports the results of commands that all shards have applied, in order.
-    fn settle<P>(&mut self, cluster: &Cluster, outputs: &mut VecDeque<Output<P>>) {
+    fn report_applied<P>(&mut self, cluster: &Cluster, outputs: &mut VecDeque<Output<P>>) {
         while self.spreading.front().is_some_and(|spreading| spreading.missing == 0) {
             let Some(spreading) = self.spreading.pop_front() else { return };
-            match spreading.ticket {
-                Some(CommandTicket::Peer(reply)) => {
+            match spreading.request_id {
+                Some(CommandId::Peer(reply)) => {
                     self.answers.push((reply, Some(spreading.version)));
                 }
-                Some(ticket) => self.tell(ticket, spreading.result, cluster.shard(), outputs),
+                Some(request_id) => {
+                    self.tell(request_id, spreading.result, cluster.shard(), outputs)
+                }
                 None => {}
             }
         }
@@ -433,18 +442,18 @@ impl CatalogControl {
     /// Sends the result of a command to whoever asked for it.
     fn tell<P>(
         &mut self,
-        ticket: CommandTicket,
+        request_id: CommandId,
         result: Result<Applied, CatalogError>,
         own: ShardId,
         outputs: &mut VecDeque<Output<P>>,
     ) {
-        match ticket {
-            CommandTicket::Shard { from, request } if from == own => self.finish(request, result),
-            CommandTicket::Shard { from, request } => {
+        match request_id {
+            CommandId::Shard { from, request } if from == own => self.finish(request, result),
+            CommandId::Shard { from, request } => {
                 let message = ShardMessage::Done { request, result };
                 outputs.push_back(Output::SendShard { to: from, message });
             }
-            CommandTicket::Peer(reply) => self.answers.push((reply, None)),
+            CommandId::Peer(reply) => self.answers.push((reply, None)),
         }
     }
 
@@ -471,7 +480,7 @@ impl CatalogControl {
     }
 
     /// Creates or removes partitions as a command did in the catalog.
-    fn follow<P: Page>(&mut self, applied: &Applied, groups: &mut Groups<P>) {
+    fn follow<P: Page>(&mut self, applied: &Applied, groups: &mut RaftGroups<P>) {
         match applied {
             Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
                 for key in keys {
@@ -491,7 +500,7 @@ impl CatalogControl {
     }
 }
 
-fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut Groups<P>) {
+fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups<P>) {
     let Some((topic, number)) = catalog.partition(key) else { return };
     let placement = topic.partitions[number as usize];
     if let Some(group) = groups.get_mut(placement.group) {
@@ -505,7 +514,7 @@ fn add_partition<P: Page>(catalog: &Catalog, key: PartitionKey, groups: &mut Gro
 /// Missing partitions are created empty, and deleted ones are removed. A partition that the catalog
 /// doesn't know yet stays, because its group's journal may be ahead of the catalog's. Returns the
 /// removed partitions.
-fn adopt<P: Page>(catalog: &Catalog, groups: &mut Groups<P>) -> Vec<PartitionKey> {
+fn adopt<P: Page>(catalog: &Catalog, groups: &mut RaftGroups<P>) -> Vec<PartitionKey> {
     let mut gone = Vec::new();
     for group in groups.iter_mut() {
         let deleted: Vec<PartitionKey> = group
@@ -537,8 +546,9 @@ mod tests {
     #[test]
     fn a_command_that_no_node_could_decode_is_not_proposed() {
         let config = config();
-        let mut control = CatalogControl::new(Catalog::new(1, &config.formed, Level::NEWEST));
-        let mut groups = Groups::<MemoryPage>::new(config.shard, config.shards, Vec::new());
+        let mut control =
+            CatalogControl::new(Catalog::new(1, &config.formed, FeatureLevel::NEWEST));
+        let mut groups = RaftGroups::<MemoryPage>::new(config.shard, config.shards, Vec::new());
         let changes = vec![("n".repeat(10_000), ConfigChange::Delete)];
         let command = Command::AlterBrokerConfig { changes, replace_all: false };
         let (cluster, outputs) = (Cluster::new(&config), &mut VecDeque::new());

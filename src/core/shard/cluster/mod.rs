@@ -11,7 +11,7 @@ use crate::shard::boundary::message::{Leader, Node};
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{
-    BROKERS_PER_NODE, CATALOG_GROUP, GroupId, ListenerId, NodeId, ShardId, broker_id,
+    BROKERS_PER_NODE, CATALOG_GROUP, ListenerId, NodeId, RaftGroupId, ShardId, broker_id,
     shard_of_group,
 };
 use hutong_protocol::model::time::Time;
@@ -40,7 +40,7 @@ pub struct Cluster {
     /// Each group's latest known leader.
     leaders: Vec<Option<Leader>>,
     /// Groups that this node led until recently, and whose new leader isn't known yet.
-    resigned: BTreeSet<GroupId>,
+    resigned: BTreeSet<RaftGroupId>,
     /// Whether more than half of the nodes are reachable, including this one.
     reaches_majority: bool,
     /// Whether a shard of this node has had to do with transactions.
@@ -145,13 +145,13 @@ impl Cluster {
     }
 
     /// The nodes that should hold a group.
-    pub fn holders(&self, group: GroupId) -> &[NodeId] {
+    pub fn holders(&self, group: RaftGroupId) -> &[NodeId] {
         self.holders.get(group.0 as usize).map_or(&[], Vec::as_slice)
     }
 
     /// Records a group's leader, unless one of the same or a later term is known. Returns whether
     /// it is new.
-    pub fn learn(&mut self, group: GroupId, leader: Leader) -> bool {
+    pub fn learn(&mut self, group: RaftGroupId, leader: Leader) -> bool {
         let at = group.0 as usize;
         if at >= self.leaders.len() && group.0 < GROUPS_MAX {
             // The group was added, but the layout with it hasn't arrived yet.
@@ -167,7 +167,7 @@ impl Cluster {
     }
 
     /// This node no longer leads a group. Returns whether that is new.
-    pub fn resign(&mut self, group: GroupId) -> bool {
+    pub fn resign(&mut self, group: RaftGroupId) -> bool {
         let led = self.leading(group).is_some_and(|leader| leader.node == self.node);
         led && self.resigned.insert(group)
     }
@@ -196,14 +196,14 @@ impl Cluster {
     }
 
     /// The leader of a group and its term.
-    pub fn leading(&self, group: GroupId) -> Option<Leader> {
+    pub fn leading(&self, group: RaftGroupId) -> Option<Leader> {
         let leader = *self.leaders.get(group.0 as usize)?;
         leader.filter(|_| !self.resigned.contains(&group))
     }
 
     /// The broker that leads a group, and its leader epoch, for clients. It is always one of
     /// `brokers`. Clients that get `None` ask again.
-    pub fn leader(&self, group: GroupId) -> Option<(i32, i32)> {
+    pub fn leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         let leader = self.leading(group)?;
         let node = self.heard_of(leader.node).filter(|node| self.is_told(node.is_up))?;
         let shard = shard_of_group(group, node.shards);
@@ -212,13 +212,13 @@ impl Cluster {
 
     /// The leader of a group that this shard doesn't lead. The result is never this shard, which
     /// may not have heard yet that it was replaced.
-    pub fn other_leader(&self, group: GroupId) -> Option<(i32, i32)> {
+    pub fn other_leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         self.leader(group).filter(|(leader, _)| *leader != self.own_id())
     }
 
     /// The brokers that hold a group, with the preferred leader first. Returns the reachable ones
     /// and the others.
-    pub fn replicas(&self, group: GroupId) -> (Vec<i32>, Vec<i32>) {
+    pub fn replicas(&self, group: RaftGroupId) -> (Vec<i32>, Vec<i32>) {
         let mut replicas = (Vec::new(), Vec::new());
         for id in self.holders(group) {
             match self.heard_of(*id) {
@@ -337,7 +337,7 @@ impl Cluster {
 
     /// The broker that holds a group on a node. It is shard 0 as long as the node's number of
     /// shards is unknown.
-    pub fn replica_of(&self, group: GroupId, node: NodeId) -> i32 {
+    pub fn replica_of(&self, group: RaftGroupId, node: NodeId) -> i32 {
         let shards = self.heard_of(node).map_or(1, |node| node.shards);
         broker_id(node, shard_of_group(group, shards))
     }
@@ -453,11 +453,11 @@ mod tests {
         let node = node(2, 1);
         cluster.learn_node(NodeId(2), node);
         let leader = Leader { node: NodeId(2), term: Term(3) };
-        assert!(cluster.learn(GroupId(0), leader));
+        assert!(cluster.learn(RaftGroupId(0), leader));
         cluster.follow(&first);
-        assert_eq!(cluster.leader(GroupId(0)), None, "it is none of the cluster yet");
+        assert_eq!(cluster.leader(RaftGroupId(0)), None, "it is none of the cluster yet");
         cluster.follow(&second);
-        let leader = cluster.leader(GroupId(0));
+        let leader = cluster.leader(RaftGroupId(0));
         assert_eq!(leader, Some((broker_id(NodeId(2), ShardId(0)), 3)));
         assert_eq!(cluster.hint(leader, FIRST).expect("it is up").host, "2");
         cluster.follow(&first);
@@ -535,7 +535,7 @@ mod tests {
 
     #[test]
     fn clients_are_told_of_no_leader_that_is_known_to_be_gone() {
-        let group = GroupId(0);
+        let group = RaftGroupId(0);
         let mut cluster = alone();
         cluster.follow(&Layout::formed(1, &[NodeId(0), NodeId(1), NodeId(2)]));
         for id in [1, 2] {

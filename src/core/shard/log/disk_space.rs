@@ -96,7 +96,7 @@ impl<P: Page> Log<P> {
 
     /// About how much disk space the group's records need.
     pub fn live_bytes(&self) -> u64 {
-        let settled: u64 = self.settled.shelf.files().values().map(|file| file.live_bytes).sum();
+        let settled: u64 = self.settled.manifest.files().values().map(|file| file.live_bytes).sum();
         settled + self.applied().end.0 - self.oldest_needed(Partition::oldest_position).0
     }
 
@@ -165,7 +165,7 @@ impl<P: Page> Log<P> {
     /// the journal has almost no room left, the group asks for a part of one, if it `may_be_part`.
     ///
     /// # Errors
-    /// A failure that more space would not mend.
+    /// A failure that more space would not repair.
     pub fn on_segment_created(
         &mut self,
         segment: SegmentId,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::metadata::Command;
 use crate::replica::Members;
-use crate::shard::boundary::tickets::{CommandTicket, LogStartRequest};
+use crate::shard::boundary::request_ids::{CommandId, LogStartRequest};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::transactions::Edge;
 use crate::transactions::Batch;
@@ -16,7 +16,7 @@ use hutong_protocol::model::time::Time;
 #[derive(Clone, Debug)]
 pub enum ControlItem {
     /// A change of the catalog, and who asked for it.
-    Command { command: Command, ticket: Option<CommandTicket> },
+    Command { command: Command, request_id: Option<CommandId> },
     /// A partition's log start moves.
     LogStart { partition: PartitionKey, offset: Offset, request: Option<LogStartRequest> },
     /// Records about consumer groups, and the number that their coordinator gave this batch.
@@ -89,7 +89,7 @@ pub enum LogEvent {
     /// Consumers of the partition may now read this many more bytes.
     Committed { partition: PartitionKey, bytes: u32 },
     /// Apply this command of group 0 to the catalog.
-    Command { command: Command, ticket: Option<CommandTicket> },
+    Command { command: Command, request_id: Option<CommandId> },
     /// A partition's log start has moved.
     LogStart { partition: PartitionKey, request: Option<LogStartRequest> },
     /// A batch of records about consumer groups was applied.

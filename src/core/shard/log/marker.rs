@@ -2,7 +2,7 @@
 //! the group has given up its journal.
 
 use crate::journal::format::checksum;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::LogIndex;
 
 /// The first bytes of a checkpoint file whose group is being filled.
@@ -10,7 +10,7 @@ const MARKER: [u8; 4] = *b"HTFM";
 
 /// The marker that replaces the checkpoint file while a group is being filled. `given_up` is the
 /// last discarded entry that anyone may rely on, if known.
-pub fn marker(group: GroupId, given_up: Option<LogIndex>) -> Vec<u8> {
+pub fn marker(group: RaftGroupId, given_up: Option<LogIndex>) -> Vec<u8> {
     let mut body = group.0.to_le_bytes().to_vec();
     body.extend(given_up.unwrap_or_default().0.to_le_bytes());
     let mut out = MARKER.to_vec();
@@ -40,7 +40,7 @@ mod tests {
     #[test]
     fn a_marker_is_no_checkpoint() {
         for index in [None, Some(LogIndex(1 << 40))] {
-            let marker = marker(GroupId(7), index);
+            let marker = marker(RaftGroupId(7), index);
             assert!(is_marker(&marker));
             assert!(checkpoint::decode(&marker).is_err());
             assert_eq!(given_up(&marker), index);
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_marker_that_is_damaged_or_from_before_says_nothing_of_what_was_given_up() {
-        let marker = marker(GroupId(7), Some(LogIndex(9)));
+        let marker = marker(RaftGroupId(7), Some(LogIndex(9)));
         for byte in 4..marker.len() {
             let mut damaged = marker.clone();
             damaged[byte] ^= 4;

@@ -17,7 +17,7 @@
 //! - `marker`: replaces the checkpoint file while the group receives a snapshot
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `settled`: the group's dense files, and what the journal keeps for their sake
-//! - `brake`: slows producers while the journal is far beyond its size
+//! - `write_throttle`: slows producers while the journal is far beyond its size
 //! - `clocks`: compares this node's clock with those of other nodes. If it may be wrong, no record
 //!   is deleted for its age
 //! - `disk_space`: what a group may still write when the disk is full
@@ -48,13 +48,12 @@ use hutong_protocol::limits::{
     JOURNAL_ENTRIES_IN_FLIGHT_MAX, JOURNAL_WRITE_BYTES_ENOUGH, JOURNAL_WRITES_IN_FLIGHT_MAX,
     MemorySizes,
 };
-use hutong_protocol::model::ids::{GroupId, PartitionKey, WriteId};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, WriteId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 pub mod append;
-pub mod brake;
 pub mod checkpoint;
 pub mod clocks;
 pub mod disk_space;
@@ -68,10 +67,14 @@ pub mod request_queue;
 pub mod retention;
 pub mod settled;
 pub mod transactions;
+pub mod write_throttle;
+
+#[doc(hidden)]
+pub use write_throttle as brake;
 
 /// The log of a group.
 pub struct Log<P> {
-    pub id: GroupId,
+    pub id: RaftGroupId,
     pub memory: MemorySizes,
     pub journal: Journal<P>,
     pub replica: Replica,
@@ -122,7 +125,7 @@ struct Votes {
 /// What a log begins with.
 pub struct LogParts<P> {
     pub memory: MemorySizes,
-    pub id: GroupId,
+    pub id: RaftGroupId,
     pub journal: Journal<P>,
     pub replica: Replica,
     pub partitions: Partitions,
@@ -266,7 +269,7 @@ impl<P: Page> Log<P> {
     }
 
     /// The latest level that the cluster is raised to by an entry that isn't applied yet.
-    pub fn level_appended(&self) -> Option<Level> {
+    pub fn level_appended(&self) -> Option<FeatureLevel> {
         let appended = self.entries.iter().flat_map(|entry| &entry.control);
         let levels = appended.filter_map(|item| match item {
             ControlItem::Command { command: Command::RaiseLevel { to, .. }, .. } => Some(*to),
@@ -481,9 +484,9 @@ impl<P: Page> Log<P> {
         }
         for item in entry.control {
             match item {
-                ControlItem::Command { command, ticket } => {
+                ControlItem::Command { command, request_id } => {
                     self.space.note_command(&command, entry.index);
-                    event(LogEvent::Command { command, ticket });
+                    event(LogEvent::Command { command, request_id });
                 }
                 ControlItem::LogStart { partition, offset, request } => {
                     if let Some(partition) = self.partitions.by_key_mut(partition) {
@@ -580,7 +583,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether all that was appended has been applied, and is on disk.
-    pub fn is_settled(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.entries.is_empty() && self.journal.writes_in_flight() == 0
     }
 

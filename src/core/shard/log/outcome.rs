@@ -3,7 +3,7 @@
 use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchError;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
 /// The outcome of a batch.
@@ -19,7 +19,7 @@ pub enum ProduceOutcome {
     OutOfOrder,
     Fenced,
     /// Another shard leads the partition.
-    Elsewhere(GroupId),
+    Elsewhere(RaftGroupId),
     BadBatch(BatchError),
     Refused(ErrorCode, &'static str),
 }

@@ -7,8 +7,8 @@
 
 use std::collections::VecDeque;
 
+use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::qos::Qos;
 use hutong_protocol::model::time::Time;
 
 /// How many requests a block has. They share one earliest deadline.
@@ -30,12 +30,12 @@ pub struct Progress {
 
 impl Progress {
     /// The position of a level.
-    pub fn of(&self, qos: Qos) -> Position {
-        match qos {
-            Qos::OneWay | Qos::Received => self.append,
-            Qos::Flushed => self.flush,
-            Qos::Replicated => self.received,
-            Qos::Durable => self.commit,
+    pub fn of(&self, ack_level: AckLevel) -> Position {
+        match ack_level {
+            AckLevel::OneWay | AckLevel::Received => self.append,
+            AckLevel::Flushed => self.flush,
+            AckLevel::Replicated => self.received,
+            AckLevel::Durable => self.commit,
         }
     }
 }
@@ -77,8 +77,8 @@ impl<T> PendingResponses<T> {
     ///
     /// # Panics
     /// If the level has no response, or `end` is less than that of an earlier request.
-    pub fn push(&mut self, qos: Qos, end: Position, deadline: Time, response: T) {
-        let ring = ring_of(qos);
+    pub fn push(&mut self, ack_level: AckLevel, end: Position, deadline: Time, response: T) {
+        let ring = ring_of(ack_level);
         if ring >= self.rings.len() {
             self.rings.resize_with(ring + 1, Ring::new);
         }
@@ -88,8 +88,8 @@ impl<T> PendingResponses<T> {
     /// Returns all responses that `progress` allows, level by level and in the order of their
     /// positions.
     pub fn release(&mut self, progress: &Progress, mut released: impl FnMut(T)) {
-        for (ring, qos) in self.rings.iter_mut().zip(Qos::WITH_RESPONSE) {
-            ring.release(progress.of(qos), &mut released);
+        for (ring, ack_level) in self.rings.iter_mut().zip(AckLevel::WITH_RESPONSE) {
+            ring.release(progress.of(ack_level), &mut released);
         }
     }
 
@@ -113,8 +113,8 @@ impl<T> PendingResponses<T> {
     }
 
     /// How many requests wait for a level.
-    pub fn waiting(&self, qos: Qos) -> usize {
-        self.rings.get(ring_of(qos)).map_or(0, |ring| ring.live)
+    pub fn waiting(&self, ack_level: AckLevel) -> usize {
+        self.rings.get(ring_of(ack_level)).map_or(0, |ring| ring.live)
     }
 
     /// How many requests wait.
@@ -128,8 +128,11 @@ impl<T> PendingResponses<T> {
     }
 }
 
-fn ring_of(qos: Qos) -> usize {
-    Qos::WITH_RESPONSE.iter().position(|level| *level == qos).expect("a level with a response")
+fn ring_of(ack_level: AckLevel) -> usize {
+    AckLevel::WITH_RESPONSE
+        .iter()
+        .position(|level| *level == ack_level)
+        .expect("a level with a response")
 }
 
 impl<T> Ring<T> {
@@ -205,10 +208,13 @@ mod tests {
 
     /// A simple model that keeps the requests in a list.
     #[derive(Default)]
-    struct Model(Vec<(Qos, Position, Time, u32)>);
+    struct Model(Vec<(AckLevel, Position, Time, u32)>);
 
     impl Model {
-        fn take(&mut self, mut pick: impl FnMut(&(Qos, Position, Time, u32)) -> bool) -> Vec<u32> {
+        fn take(
+            &mut self,
+            mut pick: impl FnMut(&(AckLevel, Position, Time, u32)) -> bool,
+        ) -> Vec<u32> {
             let mut taken: Vec<u32> =
                 self.0.iter().filter(|waiting| pick(waiting)).map(|waiting| waiting.3).collect();
             self.0.retain(|waiting| !pick(waiting));
@@ -252,9 +258,9 @@ mod tests {
                         for n in 0..u64::from(count) {
                             end.0 += grow;
                             let deadline = Time(now.0 + 1 + (timeout * (n % 7)) % 50);
-                            let qos = Qos::WITH_RESPONSE[level];
-                            pending.push(qos, end, deadline, number);
-                            model.0.push((qos, end, deadline, number));
+                            let ack_level = AckLevel::WITH_RESPONSE[level];
+                            pending.push(ack_level, end, deadline, number);
+                            model.0.push((ack_level, end, deadline, number));
                             number += 1;
                         }
                         Vec::new()
@@ -265,7 +271,7 @@ mod tests {
                         progress.received.0 += received * 100;
                         progress.commit.0 += commit * 100;
                         pending.release(&progress, |response| got.push(response));
-                        model.take(|(qos, end, _, _)| *end <= progress.of(*qos))
+                        model.take(|(ack_level, end, _, _)| *end <= progress.of(*ack_level))
                     }
                     Step::Wait { by } => {
                         now.0 += by;
@@ -287,7 +293,7 @@ mod tests {
     #[test]
     fn a_deadline_fires_though_nothing_moves() {
         let mut pending = PendingResponses::default();
-        pending.push(Qos::Durable, Position(10), Time(30), "slow disk");
+        pending.push(AckLevel::Durable, Position(10), Time(30), "slow disk");
         assert_eq!(pending.next_deadline(), Some(Time(30)));
         let mut expired = Vec::new();
         pending.expire(Time(29), |response| expired.push(response));

@@ -78,7 +78,7 @@ fn runs(
             RunKind::Command => {
                 let command = Command::decode(entry.data(data));
                 let command = command.map_err(|why| format!("in a command, {why}"))?;
-                appended.control.push(ControlItem::Command { command, ticket: None });
+                appended.control.push(ControlItem::Command { command, request_id: None });
             }
             RunKind::LogStart => appended.control.push(ControlItem::LogStart {
                 partition: run.partition,

@@ -9,11 +9,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::log::partitions::PartitionSlot;
 use crate::transactions::Pass;
+use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::qos::Qos;
 use hutong_protocol::model::time::Time;
 
 /// A record batch that waits to be appended.
@@ -35,7 +35,7 @@ pub struct QueuedBatch {
     pub goes_on: bool,
     /// The transaction that it belongs to.
     pub pass: Option<Pass>,
-    pub qos: Qos,
+    pub ack_level: AckLevel,
     pub queued_at: Time,
     pub deadline: Time,
     pub answer: ProduceAnswer,
@@ -72,7 +72,7 @@ pub enum ProduceAnswer {
 /// The data for the response to a request with one batch.
 #[derive(Clone, Debug)]
 pub struct SingleProduce {
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     pub correlation_id: i32,
     pub version: i16,
     /// The topic's name or id, as in the request.
@@ -131,7 +131,7 @@ impl RequestQueue {
     pub fn push(&mut self, batch: QueuedBatch) {
         self.bytes += batch.place.bytes as usize;
         self.earliest_deadline = self.earliest_deadline.min(batch.deadline);
-        self.hurries |= matches!(batch.qos, Qos::Received | Qos::Replicated);
+        self.hurries |= matches!(batch.ack_level, AckLevel::Received | AckLevel::Replicated);
         self.batches.push_back(batch);
     }
 

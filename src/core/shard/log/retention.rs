@@ -83,7 +83,7 @@ impl Upkeep {
     }
 
     /// Moves the log starts of a group's partitions, according to their topics' settings.
-    pub fn retire<P: Page>(&mut self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
+    pub fn apply_retention<P: Page>(&mut self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
         // The log starts of the last check may still be waiting to be appended.
         let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
         if !log.control.iter().any(is_move) {

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::dense::block::bytes_of;
+use crate::dense::manifest::Flaw;
 use crate::dense::outline::Outlines;
-use crate::dense::shelf::Flaw;
-use crate::dense::{Block, Cleaned, Shelf};
+use crate::dense::{Block, Cleaned, Manifest};
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::log::Log;
-use crate::shard::log::brake::Brake;
 use crate::shard::log::partitions::Partitions;
+use crate::shard::log::write_throttle::WriteThrottle;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
@@ -21,7 +21,7 @@ use hutong_protocol::model::time::Time;
 /// A group's dense files, and what its journal must keep for their sake.
 #[derive(Debug, Default)]
 pub struct Settled {
-    pub shelf: Shelf,
+    pub manifest: Manifest,
     /// When the work on the files is planned next, besides with each check of retention.
     pub due: Option<Time>,
     /// Whether records may be missing or flawed. It saves a search through all blocks.
@@ -31,7 +31,7 @@ pub struct Settled {
     /// That job keeps a segment. No snapshot may put another file in its place meanwhile.
     pub is_keeping: bool,
     pub outlines: Outlines,
-    pub brake: Brake,
+    pub write_throttle: WriteThrottle,
     /// Where the checkpoint on disk still looks for settled records in the journal. `saving` has
     /// the partitions of which the checkpoint that is being written knows better.
     unsaved: BTreeMap<PartitionKey, (Position, Offset)>,
@@ -110,10 +110,10 @@ pub struct Kept {
 
 impl Settled {
     /// Begins with the files that a start has found.
-    pub fn new(shelf: Shelf) -> Settled {
-        let damaged = shelf.unreadable.len() as u64;
+    pub fn new(manifest: Manifest) -> Settled {
+        let damaged = manifest.unreadable.len() as u64;
         let metrics = SettledMetrics { damaged, ..SettledMetrics::default() };
-        Settled { shelf, metrics, ..Settled::default() }
+        Settled { manifest, metrics, ..Settled::default() }
     }
 
     /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
@@ -122,7 +122,7 @@ impl Settled {
         (self.unsaved, self.saving, self.outlines) = Default::default();
         partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
         self.may_lack = partitions.iter().any(|partition| !self.missing(partition).is_empty());
-        if self.may_lack || !self.shelf.unreadable.is_empty() {
+        if self.may_lack || !self.manifest.unreadable.is_empty() {
             self.plan_now();
         }
     }
@@ -131,7 +131,7 @@ impl Settled {
     pub fn trim(&mut self, partitions: &Partitions) {
         // An outdated catalog may have made a deleted partition anew.
         let live = |key| partitions.by_key(key).filter(|partition| !partition.is_new());
-        self.shelf.trim(|key| live(key).map(Partition::log_start));
+        self.manifest.trim(|key| live(key).map(Partition::log_start));
     }
 
     /// Lets the partitions forget the aborted transactions whose markers compaction has dropped.
@@ -140,7 +140,8 @@ impl Settled {
     /// that has just got the aborted records with the journal.
     pub fn forget_aborted(&mut self, partitions: &mut Partitions) {
         let with_aborted = partitions.iter().filter(|it| it.aborted_count() > 0);
-        let due = with_aborted.filter_map(|it| Some((it.key, self.shelf.cleaned(it.key)?.dropped)));
+        let due =
+            with_aborted.filter_map(|it| Some((it.key, self.manifest.cleaned(it.key)?.dropped)));
         for (key, dropped) in due.collect::<Vec<_>>() {
             let Some(partition) = partitions.by_key_mut(key) else { continue };
             let known_from = partition.forgotten().max(partition.log_start());
@@ -150,12 +151,12 @@ impl Settled {
         }
     }
 
-    /// Has the blocks replaced that may hold records of forgotten transactions. They are left from
-    /// before a snapshot, or count again because a newer file is lost.
+    /// Marks blocks as stale if they may hold aborted records that are no longer listed. They are
+    /// left from before a snapshot, or count again because a newer file is lost.
     pub fn distrust(&mut self, key: PartitionKey, forgotten: Range<Offset>) {
-        let stale: Vec<Block> = self.shelf.never_compacted(key, forgotten).collect();
+        let stale: Vec<Block> = self.manifest.never_compacted(key, forgotten).collect();
         for block in &stale {
-            self.may_lack |= self.shelf.set_flaw(key, block, Flaw::Stale);
+            self.may_lack |= self.manifest.set_flaw(key, block, Flaw::Stale);
         }
     }
 
@@ -163,14 +164,14 @@ impl Settled {
     pub fn missing(&self, partition: &Partition) -> Vec<Range<Offset>> {
         let (key, start) = (partition.key, partition.log_start());
         // Readers prefer blocks to the journal, so all of them must be intact.
-        let covered = self.shelf.end(key).max(start);
-        self.shelf.missing(key, start..covered.max(partition.journal_from()))
+        let covered = self.manifest.end(key).max(start);
+        self.manifest.missing(key, start..covered.max(partition.journal_from()))
     }
 
     /// Whether no block at all covers some settled offsets behind this one, as after a lost file.
     pub fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
         self.may_lack && {
-            let blocks = self.shelf.blocks_from(partition.key, offset);
+            let blocks = self.manifest.blocks_from(partition.key, offset);
             let firsts = blocks.iter().skip(1).map(|it| it.first).chain([partition.journal_from()]);
             blocks.iter().zip(firsts).any(|(block, following)| block.next < following)
         }
@@ -224,8 +225,8 @@ impl Settled {
 
     /// The end of the blocks that `retention` lets go.
     pub fn retained_from(&self, partition: &Partition, retention: &Retention) -> Option<Offset> {
-        let mut behind = self.shelf.bytes(partition.key);
-        let blocks = self.shelf.blocks_from(partition.key, Offset(0));
+        let mut behind = self.manifest.bytes(partition.key);
+        let blocks = self.manifest.blocks_from(partition.key, Offset(0));
         let mut next = partition.log_start();
         behind += partition.journal_bytes_from(blocks.last()?.next);
         for block in blocks.iter().take_while(|block| block.next <= partition.high_watermark()) {
@@ -247,12 +248,12 @@ impl Settled {
     pub fn frees_file(&self, log_starts: &BTreeMap<PartitionKey, Offset>) -> bool {
         let mut ended = BTreeMap::new();
         for (key, start) in log_starts {
-            let blocks = self.shelf.blocks_from(*key, Offset(0)).iter();
+            let blocks = self.manifest.blocks_from(*key, Offset(0)).iter();
             for block in blocks.take_while(|block| block.next <= *start) {
                 *ended.entry(block.file).or_insert(0) += u64::from(block.bytes);
             }
         }
-        ended.iter().any(|(file, bytes)| 2 * bytes >= self.shelf.files()[file].live_bytes)
+        ended.iter().any(|(file, bytes)| 2 * bytes >= self.manifest.files()[file].live_bytes)
     }
 }
 
@@ -269,13 +270,13 @@ impl<P: Page> Log<P> {
 
     /// The size of one of the group's partitions.
     pub fn kept(&self, partition: &Partition) -> Kept {
-        let (key, shelf) = (partition.key, &self.settled.shelf);
-        let settled_bytes = shelf.bytes(key);
-        let dirty_bytes = shelf
+        let (key, manifest) = (partition.key, &self.settled.manifest);
+        let settled_bytes = manifest.bytes(key);
+        let dirty_bytes = manifest
             .cleaned(key)
             .map(Cleaned::until)
-            .map_or(settled_bytes, |until| bytes_of(shelf.blocks_from(key, until)));
-        let bytes = settled_bytes + partition.journal_bytes_from(shelf.end(key));
+            .map_or(settled_bytes, |until| bytes_of(manifest.blocks_from(key, until)));
+        let bytes = settled_bytes + partition.journal_bytes_from(manifest.end(key));
         Kept { bytes, settled_bytes, dirty_bytes, waits: self.settled.waits.get(&key).copied() }
     }
 }

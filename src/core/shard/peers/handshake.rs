@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
-use crate::shard::boundary::tickets::ReplyTo;
-use crate::shard::peers::hello::{self, Hello, Levels, VISITOR};
+use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::peers::hello::{self, FeatureLevels, Hello, VISITOR};
 use crate::shard::peers::link::{Asked, Peer, Place};
 use crate::shard::peers::refusal::{Refusal, refusal_of_visitor};
 use crate::shard::peers::wire::Request;
@@ -37,7 +37,7 @@ pub fn own_hello(config: &ShardConfig) -> Hello {
         formed: config.formed.clone(),
         oldest: PEER_PROTOCOL_OLDEST,
         release: name.clone(),
-        levels: Levels {
+        levels: FeatureLevels {
             known: *level,
             formed: config.formed_level,
             marked: config.marked_level,

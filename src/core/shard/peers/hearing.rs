@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::metadata::Layout;
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::hello::VISITOR;
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
 use crate::shard::peers::link::Asked;
@@ -16,9 +16,9 @@ use crate::shard::peers::wire::{self, MembersTold, Request};
 use crate::shard::peers::{Peers, hello};
 use hutong_protocol::duplex::{Frame, Frames, Kind};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
-use hutong_protocol::model::ids::{ConnectionId, GroupId, NodeId};
+use hutong_protocol::model::ids::{ConnectionId, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// An event from another node, or about one.
@@ -29,26 +29,26 @@ pub enum PeerEvent {
     /// The last connection to a node was closed.
     Down { node: NodeId },
     /// A Raft message for a group, and where to send the answer.
-    Raft { from: NodeId, group: GroupId, message: Bytes, reply: ReplyTo },
+    Raft { from: NodeId, group: RaftGroupId, message: Bytes, reply: ReplyTo },
     /// A member has received a Raft message, and holds all entries up to `index` in memory. The
     /// index is 0 if the member doesn't say.
-    Received { from: NodeId, group: GroupId, term: Term, index: LogIndex },
+    Received { from: NodeId, group: RaftGroupId, term: Term, index: LogIndex },
     /// Another member asks how far a group's journal reaches on this node.
-    Where { group: GroupId, reply: ReplyTo },
+    Where { group: RaftGroupId, reply: ReplyTo },
     /// Another member of a group can't write to its disk now.
-    Unfit { node: NodeId, group: GroupId, is_full: bool },
+    Unfit { node: NodeId, group: RaftGroupId, is_full: bool },
     /// Another node stops in order, and needn't linger.
     Leaves { node: NodeId },
     /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
-    Stands { from: NodeId, group: GroupId, standing: Standing, unasked: bool },
+    Stands { from: NodeId, group: RaftGroupId, standing: Standing, unasked: bool },
     /// A leader offers this member a snapshot.
-    Offered { from: NodeId, group: GroupId, offer: Offer, reply: ReplyTo },
+    Offered { from: NodeId, group: RaftGroupId, offer: Offer, reply: ReplyTo },
     /// A part of a snapshot has arrived.
-    Part { group: GroupId, head: PartHead, bytes: Bytes, reply: ReplyTo },
+    Part { group: RaftGroupId, head: PartHead, bytes: Bytes, reply: ReplyTo },
     /// Another node asks for the members of a group that this node leads.
-    AsksMembers { group: GroupId, reply: ReplyTo },
+    AsksMembers { group: RaftGroupId, reply: ReplyTo },
     /// The members of a group, as its leader reports them.
-    Members { group: GroupId, told: MembersTold },
+    Members { group: RaftGroupId, told: MembersTold },
     /// Another node asks for the layout that this node follows.
     AsksLayout { reply: ReplyTo },
     /// A newer layout, from a node that follows it.
@@ -56,7 +56,7 @@ pub enum PeerEvent {
     /// A request from a visitor: a tool, or a node that isn't part of the cluster yet.
     Visit { visit: Visit, reply: ReplyTo },
     /// A node leads a group and is ready to serve its clients.
-    Leads { node: NodeId, group: GroupId, term: Term },
+    Leads { node: NodeId, group: RaftGroupId, term: Term },
     /// A command for the catalog, proposed by another node.
     Propose { command: Bytes, reply: ReplyTo },
     /// The result of a proposal: the catalog's version after the command. `None` if the other node
@@ -66,26 +66,26 @@ pub enum PeerEvent {
     Asked { question: JournalQuestion, reply: ReplyTo },
     /// A node that hasn't opened its journals asks which entries of a group are damaged here and
     /// can't be repaired.
-    AsksDamaged { group: GroupId, reply: ReplyTo },
+    AsksDamaged { group: RaftGroupId, reply: ReplyTo },
     /// A node sends the entry that it holds at such a place.
     Given { from: NodeId, place: JournalPlace, entry: Bytes },
     /// The answer to a request for the journal entry that follows position `at`. `bytes` is `None`
     /// if the other node doesn't have it.
-    Entry { from: NodeId, group: GroupId, at: Position, bytes: Option<Bytes> },
+    Entry { from: NodeId, group: RaftGroupId, at: Position, bytes: Option<Bytes> },
     /// Another member asks about a group's settled records.
-    AsksSettled { from: NodeId, group: GroupId, question: SettledQuestion, reply: ReplyTo },
+    AsksSettled { from: NodeId, group: RaftGroupId, question: SettledQuestion, reply: ReplyTo },
     /// The answer to such a question.
-    Settled { from: NodeId, group: GroupId, number: u64, answer: SettledAnswer },
+    Settled { from: NodeId, group: RaftGroupId, number: u64, answer: SettledAnswer },
     /// Messages about transactions, for the leader of a group.
-    Transact { group: GroupId, messages: Bytes },
+    Transact { group: RaftGroupId, messages: Bytes },
     /// The cluster is about to rise to this level, and this node must mark its data directory for
     /// it.
-    AsksMark { level: Level, reply: ReplyTo },
+    AsksMark { level: FeatureLevel, reply: ReplyTo },
     /// The level that a node's data directory is marked for, or why it can't be marked.
-    Marked { from: NodeId, marked: Result<Level, String> },
+    Marked { from: NodeId, marked: Result<FeatureLevel, String> },
     /// Another node's data directory is marked for a later level. This node must try to mark its
     /// own directory for that level before it talks to the other one.
-    MustMark { level: Level },
+    MustMark { level: FeatureLevel },
     /// This node has lost its data directory, and must stop.
     Lost { reason: String },
     /// A connection was closed because it lacks the right for this action.

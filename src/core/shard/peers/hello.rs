@@ -11,7 +11,7 @@ use crate::shard::peers::wire::{
 };
 use hutong_protocol::limits::SHARDS_MAX;
 use hutong_protocol::model::ids::{NodeId, ShardId};
-use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST, Release};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
 /// The first version whose hello has the oldest version that a node speaks, its release and its
 /// levels.
@@ -49,30 +49,30 @@ pub struct Hello {
     pub oldest: u16,
     /// The name of its release, for log lines and messages.
     pub release: String,
-    pub levels: Levels,
+    pub levels: FeatureLevels,
 }
 
 /// The cluster levels that a node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Levels {
+pub struct FeatureLevels {
     /// The newest level that its program supports.
-    pub known: Level,
+    pub known: FeatureLevel,
     /// The level that the cluster was formed at.
-    pub formed: Level,
+    pub formed: FeatureLevel,
     /// The level that its data directory is marked for. Programs that don't support this level
     /// refuse to open the directory.
-    pub marked: Level,
+    pub marked: FeatureLevel,
     /// The level of its catalog. Its journals have no data of a later level.
-    pub current: Level,
+    pub current: FeatureLevel,
 }
 
-impl Levels {
+impl FeatureLevels {
     /// The levels of a node whose release doesn't have levels yet.
-    pub const FIRST: Levels = Levels {
-        known: Level::FIRST,
-        formed: Level::FIRST,
-        marked: Level::FIRST,
-        current: Level::FIRST,
+    pub const FIRST: FeatureLevels = FeatureLevels {
+        known: FeatureLevel::FIRST,
+        formed: FeatureLevel::FIRST,
+        marked: FeatureLevel::FIRST,
+        current: FeatureLevel::FIRST,
     };
 }
 
@@ -93,7 +93,7 @@ impl Hello {
             formed: Vec::new(),
             oldest: PEER_PROTOCOL_OLDEST,
             release: Release::this().name,
-            levels: Levels::FIRST,
+            levels: FeatureLevels::FIRST,
         }
     }
 
@@ -123,7 +123,7 @@ impl Hello {
         out.extend(first.port.to_le_bytes());
         put_nodes(&self.formed, out);
         if self.version >= RANGES_FROM {
-            let Levels { known, formed, marked, current } = self.levels;
+            let FeatureLevels { known, formed, marked, current } = self.levels;
             out.extend(self.oldest.to_le_bytes());
             put_text(&self.release, out);
             for level in [known, formed, marked, current] {
@@ -159,14 +159,18 @@ impl Hello {
             },
             oldest: version,
             release: String::new(),
-            levels: Levels::FIRST,
+            levels: FeatureLevels::FIRST,
         };
         if version >= RANGES_FROM {
             hello.oldest = reader.u16()?;
             hello.release = reader.text()?;
-            let mut level = || reader.u16().map(Level);
-            hello.levels =
-                Levels { known: level()?, formed: level()?, marked: level()?, current: level()? };
+            let mut level = || reader.u16().map(FeatureLevel);
+            hello.levels = FeatureLevels {
+                known: level()?,
+                formed: level()?,
+                marked: level()?,
+                current: level()?,
+            };
             let count = reader.u8()?;
             let endpoints = (0..count).map(|_| {
                 let (listener, host) = (reader.text()?, reader.text()?);
@@ -233,11 +237,11 @@ pub(super) mod tests {
             formed: vec![NodeId(1), NodeId(3)],
             oldest: PEER_PROTOCOL_OLDEST,
             release: "0.2.0 (abc)".into(),
-            levels: Levels {
-                known: Level(5),
-                formed: Level(1),
-                marked: Level(4),
-                current: Level(3),
+            levels: FeatureLevels {
+                known: FeatureLevel(5),
+                formed: FeatureLevel(1),
+                marked: FeatureLevel(4),
+                current: FeatureLevel(3),
             },
         }
     }
@@ -275,7 +279,7 @@ pub(super) mod tests {
         assert!(bytes.starts_with(b"HUTONG\x7f\xff\x07\0\x1e\0cccc"));
         assert!(bytes.ends_with(&[&b"\x09\0localhost\x84\x23"[..], &formed].concat()));
         let endpoints = Endpoints::unnamed("localhost", 9092);
-        let (release, levels) = (String::new(), Levels::FIRST);
+        let (release, levels) = (String::new(), FeatureLevels::FIRST);
         let known = Hello { oldest: 7, release, levels, endpoints, ..oldest };
         assert_eq!(Request::decode(&bytes), Ok(Request::Hello(known)));
         assert_eq!(Request::decode(&[&bytes[..], &[0]].concat()), Err(NotUnderstood));

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::shard::boundary::output::Part;
+use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::duplex::{HEAD_BYTES, Incoming, Kind, Outstanding, Serial, head};
 use hutong_protocol::limits::PEER_REQUESTS_MAX;
-use hutong_protocol::model::ids::{GroupId, NodeId, ShardId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
@@ -27,25 +27,25 @@ pub enum Asked {
         version: u16,
     },
     Raft {
-        group: GroupId,
+        group: RaftGroupId,
     },
     /// The request only told something. Its answer is empty.
     Nothing,
     Layout,
     Mark,
     Where {
-        group: GroupId,
+        group: RaftGroupId,
     },
     Members {
-        group: GroupId,
+        group: RaftGroupId,
     },
     Settled {
-        group: GroupId,
+        group: RaftGroupId,
         number: u64,
     },
     /// The journal entry that follows position `at`.
     Entry {
-        group: GroupId,
+        group: RaftGroupId,
         at: Position,
     },
     /// `proposal` identifies whoever waits for the result.
@@ -102,7 +102,7 @@ pub struct Link<P> {
     /// Since when no further request has fitted because an answer is missing.
     full_since: Option<Time>,
     /// What is sent at the end of the turn. `tail` collects small frames, which follow the `parts`.
-    parts: Vec<Part<P>>,
+    parts: Vec<ResponseSlice<P>>,
     tail: Vec<u8>,
     answers: usize,
     unsent_bytes: usize,
@@ -141,7 +141,7 @@ impl<P> Link<P> {
         &mut self,
         asked: Asked,
         payload: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<Part<P>>,
+        pages: Vec<ResponseSlice<P>>,
     ) -> bool {
         if self.is_choked() {
             return false;
@@ -199,31 +199,31 @@ impl<P> Link<P> {
         kind: Kind,
         serial: Serial,
         payload: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<Part<P>>,
+        pages: Vec<ResponseSlice<P>>,
     ) {
         let at = self.tail.len();
         self.tail.reserve(SMALL_FRAME_BYTES);
         self.tail.extend([0; HEAD_BYTES]);
         payload(&mut self.tail);
-        let page_bytes: usize = pages.iter().map(Part::len).sum();
+        let page_bytes: usize = pages.iter().map(ResponseSlice::len).sum();
         let payload_bytes = self.tail.len() - at - HEAD_BYTES + page_bytes;
         self.tail[at..at + HEAD_BYTES].copy_from_slice(&head(kind, serial, payload_bytes));
         self.unsent_bytes += HEAD_BYTES + payload_bytes;
         if !pages.is_empty() {
-            self.settle();
+            self.flush_tail();
             self.parts.extend(pages);
         }
     }
 
-    fn settle(&mut self) {
+    fn flush_tail(&mut self) {
         if !self.tail.is_empty() {
-            self.parts.push(Part::Bytes(std::mem::take(&mut self.tail).into()));
+            self.parts.push(ResponseSlice::Bytes(std::mem::take(&mut self.tail).into()));
         }
     }
 
     /// Takes everything that is to be sent now.
-    pub fn take_parts(&mut self) -> Vec<Part<P>> {
-        self.settle();
+    pub fn take_parts(&mut self) -> Vec<ResponseSlice<P>> {
+        self.flush_tail();
         self.answers = 0;
         std::mem::take(&mut self.parts)
     }

@@ -35,7 +35,7 @@ use bytes::Bytes;
 
 use crate::metadata::Layout;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
-use crate::shard::boundary::output::{Output, Part};
+use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::peers::dials::Dials;
 use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
@@ -44,8 +44,8 @@ use crate::shard::peers::refusal::Refused;
 use crate::shard::peers::settled_wire::SettledAnswer;
 use crate::shard::peers::trust::Trust;
 use crate::shard::peers::wire::Request;
-use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, GroupId, NodeId};
-use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST, Release};
+use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, NodeId, RaftGroupId};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 use hutong_protocol::model::time::Time;
 
 mod dials;
@@ -95,7 +95,7 @@ pub struct Peers<P> {
     /// Shards that get the next hello in the oldest version of the protocol.
     of_oldest: BTreeSet<Place>,
     /// The groups that run on this shard.
-    groups: Vec<GroupId>,
+    groups: Vec<RaftGroupId>,
     /// The epoch of the layout that this node follows. 0 if it has none yet.
     epoch: u64,
     links: BTreeMap<ConnectionId, Link<P>>,
@@ -115,7 +115,7 @@ pub struct Peers<P> {
     /// Connections with something to send.
     dirty: BTreeSet<ConnectionId>,
     /// Connections that must be closed, with the data to send first.
-    closing: Vec<(ConnectionId, Vec<Part<P>>)>,
+    closing: Vec<(ConnectionId, Vec<ResponseSlice<P>>)>,
     pub metrics: PeerMetrics,
 }
 
@@ -138,7 +138,7 @@ fn known_directories(config: &ShardConfig) -> BTreeMap<NodeId, u128> {
 
 impl<P> Peers<P> {
     /// Starts without connections. `groups` are the known groups of this shard.
-    pub fn new(config: &ShardConfig, groups: Vec<GroupId>, now: Time) -> Peers<P> {
+    pub fn new(config: &ShardConfig, groups: Vec<RaftGroupId>, now: Time) -> Peers<P> {
         let others = config.nodes.iter().filter(|address| address.node != config.node);
         let mut peers = Peers {
             hello: handshake::own_hello(config),
@@ -184,7 +184,7 @@ impl<P> Peers<P> {
         &mut self,
         layout: &Layout,
         addresses: &[NodeAddress],
-        groups: Vec<GroupId>,
+        groups: Vec<RaftGroupId>,
         now: Time,
     ) {
         let known = layout.nodes.iter().filter(|(_, node)| node.directory != 0);
@@ -350,7 +350,7 @@ impl<P> Peers<P> {
     }
 
     /// This node's data directory is now marked for a level.
-    pub fn marked(&mut self, level: Level) {
+    pub fn marked(&mut self, level: FeatureLevel) {
         self.mark_fails = false;
         let marked = &mut self.hello.levels.marked;
         *marked = level.max(*marked);
@@ -362,7 +362,7 @@ impl<P> Peers<P> {
     }
 
     /// The cluster is at this level, so all data directories are marked for it.
-    pub fn at_level(&mut self, level: Level) {
+    pub fn at_level(&mut self, level: FeatureLevel) {
         let levels = &mut self.hello.levels;
         (levels.marked, levels.current) = (level.max(levels.marked), level);
     }

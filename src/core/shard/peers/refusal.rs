@@ -8,7 +8,7 @@ use crate::shard::peers::wire::{NotUnderstood, PROTOCOL_VERSION, PeerFields, Pee
 use crate::shard::peers::{ALIVE, PeerEvent, Peers};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::Time;
 
 /// Anyone who connects may claim any node id, so the number of remembered reasons is limited.
@@ -80,7 +80,7 @@ pub fn refusal_of_visitor(own: &Hello, hello: &Hello) -> Option<String> {
 }
 
 /// Why two nodes have nothing in common. Both sides produce the same text.
-fn strangers(own: &Hello, hello: &Hello) -> Option<String> {
+fn unauthenticated(own: &Hello, hello: &Hello) -> Option<String> {
     let (one, other) = in_order(own, hello);
     if common_version(own, hello).is_none() {
         return Some(format!(
@@ -168,7 +168,7 @@ impl<P> Peers<P> {
     /// Why this node refuses another one, if it does.
     pub(super) fn refusal(&self, hello: &Hello, now: Time) -> Option<Refusal> {
         let (node, own) = (hello.node, self.hello.node);
-        if let Some(why) = strangers(&self.hello, hello) {
+        if let Some(why) = unauthenticated(&self.hello, hello) {
             return Some(why.into());
         }
         if !self.members.contains(&node) {
@@ -211,7 +211,7 @@ impl<P> Peers<P> {
     ///
     /// If the directory can't be marked, on a full disk for example, the cluster can't rise to that
     /// level. Then this node still talks to nodes that have no data of it.
-    pub(super) fn must_mark(&self, hello: &Hello) -> Option<Level> {
+    pub(super) fn must_mark(&self, hello: &Hello) -> Option<FeatureLevel> {
         let own = self.hello.levels.marked;
         let is_needed = hello.levels.current > own || !self.mark_fails;
         Some(hello.levels.marked).filter(|marked| *marked > own && is_needed)

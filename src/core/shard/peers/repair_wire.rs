@@ -6,13 +6,13 @@
 
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::wire::{NotUnderstood, PeerFields, PeerReads};
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Position, Term};
 
 /// A place in a group's journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JournalPlace {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// The position where the previous entry ends.
     pub at: Position,
     /// The checksum of the previous entry. Without it, the wanted entry must lie exactly at `at`.
@@ -243,7 +243,7 @@ mod tests {
     use hutong_protocol::model::ids::NodeId;
 
     fn place() -> JournalPlace {
-        JournalPlace { group: GroupId(5), at: Position(3 << 12), previous_crc: Some(0xabcd) }
+        JournalPlace { group: RaftGroupId(5), at: Position(3 << 12), previous_crc: Some(0xabcd) }
     }
 
     #[test]
@@ -294,7 +294,7 @@ mod tests {
             assert_eq!(damaged(&bytes), Err(NotUnderstood));
         }
         for request in [
-            Request::Damaged { group: GroupId(5) },
+            Request::Damaged { group: RaftGroupId(5) },
             Request::Give { node: NodeId(3), place: place(), entry: b"entry" },
             Request::Give { node: NodeId(3), place: unknown, entry: b"" },
         ] {

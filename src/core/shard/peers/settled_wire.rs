@@ -12,7 +12,7 @@ use crate::shard::peers::link::{Asked, Place};
 use crate::shard::peers::wire::{NotUnderstood, PeerFields, Request};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
 /// Offsets of a partition.
@@ -174,7 +174,7 @@ impl<P> Peers<P> {
     pub fn ask_settled(
         &mut self,
         to: NodeId,
-        group: GroupId,
+        group: RaftGroupId,
         number: u64,
         question: SettledQuestion,
     ) -> bool {

@@ -1,12 +1,12 @@
 //! Messages for sending a snapshot to a member that lacks entries which its leader has trimmed.
 //! `docs/dev/peer-protocol.md` shows their bytes, and `replication/snapshot_transfer` uses them.
 
-use crate::shard::boundary::output::Part;
+use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::peers::Peers;
 use crate::shard::peers::link::{Asked, Place};
 use crate::shard::peers::wire::{NotUnderstood, Reach, Request};
 use hutong_protocol::model::fields::Fields;
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 const REACHES: u8 = 0;
@@ -193,7 +193,7 @@ fn chain(reader: &mut Fields<'_, NotUnderstood>) -> Result<Chain, NotUnderstood>
 impl<P> Peers<P> {
     /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
     /// whether the offer was sent.
-    pub fn offer_snapshot(&mut self, to: NodeId, group: GroupId, offer: Offer) -> bool {
+    pub fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
         let request = Request::Offer { group, offer };
         let place = self.place_of(to, group);
         self.ask(place, Asked::Where { group }, &request)
@@ -201,20 +201,26 @@ impl<P> Peers<P> {
 
     /// Sends a part of a snapshot. The member answers with its standing once the part is on its
     /// disk. Returns whether the part was sent.
-    pub fn send_part(&mut self, to: NodeId, group: GroupId, head: PartHead, part: Part<P>) -> bool {
+    pub fn send_part(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        head: PartHead,
+        part: ResponseSlice<P>,
+    ) -> bool {
         let request = Request::Part { group, head, bytes: &[] };
         let place = self.place_of(to, group);
         self.ask_with(place, Asked::Where { group }, &request, |_| {}, vec![part])
     }
 
     /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
-    pub fn tell_standing(&mut self, to: NodeId, group: GroupId, standing: Standing) -> bool {
+    pub fn tell_standing(&mut self, to: NodeId, group: RaftGroupId, standing: Standing) -> bool {
         let request = Request::Standing { group, standing };
         let place = self.place_of(to, group);
         self.ask(place, Asked::Nothing, &request)
     }
 
-    fn place_of(&self, node: NodeId, group: GroupId) -> Place {
+    fn place_of(&self, node: NodeId, group: RaftGroupId) -> Place {
         Place { node, shard: self.shard_of(node, group) }
     }
 }

@@ -1,15 +1,15 @@
 //! Requests and answers that this shard sends to shards of other nodes.
 
-use crate::shard::boundary::output::Part;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::output::ResponseSlice;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::peers::link::{Asked, Place};
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::wire::Request;
 use hutong_protocol::limits::PEER_ANSWERS_HELD_MAX;
-use hutong_protocol::model::ids::{GroupId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::position::Term;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 impl<P> Peers<P> {
     /// Sends a Raft message for a group, with the pages of its entries. `at_once` asks for an
@@ -18,10 +18,10 @@ impl<P> Peers<P> {
     pub fn send_raft(
         &mut self,
         to: NodeId,
-        group: GroupId,
+        group: RaftGroupId,
         at_once: bool,
         message: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<Part<P>>,
+        pages: Vec<ResponseSlice<P>>,
     ) -> bool {
         // The message is written behind the rest of the request, without a copy.
         let request = Request::Raft { group, at_once, message: &[] };
@@ -37,7 +37,7 @@ impl<P> Peers<P> {
     }
 
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
-    pub fn ask_where(&mut self, to: NodeId, group: GroupId) -> bool {
+    pub fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Where { group };
         self.ask(place, Asked::Where { group }, &request)
@@ -52,14 +52,14 @@ impl<P> Peers<P> {
     }
 
     /// Asks the leader of a group for the group's members.
-    pub fn ask_members(&mut self, to: NodeId, group: GroupId) -> bool {
+    pub fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Members { group };
         self.ask(place, Asked::Members { group }, &request)
     }
 
     /// Tells all connected nodes that this one leads a group.
-    pub fn tell_leads(&mut self, group: GroupId, term: Term) {
+    pub fn tell_leads(&mut self, group: RaftGroupId, term: Term) {
         let places: Vec<Place> = self.up.keys().copied().collect();
         for place in places {
             self.tell_leads_to(place, group, term);
@@ -74,27 +74,27 @@ impl<P> Peers<P> {
     }
 
     /// Tells one shard of another node that this one leads a group.
-    pub fn tell_leads_to(&mut self, place: Place, group: GroupId, term: Term) {
+    pub fn tell_leads_to(&mut self, place: Place, group: RaftGroupId, term: Term) {
         let request = Request::Leads { group, term };
         self.ask(place, Asked::Nothing, &request);
     }
 
     /// Tells another member of a group that this node can't write to its disk now, because it
     /// `is_full` or too slow.
-    pub fn tell_unfit(&mut self, to: NodeId, group: GroupId, is_full: bool) {
+    pub fn tell_unfit(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Unfit { group, is_full };
         self.ask(place, Asked::Nothing, &request);
     }
 
     /// Sends messages about transactions to the leader of a group.
-    pub fn tell_transactions(&mut self, to: NodeId, group: GroupId, messages: &[u8]) {
+    pub fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         self.ask(place, Asked::Nothing, &Request::Transact { group, messages });
     }
 
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
-    pub fn ask_mark(&mut self, to: NodeId, level: Level) -> bool {
+    pub fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
         let place = Place { node: to, shard: ShardId(0) };
         let request = Request::Mark { level };
         self.ask(place, Asked::Mark, &request)
@@ -131,7 +131,7 @@ impl<P> Peers<P> {
         asked: Asked,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<Part<P>>,
+        pages: Vec<ResponseSlice<P>>,
     ) -> bool {
         let Some(connection) = self.up.get(&place) else { return false };
         let link = self.links.get_mut(connection).expect("what is up is there");
@@ -147,7 +147,7 @@ impl<P> Peers<P> {
     }
 
     /// The shard of a node that runs a group, or would run it.
-    pub(super) fn shard_of(&self, node: NodeId, group: GroupId) -> ShardId {
+    pub(super) fn shard_of(&self, node: NodeId, group: RaftGroupId) -> ShardId {
         let shards = self.shards.get(&node).copied().unwrap_or(self.hello.shards);
         shard_of_group(group, shards)
     }

@@ -1,6 +1,6 @@
 //! The right that each request of the peer protocol needs. `clients/access/gate` says who has it.
 
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::hello::{self, VISITOR};
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::refusal::Refusal;
@@ -21,7 +21,7 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// A stranger.
+    /// Hasn't logged in.
     pub const NONE: Trust = Trust { as_node: false, operations: 0 };
     /// A node.
     pub const FULL: Trust = Trust { as_node: true, operations: u16::MAX };

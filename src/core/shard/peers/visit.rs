@@ -17,8 +17,8 @@ use crate::shard::peers::wire::{
     self, NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
 use hutong_protocol::limits::NODES_MAX;
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
-use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 
 /// The start of each visit, since a connection may begin with one. Read as a Kafka request, it
 /// would be Produce version 0, as a hello would.
@@ -49,13 +49,13 @@ pub const BALANCE_FROM: u16 = 9;
 pub enum Visit {
     /// A node with an empty data directory asks for the cluster's fixed settings and its current
     /// nodes. `level` is the newest level that it can follow.
-    Join { cluster_id: String, node: NodeId, level: Level },
+    Join { cluster_id: String, node: NodeId, level: FeatureLevel },
     /// Changes the cluster's nodes or groups.
     Change(Change),
     /// Raises the cluster to this level. Only the leader of group 0 can do that.
-    Raise { to: Level },
+    Raise { to: FeatureLevel },
     /// Asks where the partitions of a group end, beginning with the slot `from`.
-    Ends { group: GroupId, from: u32 },
+    Ends { group: RaftGroupId, from: u32 },
     /// Asks for the shard's [`Pulse`](super::pulse::Pulse).
     Pulse,
     /// A request in another version of the protocol.
@@ -74,7 +74,7 @@ pub enum Change {
     /// Stops a node from leading groups, or lets it lead again.
     Drain { node: NodeId, drains: bool },
     /// Makes another member the group's preferred leader.
-    Transfer { group: GroupId, to: NodeId },
+    Transfer { group: RaftGroupId, to: NodeId },
     /// Adds groups. If `copies` is 0, they get the usual number of replicas.
     AddGroups { count: u32, copies: u16 },
     /// Spreads replicas and leaders evenly over all shards. It is refused unless the layout has
@@ -98,7 +98,7 @@ pub struct Formation {
     pub nodes: Vec<NodeId>,
     pub groups: u32,
     pub segment_bytes: u64,
-    pub level: Level,
+    pub level: FeatureLevel,
 }
 
 impl Change {
@@ -112,7 +112,7 @@ impl Change {
         &self,
         layout: &Layout,
         is_up: impl Fn(NodeId) -> bool,
-        topics_in: impl Fn(GroupId) -> Vec<String>,
+        topics_in: impl Fn(RaftGroupId) -> Vec<String>,
     ) -> Result<Layout, String> {
         match self {
             Change::Add { node, host, port } => layout.with_node(*node, host, *port),
@@ -143,7 +143,7 @@ impl Visit {
     fn version(&self) -> u16 {
         match self {
             Visit::Foreign { version } => *version,
-            Visit::Join { level: Level::FIRST, .. } => PEER_PROTOCOL_OLDEST,
+            Visit::Join { level: FeatureLevel::FIRST, .. } => PEER_PROTOCOL_OLDEST,
             Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
             Visit::Change(Change::Balance { .. }) => BALANCE_FROM,
             Visit::Change(_) | Visit::Ends { .. } => PEER_PROTOCOL_OLDEST,
@@ -161,7 +161,7 @@ impl Visit {
                 out.push(JOIN);
                 out.extend(node.0.to_le_bytes());
                 put_text(cluster_id, &mut out);
-                if *level > Level::FIRST {
+                if *level > FeatureLevel::FIRST {
                     out.extend(level.0.to_le_bytes());
                 }
             }
@@ -222,11 +222,11 @@ impl Visit {
                 node: node()?,
                 cluster_id: reader.text()?,
                 level: match version {
-                    RANGES_FROM.. => Level(reader.u16()?),
-                    _ => Level::FIRST,
+                    RANGES_FROM.. => FeatureLevel(reader.u16()?),
+                    _ => FeatureLevel::FIRST,
                 },
             },
-            RAISE if version >= RANGES_FROM => Visit::Raise { to: Level(reader.u16()?) },
+            RAISE if version >= RANGES_FROM => Visit::Raise { to: FeatureLevel(reader.u16()?) },
             PULSE if version >= RANGES_FROM => Visit::Pulse,
             ADD => Visit::Change(Change::Add {
                 node: node()?,
@@ -240,13 +240,13 @@ impl Visit {
                 Visit::Change(Change::AddGroups { count: reader.u32()?, copies: reader.u16()? })
             }
             TRANSFER => {
-                let (group, to) = (GroupId(reader.u32()?), NodeId(reader.u32()?));
+                let (group, to) = (RaftGroupId(reader.u32()?), NodeId(reader.u32()?));
                 Visit::Change(Change::Transfer { group, to })
             }
             BALANCE if version >= BALANCE_FROM => {
                 Visit::Change(Change::Balance { epoch: reader.u64()? })
             }
-            ENDS => Visit::Ends { group: GroupId(reader.u32()?), from: reader.u32()? },
+            ENDS => Visit::Ends { group: RaftGroupId(reader.u32()?), from: reader.u32()? },
             _ => return Err(NotUnderstood),
         };
         reader.rest.is_empty().then_some(visit).ok_or(NotUnderstood)
@@ -288,14 +288,14 @@ pub fn answer(payload: &[u8]) -> Result<Result<&[u8], String>, NotUnderstood> {
 impl Joining {
     /// Its bytes, for a node that can follow this level. At the first level, the node may not know
     /// levels yet, so none is sent.
-    pub fn encode(&self, level: Level) -> Vec<u8> {
+    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Joining::Formed { formation, nodes } => {
                 out.push(0);
                 formation.encode(&mut out);
                 put_addresses(nodes, &mut out);
-                if level > Level::FIRST {
+                if level > FeatureLevel::FIRST {
                     out.extend(formation.level.0.to_le_bytes());
                 }
             }
@@ -318,7 +318,7 @@ impl Joining {
                 let mut formation = Formation::decode(&mut reader)?;
                 let nodes = addresses(&mut reader)?;
                 if !reader.rest.is_empty() {
-                    formation.level = Level(reader.u16()?);
+                    formation.level = FeatureLevel(reader.u16()?);
                 }
                 reader.end()?;
                 Ok(Joining::Formed { formation, nodes })
@@ -366,7 +366,7 @@ impl Formation {
     fn decode(reader: &mut PeerFields<'_>) -> Result<Formation, NotUnderstood> {
         let (groups, segment_bytes) = (reader.u32()?, reader.u64()?);
         let nodes = wire::nodes(reader)?;
-        Ok(Formation { nodes, groups, segment_bytes, level: Level::FIRST })
+        Ok(Formation { nodes, groups, segment_bytes, level: FeatureLevel::FIRST })
     }
 }
 
@@ -405,17 +405,17 @@ mod tests {
     fn visits_come_back_as_they_were_and_cuts_are_errors() {
         let node = NodeId(4);
         for visit in [
-            Visit::Join { cluster_id: "c".into(), node, level: Level(1) },
-            Visit::Join { cluster_id: "c".into(), node, level: Level(2) },
-            Visit::Raise { to: Level(2) },
+            Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(1) },
+            Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(2) },
+            Visit::Raise { to: FeatureLevel(2) },
             Visit::Change(Change::Add { node, host: "h".into(), port: 9 }),
             Visit::Change(Change::Remove { node }),
             Visit::Change(Change::Forget { node }),
             Visit::Change(Change::Drain { node, drains: true }),
             Visit::Change(Change::AddGroups { count: 3, copies: 0 }),
-            Visit::Change(Change::Transfer { group: GroupId(3), to: node }),
+            Visit::Change(Change::Transfer { group: RaftGroupId(3), to: node }),
             Visit::Change(Change::Balance { epoch: 7 << 40 }),
-            Visit::Ends { group: GroupId(3), from: 4096 },
+            Visit::Ends { group: RaftGroupId(3), from: 4096 },
             Visit::Pulse,
         ] {
             let bytes = visit.encode();
@@ -431,7 +431,7 @@ mod tests {
     fn what_earlier_releases_know_is_asked_in_their_words() {
         let remove = Visit::Change(Change::Remove { node: NodeId(4) }).encode();
         assert_eq!(remove, b"HUTONG\x7f\xfe\x07\0\x03\x04\0\0\0");
-        let (cluster_id, node, level) = ("c".into(), NodeId(4), Level::FIRST);
+        let (cluster_id, node, level) = ("c".into(), NodeId(4), FeatureLevel::FIRST);
         let join = Visit::Join { cluster_id, node, level }.encode();
         assert_eq!(join, b"HUTONG\x7f\xfe\x07\0\x01\x04\0\0\0\x01\0c");
     }
@@ -447,21 +447,21 @@ mod tests {
     #[test]
     fn answers_come_back_as_they_were() {
         let nodes = vec![NodeId(1), NodeId(2)];
-        let (groups, segment_bytes, level) = (6, 1 << 27, Level(2));
+        let (groups, segment_bytes, level) = (6, 1 << 27, FeatureLevel(2));
         let formation = Formation { nodes, groups, segment_bytes, level };
         let address =
             NodeAddress { node: NodeId(7), host: "h".into(), port: 9092, directory: 5 << 90 };
         let formed = Joining::Formed { formation, nodes: vec![address] };
-        for given in [Ok(formed.encode(Level(2))), Err("no".to_string())] {
+        for given in [Ok(formed.encode(FeatureLevel(2))), Err("no".to_string())] {
             let mut bytes = Vec::new();
             put_answer(&given, &mut bytes);
             assert_eq!(answer(&bytes), Ok(given.as_deref().map_err(String::clone)));
         }
-        let untold = Joining::decode(&formed.encode(Level::FIRST));
+        let untold = Joining::decode(&formed.encode(FeatureLevel::FIRST));
         let Ok(Joining::Formed { formation, .. }) = untold else { panic!("{untold:?}") };
-        assert_eq!(formation.level, Level::FIRST);
+        assert_eq!(formation.level, FeatureLevel::FIRST);
         for joining in [formed, Joining::NotYet("later".into())] {
-            assert_eq!(Joining::decode(&joining.encode(Level(2))), Ok(joining));
+            assert_eq!(Joining::decode(&joining.encode(FeatureLevel(2))), Ok(joining));
         }
         assert_eq!(Joining::decode(&[]), Err(NotUnderstood));
         for next in [None, Some(4096)] {

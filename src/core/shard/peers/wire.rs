@@ -17,9 +17,9 @@ use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::{self, Visit};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::fields::{BadEnd, Fields};
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Term};
-use hutong_protocol::model::release::{Level, PEER_PROTOCOL};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL};
 
 /// The newest version of the messages here and in `replica/wire`. Two nodes use the newest version
 /// that both know.
@@ -46,14 +46,14 @@ pub enum Request<'a> {
     Visit(Visit),
     /// A Raft message for a group, in the format of `replica/wire`, followed by its entries.
     Raft {
-        group: GroupId,
+        group: RaftGroupId,
         /// The sender needs the answer immediately.
         at_once: bool,
         message: &'a [u8],
     },
     /// The sender leads a group and is ready to serve its clients.
     Leads {
-        group: GroupId,
+        group: RaftGroupId,
         term: Term,
     },
     /// A command for the catalog. It is sent to the leader of group 0.
@@ -62,11 +62,11 @@ pub enum Request<'a> {
     },
     /// Asks how far the receiver's journal of a group reaches.
     Where {
-        group: GroupId,
+        group: RaftGroupId,
     },
     /// Asks for the members of a group that the receiver leads.
     Members {
-        group: GroupId,
+        group: RaftGroupId,
     },
     /// Tells the epoch of the layout that the sender follows.
     Epoch {
@@ -78,23 +78,23 @@ pub enum Request<'a> {
     Refuse(Refusal),
     /// The leader of a group offers the receiver a snapshot.
     Offer {
-        group: GroupId,
+        group: RaftGroupId,
         offer: Offer,
     },
     /// A part of a snapshot. `bytes` may be empty here and be sent as a page behind the request.
     Part {
-        group: GroupId,
+        group: RaftGroupId,
         head: PartHead,
         bytes: &'a [u8],
     },
     /// The state of the sender's replica, for a leader that hasn't asked for a long time.
     Standing {
-        group: GroupId,
+        group: RaftGroupId,
         standing: Standing,
     },
     /// The sender can't write to its disk for a group, so it must not become the leader.
     Unfit {
-        group: GroupId,
+        group: RaftGroupId,
         /// Whether the disk is full, or will be soon. Otherwise it hangs or is too slow.
         is_full: bool,
     },
@@ -103,24 +103,24 @@ pub enum Request<'a> {
     /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for
     /// it.
     Mark {
-        level: Level,
+        level: FeatureLevel,
     },
     /// Asks what the receiver's journal of a group holds at some place.
     Journal(JournalQuestion),
     /// Asks about the settled records of a group.
     Settled {
-        group: GroupId,
+        group: RaftGroupId,
         question: SettledQuestion,
     },
     /// Messages for the leader of a group, in the format of `transactions/message`.
     Transact {
-        group: GroupId,
+        group: RaftGroupId,
         messages: &'a [u8],
     },
     /// Asks which entries of a group are damaged at the receiver, and couldn't be repaired from any
     /// running node.
     Damaged {
-        group: GroupId,
+        group: RaftGroupId,
     },
     /// The entry that a node holds after one of those places, committed or not.
     Give {
@@ -281,7 +281,7 @@ impl Request<'_> {
                 Request::Unfit { group, is_full: !matches!(reader.u8(), Ok(0)) }
             }
             RequestKind::Leaves => Request::Leaves,
-            RequestKind::Mark => Request::Mark { level: Level(reader.u16()?) },
+            RequestKind::Mark => Request::Mark { level: FeatureLevel(reader.u16()?) },
             RequestKind::Entry => {
                 Request::Journal(JournalQuestion::Entry(last_place(&mut reader)?))
             }
@@ -339,7 +339,7 @@ pub fn proposed(payload: &[u8]) -> Result<Option<u64>, NotUnderstood> {
 
 /// Appends the answer to `Mark`: the level that the data directory is marked for, or why it can't
 /// be marked.
-pub fn put_marked(marked: &Result<Level, String>, out: &mut Vec<u8>) {
+pub fn put_marked(marked: &Result<FeatureLevel, String>, out: &mut Vec<u8>) {
     match marked {
         Ok(level) => out.extend(level.0.to_le_bytes()),
         Err(why) => {
@@ -350,11 +350,11 @@ pub fn put_marked(marked: &Result<Level, String>, out: &mut Vec<u8>) {
 }
 
 /// Reads the answer to `Mark`.
-pub fn marked(payload: &[u8]) -> Result<Result<Level, String>, NotUnderstood> {
+pub fn marked(payload: &[u8]) -> Result<Result<FeatureLevel, String>, NotUnderstood> {
     let mut reader = PeerFields::new(payload);
     match reader.u16()? {
         0 => Ok(Err(reader.text()?)),
-        level => Ok(Ok(Level(level))),
+        level => Ok(Ok(FeatureLevel(level))),
     }
 }
 
@@ -440,14 +440,14 @@ impl From<BadEnd> for NotUnderstood {
 
 /// Reads the fields that many messages between nodes have.
 pub(super) trait PeerReads {
-    fn group(&mut self) -> Result<GroupId, NotUnderstood>;
+    fn group(&mut self) -> Result<RaftGroupId, NotUnderstood>;
     fn term(&mut self) -> Result<Term, NotUnderstood>;
     fn text(&mut self) -> Result<String, NotUnderstood>;
 }
 
 impl PeerReads for PeerFields<'_> {
-    fn group(&mut self) -> Result<GroupId, NotUnderstood> {
-        self.u32().map(GroupId)
+    fn group(&mut self) -> Result<RaftGroupId, NotUnderstood> {
+        self.u32().map(RaftGroupId)
     }
 
     fn term(&mut self) -> Result<Term, NotUnderstood> {
@@ -499,7 +499,7 @@ mod tests {
             put_proposed(version, &mut bytes);
             assert_eq!(proposed(&bytes), Ok(version));
         }
-        for told in [Err("no space".to_owned()), Ok(Level(7))] {
+        for told in [Err("no space".to_owned()), Ok(FeatureLevel(7))] {
             let mut bytes = Vec::new();
             put_marked(&told, &mut bytes);
             assert_eq!(marked(&bytes), Ok(told));

@@ -34,7 +34,7 @@ use crate::journal::segments::Segments;
 use crate::journal::source::SegmentSource;
 use crate::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Position, Term};
 
 /// The parts of an intact entry that are needed to check the one behind it.
@@ -49,7 +49,7 @@ pub struct Believed {
 /// A group that can't be opened because of damage.
 #[derive(Debug)]
 pub struct DamageAtStart {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// The segments that exist.
     pub segments: Vec<SegmentId>,
     pub segment_bytes: u64,
@@ -86,7 +86,7 @@ pub trait RunningNode {
     ///
     /// # Errors
     /// A sentence, if the node can't be asked.
-    fn damaged(&mut self, group: GroupId) -> Result<Vec<JournalPlace>, String>;
+    fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String>;
 
     /// Gives the node the entry that follows such a place here, committed or not.
     ///
@@ -97,7 +97,7 @@ pub trait RunningNode {
 
 /// The result of asking one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mended {
+pub enum Repaired {
     /// This many entries were written. The group must be examined again.
     Entries(u64),
     /// The node doesn't have what is damaged.
@@ -122,15 +122,15 @@ impl DamageAtStart {
     ///
     /// # Errors
     /// A sentence, if the node can't be asked, its journal differs, or the disk can't be written.
-    pub fn mend(
+    pub fn repair(
         &mut self,
         source: &mut dyn SegmentSource,
         other: &mut dyn OtherNode,
         write: &mut Write<'_>,
-    ) -> Result<Mended, String> {
+    ) -> Result<Repaired, String> {
         let run = match self.what_lay_here(source, other)? {
             Ok(run) => run,
-            Err(NotHeld::Trimmed) => return Ok(Mended::Trimmed),
+            Err(NotHeld::Trimmed) => return Ok(Repaired::Trimmed),
             Err(NotHeld::Nothing) => return self.take_led(source, other, write),
         };
         let mut before = self.last().end;
@@ -138,7 +138,7 @@ impl DamageAtStart {
             self.put(before, *position, bytes, write)?;
             before = Position(position.0 + bytes.len() as u64);
         }
-        Ok(Mended::Entries(run.len() as u64))
+        Ok(Repaired::Entries(run.len() as u64))
     }
 
     /// Writes an entry behind one that ends at `before`. If it lies in the next segment, the unused
@@ -195,8 +195,8 @@ impl DamageAtStart {
         source: &mut dyn SegmentSource,
         other: &mut dyn OtherNode,
         write: &mut Write<'_>,
-    ) -> Result<Mended, String> {
-        let Some((position, mut bytes)) = self.find(other)? else { return Ok(Mended::Nothing) };
+    ) -> Result<Repaired, String> {
+        let Some((position, mut bytes)) = self.find(other)? else { return Ok(Repaired::Nothing) };
         let mut at = position;
         let mut written = 0;
         while self.has_segment(at) {
@@ -212,7 +212,7 @@ impl DamageAtStart {
                 None => break,
             }
         }
-        Ok(if written > 0 { Mended::Entries(written) } else { Mended::Nothing })
+        Ok(if written > 0 { Repaired::Entries(written) } else { Repaired::Nothing })
     }
 
     /// Finds the entry that belongs where the damage is. Otherwise finds the first entry that
@@ -341,7 +341,7 @@ pub fn held(
 pub fn give_held(
     source: &mut dyn SegmentSource,
     segment_bytes: u64,
-    group: GroupId,
+    group: RaftGroupId,
     other: &mut dyn RunningNode,
 ) -> Result<(), String> {
     for place in other.damaged(group)? {

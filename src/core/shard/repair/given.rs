@@ -9,16 +9,16 @@
 use bytes::Bytes;
 
 use super::look::{Look, Looked};
-use super::mend::check;
+use super::replace::check;
 use super::{Came, Reading, Repair, Repairs, State, limit};
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{JournalPlace, put_damaged};
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::limits::{DAMAGED_PLACES_TOLD_MAX, ENTRY_ALIGN_BYTES, REPAIRS_IN_FLIGHT_MAX};
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 
 impl Came {
@@ -35,8 +35,8 @@ impl Repairs {
     /// most [`DAMAGED_PLACES_TOLD_MAX`] of them.
     pub fn damaged_everywhere<P: Page>(
         &self,
-        groups: &Groups<P>,
-        group: GroupId,
+        groups: &RaftGroups<P>,
+        group: RaftGroupId,
     ) -> Vec<JournalPlace> {
         let Some(own) = groups.get(group) else { return Vec::new() };
         let places = self.places.range((group, Position(0))..=(group, Position(u64::MAX)));
@@ -52,7 +52,7 @@ impl Repairs {
 
 impl<P: Page> Repair<'_, P> {
     /// Answers a node that asks where entries of a group are damaged.
-    pub fn tell_damaged(&mut self, group: GroupId, reply: ReplyTo) {
+    pub fn tell_damaged(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let places = self.repairs.damaged_everywhere(self.groups, group);
         self.peers.answer(reply, |out| put_damaged(&places, out));
     }

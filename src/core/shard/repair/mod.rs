@@ -6,7 +6,7 @@
 //!
 //! - `scrub`: reads all journals slowly, to find damaged entries
 //! - `unreadable`: finds out which entry is lost when a read has failed
-//! - `mend`: asks other nodes for a damaged entry, and writes it again
+//! - `replace`: asks other nodes for a damaged entry, and writes it again
 //! - `given`: accepts an entry from a node that is still starting
 //! - `questions`: answers questions of other nodes and tools about the journals of this shard
 //! - `look`: reads entries from disk for all of these
@@ -23,22 +23,22 @@ use bytes::Bytes;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::repair::look::Look;
 use crate::shard::repair::questions::Wanted;
 use crate::shard::repair::scrub::Scrub;
-use crate::shard::replication::Group;
-use crate::shard::replication::groups::Groups;
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey, ReadFor, ReadId, WriteId};
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, ReadFor, ReadId, WriteId};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
 pub mod at_start;
 mod given;
 mod look;
-mod mend;
 pub mod questions;
+mod replace;
 pub mod scrub;
 mod unreadable;
 
@@ -59,12 +59,12 @@ pub struct Repairs {
     /// Whether there are other nodes, which may have what is damaged here.
     has_others: bool,
     /// Keyed by the end of the entry before the damaged one.
-    places: BTreeMap<(GroupId, Position), Damage>,
+    places: BTreeMap<(RaftGroupId, Position), Damage>,
     reads: BTreeMap<ReadId, Reading>,
     next_read: u64,
     /// Chunks of journals that the disk fails to read, and whether the search for the lost entry
     /// has begun.
-    unreadable: BTreeMap<(GroupId, Position), bool>,
+    unreadable: BTreeMap<(RaftGroupId, Position), bool>,
     /// Repairs that have ended since the fetches were last told, and whether each one succeeded.
     outcomes: Vec<Outcome>,
     /// When the next repair needs attention.
@@ -76,7 +76,7 @@ pub struct Repairs {
 /// The parts of the shard that repairs change.
 pub struct Repair<'a, P> {
     pub repairs: &'a mut Repairs,
-    pub groups: &'a mut Groups<P>,
+    pub groups: &'a mut RaftGroups<P>,
     pub peers: &'a mut Peers<P>,
     pub outputs: &'a mut VecDeque<Output<P>>,
 }
@@ -93,10 +93,10 @@ pub struct RepairMetrics {
 /// How the repair of a damaged entry ended.
 #[derive(Clone, Copy, Debug)]
 pub struct Outcome {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// The end of the entry before it.
     pub at: Position,
-    pub mended: bool,
+    pub repaired: bool,
 }
 
 /// A place where an entry should lie but doesn't.
@@ -171,7 +171,7 @@ enum Reading {
         from: Position,
     },
     Compare {
-        group: GroupId,
+        group: RaftGroupId,
         at: Position,
     },
     /// Reads what follows an entry that may belong to `at`.
@@ -251,6 +251,6 @@ impl Repairs {
 }
 
 /// The end of what can be read and repaired: everything before it is committed and on this disk.
-fn limit<P: Page>(group: &Group<P>) -> Position {
+fn limit<P: Page>(group: &RaftGroup<P>) -> Position {
     group.applied().end.min(group.journal.flush_position())
 }

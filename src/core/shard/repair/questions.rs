@@ -4,11 +4,11 @@ use super::look::{Look, Looked};
 use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{
     EntrySum, JournalPlace, JournalQuestion, NoSums, NotHeld, Sums, put_held, put_sums,
 };
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::{JOURNAL_QUESTIONS_MAX, READ_CHUNK_BYTES, SCRUB_READ_BYTES};
 use hutong_protocol::model::position::{Position, Term};
 
@@ -28,7 +28,7 @@ pub(super) enum Wanted {
 
 impl Wanted {
     /// The end of the entries that an answer may contain.
-    pub(super) fn limit<P: Page>(self, group: &Group<P>) -> Position {
+    pub(super) fn limit<P: Page>(self, group: &RaftGroup<P>) -> Position {
         match self {
             Wanted::Held => group.journal.flush_position(),
             Wanted::Led(term) if leads_since(group, term) => group.journal.flush_position(),
@@ -39,12 +39,12 @@ impl Wanted {
 
 /// Whether this node leads a group in that term or a later one. Then any node that knows of no
 /// later term follows this node's journal.
-pub fn leads_since<P: Page>(group: &Group<P>, term: Term) -> bool {
+pub fn leads_since<P: Page>(group: &RaftGroup<P>, term: Term) -> bool {
     group.replica.is_leader() && group.replica.term() >= term
 }
 
 /// Whether the entry behind a place was trimmed here, and this node can give a snapshot instead.
-pub fn gives_snapshot<P: Page>(group: &Group<P>, place: &JournalPlace) -> bool {
+pub fn gives_snapshot<P: Page>(group: &RaftGroup<P>, place: &JournalPlace) -> bool {
     group.is_serving() && group.journal.entry_start(place.at) < group.journal.start()
 }
 

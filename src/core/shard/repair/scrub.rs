@@ -9,10 +9,10 @@ use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::peers::repair_wire::JournalPlace;
-use crate::shard::replication::Group;
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::limits::SCRUB_READ_BYTES;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -33,7 +33,7 @@ pub struct Scrub {
     /// When to read on. Never, while a read or a repair is under way.
     next: Time,
     /// The group to read. If it has left this shard, the next one is read.
-    group: GroupId,
+    group: RaftGroupId,
     /// Where to go on in that group. `None` is its beginning.
     place: Option<JournalPlace>,
     /// The group's end when its turn came. A journal may grow faster than it is read.
@@ -46,9 +46,9 @@ pub struct Scrub {
     waits: Option<(JournalPlace, JournalPlace)>,
     /// The last place that was repaired. If it is damaged again, the scrub doesn't wait a second
     /// time.
-    mended: Option<Position>,
+    repaired: Option<Position>,
     /// How far each group has been read in this round or, if not yet, in the last one.
-    reached: BTreeMap<GroupId, Position>,
+    reached: BTreeMap<RaftGroupId, Position>,
     /// How many rounds through all journals are complete.
     pub rounds: u64,
     /// How many bytes were read.
@@ -61,13 +61,13 @@ impl Scrub {
         Scrub {
             bytes_per_second,
             next: if bytes_per_second > 0 { now } else { Time::NEVER },
-            group: GroupId(0),
+            group: RaftGroupId(0),
             place: None,
             until: None,
             seed: Some(seed),
             is_partial: false,
             waits: None,
-            mended: None,
+            repaired: None,
             reached: BTreeMap::new(),
             rounds: 0,
             bytes: 0,
@@ -80,7 +80,7 @@ impl Scrub {
     }
 
     /// How far a group was read in this round or, if not yet, in the last one. Position 0 if never.
-    pub fn reached(&self, group: GroupId) -> Position {
+    pub fn reached(&self, group: RaftGroupId) -> Position {
         self.reached.get(&group).copied().unwrap_or_default()
     }
 
@@ -97,14 +97,14 @@ impl Scrub {
         self.next = self.next.max(now.time);
     }
 
-    fn next_group(&mut self, done: GroupId) {
-        self.group = GroupId(done.0 + 1);
-        (self.place, self.until, self.mended) = (None, None, None);
+    fn next_group(&mut self, done: RaftGroupId) {
+        self.group = RaftGroupId(done.0 + 1);
+        (self.place, self.until, self.repaired) = (None, None, None);
     }
 
     /// Lets a long round begin at a random segment.
-    fn begin_anywhere<P: Page>(&mut self, groups: &Groups<P>, seed: u64) {
-        let bytes = |group: &Group<P>| limit(group).0.saturating_sub(group.journal.start().0);
+    fn begin_anywhere<P: Page>(&mut self, groups: &RaftGroups<P>, seed: u64) {
+        let bytes = |group: &RaftGroup<P>| limit(group).0.saturating_sub(group.journal.start().0);
         let all: u64 = groups.iter().map(bytes).sum();
         if all / LONG_ROUND_SECONDS <= self.bytes_per_second {
             return;
@@ -123,15 +123,15 @@ impl Scrub {
     }
 
     /// The repair of a damaged place succeeded, or was given up for now.
-    pub(super) fn on_outcome(&mut self, group: GroupId, at: Position, mended: bool) {
+    pub(super) fn on_outcome(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
         let Some((place, otherwise)) = self.waits else { return };
         if (place.group, place.at) != (group, at) {
             return;
         }
         self.waits = None;
         self.next = Time(0);
-        self.place = Some(if mended { place } else { otherwise });
-        self.mended = mended.then_some(at);
+        self.place = Some(if repaired { place } else { otherwise });
+        self.repaired = repaired.then_some(at);
     }
 }
 
@@ -150,7 +150,7 @@ impl<P: Page> Repair<'_, P> {
             scrub.begin_anywhere(self.groups, seed);
         }
         let Some(own) = self.groups.iter().find(|own| own.id >= scrub.group) else {
-            (scrub.group, scrub.place, scrub.until) = (GroupId(0), None, None);
+            (scrub.group, scrub.place, scrub.until) = (RaftGroupId(0), None, None);
             if !std::mem::take(&mut scrub.is_partial) {
                 scrub.rounds += 1;
                 scrub.next = now.time + SCRUB_PAUSE;
@@ -225,10 +225,10 @@ impl<P: Page> Repair<'_, P> {
     fn scrub_found(&mut self, place: JournalPlace, otherwise: JournalPlace, now: Now) {
         let Some(own) = self.groups.get(place.group) else { return };
         let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
-        let mends = repairs.scrub.mended != Some(place.at)
+        let is_new_damage = repairs.scrub.repaired != Some(place.at)
             && repairs.damaged(own, place.at, place.previous_crc, FoundBy::Scrub, outputs);
         let scrub = &mut repairs.scrub;
-        if mends {
+        if is_new_damage {
             scrub.waits = Some((place, otherwise));
             scrub.next = Time::NEVER;
         } else {

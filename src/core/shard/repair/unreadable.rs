@@ -6,14 +6,14 @@ use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::peers::repair_wire::JournalPlace;
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, READ_CHUNK_BYTES, SCRUB_READ_BYTES};
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
 impl Repairs {
     /// The disk could not read the chunk that begins with the entry at `from`. If other nodes may
     /// have the lost entry, it is searched for. Until then, whoever reads the chunk gets an error.
-    pub fn unreadable(&mut self, group: GroupId, from: Position) {
+    pub fn unreadable(&mut self, group: RaftGroupId, from: Position) {
         if self.has_others && self.unreadable.len() < DAMAGED_PLACES_MAX {
             self.unreadable.entry((group, from)).or_insert(false);
             self.due = Some(Time(0));

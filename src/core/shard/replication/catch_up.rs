@@ -12,10 +12,10 @@ use std::time::Duration;
 use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::replica::{Descriptor, Outgoing};
-use crate::shard::boundary::output::{LogLevel, Part};
+use crate::shard::boundary::output::{LogLevel, ResponseSlice};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead};
 use crate::shard::peers::wire::Reach;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
@@ -103,7 +103,7 @@ pub enum CatchUpWork<P> {
     },
     Send {
         message: Box<Outgoing>,
-        entries: Option<Part<P>>,
+        entries: Option<ResponseSlice<P>>,
     },
     Offer {
         to: NodeId,
@@ -112,7 +112,7 @@ pub enum CatchUpWork<P> {
     Part {
         to: NodeId,
         head: PartHead,
-        part: Part<P>,
+        part: ResponseSlice<P>,
     },
     /// The entry that follows the one with this checksum, which ends at `at`, is damaged. Without a
     /// checksum, it is the entry at `at` itself.
@@ -123,7 +123,7 @@ pub enum CatchUpWork<P> {
     Note(LogLevel, String),
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// Finds members that lag behind, and continues with those that are being brought up to date.
     pub fn catch_up(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
         let mut work = Vec::new();
@@ -192,9 +192,9 @@ impl<P: Page> Group<P> {
     }
 
     /// Damaged entries were repaired. The members that needed them are asked anew.
-    pub fn catch_ups_mended(&mut self) {
+    pub fn catch_ups_repaired(&mut self) {
         self.catch_ups.members.retain(|_, up| up.state != State::Damaged);
-        self.snapshots_mended();
+        self.snapshots_repaired();
     }
 
     /// The last entry, and the last applied one, of this node's journal.
@@ -428,7 +428,7 @@ impl<P: Page> Group<P> {
                 let message = self.log.replica.append_message(node, previous, &entries)?;
                 up.in_flight.push_back(last.index);
                 self.catch_ups.bytes += bytes as u64;
-                let entries = Some(Part::Page { page, start: 0, end: bytes });
+                let entries = Some(ResponseSlice::Page { page, start: 0, end: bytes });
                 Some(CatchUpWork::Send { message: Box::new(message), entries })
             }
             Fed::Again => None,

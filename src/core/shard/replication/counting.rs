@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::shard::peers::snapshot_wire::Standing;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::position::{Chain, Term};
 use hutong_protocol::model::time::Time;
@@ -70,7 +70,7 @@ struct Question {
     goal: Option<Chain>,
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// Why this replica doesn't count. `None` if it does.
     pub fn uncounted(&self) -> Option<Uncounted> {
         if self.is_filling() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::slow_disk::SlowDisk;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::Position;
@@ -79,7 +79,7 @@ impl Fitness {
     }
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// Checks whether this node's disk accepts writes. Returns a line for the log if that has
     /// changed.
     pub fn look_at_disk(&mut self) -> Option<(LogLevel, String)> {

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::replica::{Descriptor, Incoming, Outgoing, Trouble, Work};
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::entry::{ControlItem, bytes_grown};
 use crate::shard::log::replay::replay;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 use hutong_protocol::model::time::Now;
@@ -150,7 +150,7 @@ struct Staged {
     bytes: Bytes,
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// Handles a message of another member. If it has entries, it waits for the writer.
     pub fn on_peer_message(
         &mut self,

@@ -1,29 +1,29 @@
 //! The groups of a shard. The node's groups are dealt out to its shards in turn.
 
 use crate::shard::log::request_queue::Backlog;
-use crate::shard::replication::Group;
-use hutong_protocol::model::ids::{GroupId, ShardId, shard_of_group};
+use crate::shard::replication::RaftGroup;
+use hutong_protocol::model::ids::{RaftGroupId, ShardId, shard_of_group};
 
 /// The groups that run on this shard.
-pub struct Groups<P> {
+pub struct RaftGroups<P> {
     shard: ShardId,
     shards: u16,
-    groups: Vec<Group<P>>,
+    groups: Vec<RaftGroup<P>>,
     /// The index of each group in `groups`. It has a place for every group that belongs to this
     /// shard, even if this node has no replica of it.
     places: Vec<Option<u32>>,
 }
 
-impl<P> Groups<P> {
+impl<P> RaftGroups<P> {
     /// Creates the list of a shard's groups.
-    pub fn new(shard: ShardId, shards: u16, groups: Vec<Group<P>>) -> Groups<P> {
-        let mut made = Groups { shard, shards, groups: Vec::new(), places: Vec::new() };
+    pub fn new(shard: ShardId, shards: u16, groups: Vec<RaftGroup<P>>) -> RaftGroups<P> {
+        let mut made = RaftGroups { shard, shards, groups: Vec::new(), places: Vec::new() };
         groups.into_iter().for_each(|group| made.insert(group));
         made
     }
 
     /// Adds a group. Indexes from `index` are invalid afterwards.
-    pub fn insert(&mut self, group: Group<P>) {
+    pub fn insert(&mut self, group: RaftGroup<P>) {
         assert_eq!(
             shard_of_group(group.id, self.shards),
             self.shard,
@@ -35,7 +35,7 @@ impl<P> Groups<P> {
     }
 
     /// Removes a group. Indexes from `index` are invalid afterwards.
-    pub fn remove(&mut self, group: GroupId) -> Option<Group<P>> {
+    pub fn remove(&mut self, group: RaftGroupId) -> Option<RaftGroup<P>> {
         let removed = self.groups.remove(self.index(group)?);
         self.find_places();
         Some(removed)
@@ -51,29 +51,29 @@ impl<P> Groups<P> {
 
     /// The index of a group among those of this shard. `None` if it doesn't run here.
     #[inline]
-    pub fn index(&self, group: GroupId) -> Option<usize> {
+    pub fn index(&self, group: RaftGroupId) -> Option<usize> {
         let shards = u32::from(self.shards);
         let place = *self.places.get((group.0 / shards) as usize)?;
         place.filter(|_| group.0 % shards == u32::from(self.shard.0)).map(|at| at as usize)
     }
 
     /// The group at an index that `index` returned.
-    pub fn at(&self, index: usize) -> &Group<P> {
+    pub fn at(&self, index: usize) -> &RaftGroup<P> {
         &self.groups[index]
     }
 
     /// The same as `at`, but mutable.
-    pub fn at_mut(&mut self, index: usize) -> &mut Group<P> {
+    pub fn at_mut(&mut self, index: usize) -> &mut RaftGroup<P> {
         &mut self.groups[index]
     }
 
     /// A group, if it runs here.
-    pub fn get(&self, group: GroupId) -> Option<&Group<P>> {
+    pub fn get(&self, group: RaftGroupId) -> Option<&RaftGroup<P>> {
         self.groups.get(self.index(group)?)
     }
 
     /// The same as `get`, but mutable.
-    pub fn get_mut(&mut self, group: GroupId) -> Option<&mut Group<P>> {
+    pub fn get_mut(&mut self, group: RaftGroupId) -> Option<&mut RaftGroup<P>> {
         let index = self.index(group)?;
         self.groups.get_mut(index)
     }
@@ -89,12 +89,12 @@ impl<P> Groups<P> {
     }
 
     /// All groups, in the order of their ids.
-    pub fn iter(&self) -> impl Iterator<Item = &Group<P>> {
+    pub fn iter(&self) -> impl Iterator<Item = &RaftGroup<P>> {
         self.groups.iter()
     }
 
     /// The same as `iter`, but mutable.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Group<P>> {
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup<P>> {
         self.groups.iter_mut()
     }
 

@@ -45,7 +45,7 @@ pub mod snapshot_transfer;
 ///
 /// A group can be asked everything that its log can be asked. Code that changes the log names it:
 /// `group.log`.
-pub struct Group<P> {
+pub struct RaftGroup<P> {
     pub log: Log<P>,
     pub following: Following,
     pub catch_ups: CatchUps,
@@ -59,7 +59,7 @@ pub struct Group<P> {
     pub lacked_segments: u8,
 }
 
-impl<P> Deref for Group<P> {
+impl<P> Deref for RaftGroup<P> {
     type Target = Log<P>;
 
     #[inline]
@@ -68,10 +68,10 @@ impl<P> Deref for Group<P> {
     }
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// A group that continues from what is on disk.
-    pub fn new(parts: LogParts<P>) -> Group<P> {
-        Group {
+    pub fn new(parts: LogParts<P>) -> RaftGroup<P> {
+        RaftGroup {
             log: Log::new(parts),
             following: Following::default(),
             catch_ups: CatchUps::default(),
@@ -136,8 +136,8 @@ impl<P: Page> Group<P> {
     }
 
     /// Whether all that was appended has been applied, and is on disk.
-    pub fn is_settled(&self) -> bool {
-        self.log.is_settled() && !self.following.is_blocked()
+    pub fn is_drained(&self) -> bool {
+        self.log.is_drained() && !self.following.is_blocked()
     }
 
     /// Whether this node leads, or has heard the leader lately.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::JOURNAL_UNWRITTEN_BYTES_MAX;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
@@ -57,7 +57,7 @@ impl SlowDisk {
     }
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// Notes whether the group waits for this node's disk alone. Called with each tick.
     pub(super) fn sample_pace(&mut self) {
         let progress = self.progress();

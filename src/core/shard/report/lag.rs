@@ -12,20 +12,23 @@ use crate::shard::Shard;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
 use crate::shard::log::partitions::PartitionSlot;
 use hutong_protocol::limits::METRICS_PART_MAX;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// Where a part of the committed offsets begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetsFrom {
-    home: GroupId,
+    raft_group: RaftGroupId,
     consumer_group: String,
     key: PartitionKey,
 }
 
 impl OffsetsFrom {
     /// The place before all offsets.
-    pub const START: OffsetsFrom =
-        OffsetsFrom { home: GroupId(0), consumer_group: String::new(), key: PartitionKey(0) };
+    pub const START: OffsetsFrom = OffsetsFrom {
+        raft_group: RaftGroupId(0),
+        consumer_group: String::new(),
+        key: PartitionKey(0),
+    };
 }
 
 /// Some of the consumer groups that this shard coordinates, with some of their offsets.
@@ -53,7 +56,7 @@ pub struct ConsumerGroupOffsets {
 pub struct CommittedAt {
     pub key: PartitionKey,
     /// The group whose journal has the partition.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// The index of its topic in the part's `topics`.
     pub topic: usize,
     pub partition: i32,
@@ -65,9 +68,12 @@ impl<P: Page> Shard<P> {
     pub fn committed_offsets(&self, from: &OffsetsFrom) -> OffsetsPart {
         let mut part = OffsetsPart::default();
         let mut room = METRICS_PART_MAX;
-        for (home, coordinator) in self.consumer_groups.coordinators() {
-            let Some(group) = self.groups.get(home).filter(|_| home >= from.home) else { continue };
-            let is_first = home == from.home;
+        for (raft_group, coordinator) in self.consumer_groups.coordinators() {
+            let Some(group) = self.groups.get(raft_group).filter(|_| raft_group >= from.raft_group)
+            else {
+                continue;
+            };
+            let is_first = raft_group == from.raft_group;
             let first = if is_first { from.consumer_group.as_str() } else { "" };
             for (id, stored) in group.consumer_groups.groups_from(first) {
                 let is_first = is_first && id == from.consumer_group;
@@ -75,7 +81,8 @@ impl<P: Page> Shard<P> {
                 let members = members_of(coordinator, id, stored);
                 let next = part.add(&self.control.catalog, (id, members), (stored, key), &mut room);
                 if let Some(key) = next {
-                    part.next = Some(OffsetsFrom { home, consumer_group: id.to_owned(), key });
+                    part.next =
+                        Some(OffsetsFrom { raft_group, consumer_group: id.to_owned(), key });
                     return part;
                 }
             }
@@ -87,7 +94,7 @@ impl<P: Page> Shard<P> {
     ///
     /// # Errors
     /// The group isn't here. The error has the address of its leader, if there is one.
-    pub fn ends(&self, group: GroupId, from: u32) -> Result<EndsPart, Option<(String, u16)>> {
+    pub fn ends(&self, group: RaftGroupId, from: u32) -> Result<EndsPart, Option<(String, u16)>> {
         // A group that is still being filled from a snapshot has no partitions yet.
         let Some(group) = self.groups.get(group).filter(|group| !group.is_filling()) else {
             let leader = self.cluster.leader(group);

@@ -8,13 +8,13 @@ use crate::shard::log::settled::SettledMetrics;
 use crate::shard::peers::PeerMetrics;
 use crate::shard::repair::RepairMetrics;
 use crate::shard::repair::scrub::Scrub;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::transfers::SnapshotMetrics;
 use crate::shard::{Shard, State};
 pub use crate::transactions::Numbers as TransactionNumbers;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ack_level::AckLevel;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::LogIndex;
-use hutong_protocol::model::qos::Qos;
 use hutong_protocol::model::time::Wallclock;
 
 /// All numbers of a shard at one moment. Counters begin at the start of the process.
@@ -158,12 +158,12 @@ impl<P: Page> Shard<P> {
     }
 
     /// The numbers of each group's transactions.
-    pub fn transaction_numbers(&self, now: Wallclock) -> Vec<(GroupId, TransactionNumbers)> {
+    pub fn transaction_numbers(&self, now: Wallclock) -> Vec<(RaftGroupId, TransactionNumbers)> {
         self.groups.iter().map(|it| (it.id, it.log.transaction_numbers(now))).collect()
     }
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     fn numbers(&self, scrub: &Scrub) -> GroupNumbers {
         let (progress, metrics) = (self.progress(), &self.metrics);
         let leaderships = self.replica.leaderships();
@@ -192,15 +192,16 @@ impl<P: Page> Group<P> {
             queued: self.queue.len(),
             queued_bytes: self.queue.bytes(),
             writes_in_flight: self.journal.writes_in_flight(),
-            pending: Qos::WITH_RESPONSE.map(|qos| (qos.name(), self.pending.waiting(qos))),
+            pending: AckLevel::WITH_RESPONSE
+                .map(|ack_level| (ack_level.name(), self.pending.waiting(ack_level))),
             expired: metrics.expired,
             entries: metrics.entries,
             entry_bytes: metrics.entry_bytes,
             batches: metrics.batches,
             records: metrics.records,
             record_bytes: metrics.record_bytes,
-            dense_files: self.log.settled.shelf.file_count(),
-            dense_bytes: self.log.settled.shelf.file_bytes(),
+            dense_files: self.log.settled.manifest.file_count(),
+            dense_bytes: self.log.settled.manifest.file_bytes(),
             settled: self.log.settled.metrics,
         }
     }

@@ -1,10 +1,10 @@
 //! Whether a shard is ready, for `/ready`.
 
 use crate::journal::page::Page;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 pub use crate::shard::replication::counting::Uncounted;
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{GroupId, shard_of_group};
+use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
 
 /// Everything that can keep a shard from being ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct Readiness {
     /// How many groups refuse records because the disk is full.
     pub groups_full: usize,
     /// The groups that this node should hold, and whose replicas don't count.
-    pub uncounted: Vec<(GroupId, Uncounted)>,
+    pub uncounted: Vec<(RaftGroupId, Uncounted)>,
 }
 
 impl<P: Page> Shard<P> {
@@ -24,12 +24,12 @@ impl<P: Page> Shard<P> {
         let mut uncounted = Vec::new();
         // A shard without a layout doesn't serve.
         if let Some(layout) = self.control.layout() {
-            for id in (0..layout.groups.len() as u32).map(GroupId) {
+            for id in (0..layout.groups.len() as u32).map(RaftGroupId) {
                 if shard_of_group(id, config.shards) == config.shard
                     && layout.holders(id).contains(&config.node)
                 {
                     let why =
-                        self.groups.get(id).map_or(Some(Uncounted::Missing), Group::uncounted);
+                        self.groups.get(id).map_or(Some(Uncounted::Missing), RaftGroup::uncounted);
                     uncounted.extend(why.map(|why| (id, why)));
                 }
             }

@@ -8,18 +8,18 @@ use crate::shard::Shard;
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::settled::Waits;
 use hutong_protocol::limits::METRICS_PART_MAX;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// The partition with which a part begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicsFrom {
-    group: GroupId,
+    group: RaftGroupId,
     slot: u32,
 }
 
 impl TopicsFrom {
     /// The place before all partitions.
-    pub const START: TopicsFrom = TopicsFrom { group: GroupId(0), slot: 0 };
+    pub const START: TopicsFrom = TopicsFrom { group: RaftGroupId(0), slot: 0 };
 }
 
 /// The sums of some partitions, by topic. A topic may be in several parts.

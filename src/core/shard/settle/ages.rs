@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::dense::Shelf;
+use crate::dense::Manifest;
 use crate::partition::Partition;
 use crate::partition::index::Place;
 use hutong_protocol::model::ids::PartitionKey;
@@ -22,14 +22,14 @@ impl Ages {
     pub fn of(
         &mut self,
         (partition, offset): (&Partition, Offset),
-        shelf: &Shelf,
+        manifest: &Manifest,
         now: Wallclock,
     ) -> Option<i64> {
         if offset >= partition.high_watermark() {
             return None;
         }
         // A timestamp in the future must not put the deadline off.
-        let first_sight = || (offset, written(partition, offset, shelf).min(now.0));
+        let first_sight = || (offset, written(partition, offset, manifest).min(now.0));
         let known = self.0.entry(partition.key).or_insert_with(first_sight);
         if known.0 != offset {
             *known = first_sight();
@@ -44,17 +44,17 @@ impl Ages {
 }
 
 /// The time of a record, or an earlier one.
-fn written(partition: &Partition, offset: Offset, shelf: &Shelf) -> i64 {
+fn written(partition: &Partition, offset: Offset, manifest: &Manifest) -> i64 {
     if let Some(Place::Recent(at)) = partition.index.locate(offset, Position(0))
         && let Some(run) = partition.index.recent_from(at).next()
     {
         return run.max_timestamp;
     }
-    let blocks = shelf.blocks_from(partition.key, Offset(0));
+    let blocks = manifest.blocks_from(partition.key, Offset(0));
     let before = &blocks[..blocks.partition_point(|block| block.next <= offset)];
     let Some(last) = before.iter().rfind(|block| block.bytes > 0) else { return i64::MIN };
     // If that block has a timestamp from the future, the time of its compaction is nearer.
-    let round = shelf.cleaned(partition.key).and_then(|cleaned| cleaned.rounds.last());
+    let round = manifest.cleaned(partition.key).and_then(|cleaned| cleaned.rounds.last());
     let round = round.filter(|(until, _)| *until >= last.next);
     round.map_or(last.max_timestamp, |(_, at)| last.max_timestamp.min(at.0))
 }

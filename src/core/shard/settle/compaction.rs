@@ -30,11 +30,12 @@ impl<P: Page> Settle<'_, P> {
         for partition in self.group.partitions.iter() {
             let rules = settings(self.catalog, partition.key).and_then(|it| it.compaction);
             let Some(rules) = rules else { continue };
-            let shelf = &self.group.settled.shelf;
-            let cleaned = shelf.cleaned(partition.key).map_or(Offset(0), Cleaned::until);
+            let manifest = &self.group.settled.manifest;
+            let cleaned = manifest.cleaned(partition.key).map_or(Offset(0), Cleaned::until);
             let first = (partition, cleaned.max(partition.log_start()));
             let is_late = rules.max_lag_ms < i64::MAX
-                && self.plan.dirty.of(first, shelf, self.now.wallclock) >= Some(rules.max_lag_ms);
+                && self.plan.dirty.of(first, manifest, self.now.wallclock)
+                    >= Some(rules.max_lag_ms);
             awaits_pass |= is_late && first.1 >= partition.journal_from();
             let reason = match self.round(partition, &rules, is_late) {
                 Ok(round) => {
@@ -69,8 +70,8 @@ impl<P: Page> Settle<'_, P> {
         if !settled.missing(partition).is_empty() {
             return Err(Some(Waits::Repair));
         }
-        let cleaned = settled.shelf.cleaned(key).map_or(Offset(0), Cleaned::until);
-        let blocks = settled.shelf.blocks_from(key, partition.log_start());
+        let cleaned = settled.manifest.cleaned(key).map_or(Offset(0), Cleaned::until);
+        let blocks = settled.manifest.blocks_from(key, partition.log_start());
         let (clean, all_dirty) = blocks.split_at(blocks.partition_point(|it| it.next <= cleaned));
         let age = |block: &Block| self.now.wallclock.0.saturating_sub(block.max_timestamp);
         let is_old = |block: &Block| rules.min_lag_ms == 0 || age(block) >= rules.min_lag_ms;
@@ -139,7 +140,7 @@ impl<P: Page> Settle<'_, P> {
             return false;
         };
         let more_pieces = (bytes / self.piece_bytes()) as u32;
-        let last = self.group.log.settled.shelf.skip_files(more_pieces);
+        let last = self.group.log.settled.manifest.skip_files(more_pieces);
         let pieces = Pieces { bytes: self.piece_bytes(), last, room: self.piece_room() };
         self.begin_rewrite(task.in_pieces(pieces, room), room);
         true

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::dense::Block;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::check::{Check, Checked};
-use crate::dense::shelf::Flaw;
+use crate::dense::manifest::Flaw;
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::{Settle, named};
@@ -37,14 +37,14 @@ impl<P: Page> Settle<'_, P> {
     /// A block couldn't be read, or its checksum was wrong.
     pub fn on_rotten(&mut self, key: PartitionKey, block: &Block) {
         let settled = &mut self.group.log.settled;
-        if !settled.shelf.set_flaw(key, block, Flaw::Rotten) {
+        if !settled.manifest.set_flaw(key, block, Flaw::Rotten) {
             return;
         }
         settled.may_lack = true;
         settled.metrics.damaged += 1;
         settled.plan_now();
         // One line for a file, however many of its blocks are damaged.
-        if settled.shelf.files()[&block.file].flaws.len() == 1 {
+        if settled.manifest.files()[&block.file].flaws.len() == 1 {
             let (Block { file, first, next, .. }, at) = (block, block.first_byte());
             let (last, partition) = (next.0 - 1, named(self.catalog, key));
             let line = format!(
@@ -61,11 +61,11 @@ impl<P: Page> Settle<'_, P> {
             return true;
         }
         let rate = self.config.scrub_bytes_per_second.div_ceil(self.group_count as u64);
-        let count = self.group.settled.shelf.file_count();
+        let count = self.group.settled.manifest.file_count();
         if rate == 0 || count == 0 || !self.has_come(self.plan.scrub.not_before) {
             return false;
         }
-        let (files, scrub) = (self.group.settled.shelf.files(), &mut self.plan.scrub);
+        let (files, scrub) = (self.group.settled.manifest.files(), &mut self.plan.scrub);
         scrub.files.retain(|id| files.contains_key(id));
         if scrub.files.is_empty() {
             scrub.files.extend(files.keys());
@@ -84,7 +84,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn look_again(&mut self) -> bool {
-        let (files, scrub) = (self.group.settled.shelf.files(), &mut self.plan.scrub);
+        let (files, scrub) = (self.group.settled.manifest.files(), &mut self.plan.scrub);
         let flawed: Vec<_> = files.iter().filter(|(_, file)| !file.flaws.is_empty()).collect();
         if flawed.is_empty() || self.now.time < scrub.next_look {
             return false;
@@ -96,17 +96,18 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn check(&mut self, id: DenseId, only_flawed: bool) {
-        let shelf = &self.group.settled.shelf;
-        let is_wanted = |it: &&Block| it.file == id && (!only_flawed || shelf.flaw(it).is_some());
-        let blocks = shelf.partitions().flat_map(|(key, blocks)| {
+        let manifest = &self.group.settled.manifest;
+        let is_wanted =
+            |it: &&Block| it.file == id && (!only_flawed || manifest.flaw(it).is_some());
+        let blocks = manifest.partitions().flat_map(|(key, blocks)| {
             blocks.iter().filter(is_wanted).map(move |block| (key, *block))
         });
-        let check = Check::new(id, shelf.files()[&id].bytes, blocks.collect());
+        let check = Check::new(id, manifest.files()[&id].bytes, blocks.collect());
         self.run(Task::Check(check), false);
     }
 
     pub(super) fn on_checked(&mut self, Checked { file: id, rotten, is_frail }: &Checked) {
-        let Some(file) = self.group.log.settled.shelf.file_mut(*id) else { return };
+        let Some(file) = self.group.log.settled.manifest.file_mut(*id) else { return };
         if rotten.is_empty() {
             file.flaws.retain(|_, flaw| *flaw != Flaw::Rotten);
         }

@@ -18,11 +18,11 @@ use crate::shard::settle::{Allowed, Settle, settings};
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// The cluster level from which on followers accept a segment that is closed early.
-const CLOSING_FROM: Level = Level(3);
+const CLOSING_FROM: FeatureLevel = FeatureLevel(3);
 /// The shortest time between two erasures of a journal. Each takes a new segment.
 const PAUSE_MIN_MS: i64 = 30_000;
 /// How soon a leader looks again whether it can close another segment.
@@ -55,11 +55,11 @@ impl<P: Page> Settle<'_, P> {
         if self.allowed < Allowed::Compaction || self.catalog.level() < CLOSING_FROM {
             return;
         }
-        let (group, shelf) = (self.group.id, &self.group.settled.shelf);
+        let (group, manifest) = (self.group.id, &self.group.settled.manifest);
         let (mut shortest, mut compacted) = (None, 0);
         for (partition, lag_ms) in self.with_deadline() {
             compacted +=
-                shelf.cleaned(partition.key).map(Cleaned::until).map_or(0, |it| it.0.into());
+                manifest.cleaned(partition.key).map(Cleaned::until).map_or(0, |it| it.0.into());
             if shortest.is_none_or(|(shortest, _)| lag_ms < shortest) {
                 shortest = Some((lag_ms, (partition.key, partition.log_start())));
             }
@@ -79,7 +79,7 @@ impl<P: Page> Settle<'_, P> {
                 true => Position(0),
                 false => Position((append / segment + 1 + SEGMENTS_AHEAD) * segment),
             },
-            last_old_file: shelf.files().keys().next_back().copied(),
+            last_old_file: manifest.files().keys().next_back().copied(),
             until: Position(0),
             decided: None,
             compacted: 0,
@@ -122,25 +122,29 @@ impl<P: Page> Settle<'_, P> {
     /// The dense files that are rewritten for the sake of old values: at once for a deadline, and
     /// otherwise before their tombstones go.
     pub(super) fn files_to_erase(&self) -> BTreeSet<DenseId> {
-        let (shelf, mut files) = (&self.group.settled.shelf, BTreeSet::new());
-        for key in shelf.with_outdated() {
+        let (manifest, mut files) = (&self.group.settled.manifest, BTreeSet::new());
+        for key in manifest.with_outdated() {
             let until = match self.rules(key) {
                 Some(rules) if has_deadline(&rules) => Offset(i64::MAX),
                 Some(rules) => self.cleaned_ago(key, rules.delete_retention_ms),
                 None => continue,
             };
-            files.extend(shelf.outdated(key).filter(|(_, from)| *from < until).map(|(id, _)| id));
+            files
+                .extend(manifest.outdated(key).filter(|(_, from)| *from < until).map(|(id, _)| id));
         }
         files
     }
 
     /// Whether a deadline waits for the rewrite of a file.
     pub(super) fn is_erasing_late(&self) -> bool {
-        let shelf = &self.group.settled.shelf;
+        let manifest = &self.group.settled.manifest;
         let last_old = self.plan.erasing.as_ref().and_then(|it| it.last_old_file);
-        let mut old = last_old.into_iter().flat_map(|last| shelf.files().range(..=last));
+        let mut old = last_old.into_iter().flat_map(|last| manifest.files().range(..=last));
         old.any(|(_, file)| file.class == Class::SegmentWithCompacted)
-            || shelf.with_outdated().filter_map(|key| self.rules(key)).any(|it| has_deadline(&it))
+            || manifest
+                .with_outdated()
+                .filter_map(|key| self.rules(key))
+                .any(|it| has_deadline(&it))
     }
 
     fn rules(&self, key: PartitionKey) -> Option<Compaction> {

@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::dense::jobs::Task;
 use crate::dense::jobs::copy::{Give, Given, Parcel};
-use crate::dense::shelf::Flaw;
+use crate::dense::manifest::Flaw;
 use crate::dense::{Block, Cleaned};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
 use crate::shard::settle::Settle;
 use hutong_protocol::limits::{
@@ -66,7 +66,7 @@ impl<P: Page> Settle<'_, P> {
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> impl Iterator<Item = (Parcel, Option<Block>)> {
-        let shelf = &self.group.settled.shelf;
+        let manifest = &self.group.settled.manifest;
         let start = match self.group.partitions.by_key(key) {
             _ if self.catalog.was_deleted(key) => offsets.end,
             Some(partition) => partition.log_start().clamp(offsets.start, offsets.end),
@@ -81,12 +81,12 @@ impl<P: Page> Settle<'_, P> {
             dropped: Offset(0),
             batches: Bytes::new(),
         };
-        let purged = shelf.cleaned(key).map_or(Offset(0), Cleaned::purged);
-        let dropped = shelf.cleaned(key).map_or(Offset(0), |cleaned| cleaned.dropped);
-        let blocks = shelf.blocks_from(key, start).iter();
+        let purged = manifest.cleaned(key).map_or(Offset(0), Cleaned::purged);
+        let dropped = manifest.cleaned(key).map_or(Offset(0), |cleaned| cleaned.dropped);
+        let blocks = manifest.blocks_from(key, start).iter();
         let blocks = blocks.take_while(move |block| block.first < offsets.end);
         let kept =
-            blocks.filter(|block| shelf.flaw(block) != Some(Flaw::Stale)).map(move |block| {
+            blocks.filter(|block| manifest.flaw(block) != Some(Flaw::Stale)).map(move |block| {
                 let block @ Block { first, next, max_timestamp, .. } =
                     block.within(start..offsets.end);
                 let (offsets, batches) = (first..next, Bytes::new());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::keep::Keep;
 use crate::dense::jobs::settle::{Settler, Stretch};
-use crate::dense::shelf::File;
+use crate::dense::manifest::File;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
@@ -17,11 +17,11 @@ use hutong_protocol::limits::{KEPT_SMALL_BLOCKS_MAX, SMALL_BLOCK_BYTES};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, SegmentId};
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// The cluster level from which on segments are kept.
-const KEEPING_FROM: Level = Level(3);
+const KEEPING_FROM: FeatureLevel = FeatureLevel(3);
 /// Once copies have fallen far behind, no segment is copied for this long.
 const NO_COPIES_FOR: Duration = Duration::from_secs(60);
 
@@ -73,7 +73,7 @@ impl<P: Page> Settle<'_, P> {
         let (compacted, runs) = (compacted.collect(), outline.and_then(|it| it.runs));
         let settled = &mut self.group.log.settled;
         settled.is_keeping = true;
-        let name = (self.group.log.id, settled.shelf.next_file());
+        let name = (self.group.log.id, settled.manifest.next_file());
         let task = Keep::new(name, stretch, settlers, runs, compacted);
         let is_urgent = is_urgent || task.is_brief();
         self.run(Task::Keep(task), is_urgent);
@@ -102,7 +102,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// The oldest kept segment with blocks that should be copied.
     pub(super) fn kept_to_thin_out(&self) -> Option<DenseId> {
-        let mut files = self.group.settled.shelf.files().iter();
+        let mut files = self.group.settled.manifest.files().iter();
         let found = files.find(|(_, file)| {
             let is_due = file.small_run_bytes > 0
                 || file.class == Class::SegmentWithCompacted
@@ -116,7 +116,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// Whether the small blocks of kept segments take too much memory to wait for spare time.
     pub(super) fn is_crowded(&self) -> bool {
-        let blocks: u64 = self.group.settled.shelf.files().values().map(blocks_too_many).sum();
+        let blocks: u64 = self.group.settled.manifest.files().values().map(blocks_too_many).sum();
         blocks > KEPT_SMALL_BLOCKS_MAX / self.group_count as u64
     }
 }

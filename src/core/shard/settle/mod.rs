@@ -24,12 +24,12 @@ use crate::metadata::Catalog;
 use crate::metadata::topic_config::TopicConfig;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::peers::Peers;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::repair::Repairs;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -115,7 +115,7 @@ pub struct Settle<'a, P> {
     /// How many groups share the shard's journal bytes and memory.
     pub group_count: usize,
     pub catalog: &'a Catalog,
-    pub group: &'a mut Group<P>,
+    pub group: &'a mut RaftGroup<P>,
     pub plan: &'a mut Plan,
     pub peers: &'a mut Peers<P>,
     pub repairs: &'a mut Repairs,
@@ -155,13 +155,13 @@ impl<P: Page> Settle<'_, P> {
         if self.group.is_filling() {
             // The snapshot may be older than the deletion of a topic.
             let start = |key| (!self.catalog.was_deleted(key)).then_some(Offset(i64::MIN));
-            self.group.log.settled.shelf.trim(start);
+            self.group.log.settled.manifest.trim(start);
         } else {
             let log = &mut self.group.log;
             log.settled.trim(&log.partitions);
             log.settled.forget_aborted(&mut log.partitions);
         }
-        self.plan.dead.extend(self.group.log.settled.shelf.take_dead());
+        self.plan.dead.extend(self.group.log.settled.manifest.take_dead());
         if !self.plan.dead.is_empty() {
             self.on_room();
         }
@@ -178,7 +178,7 @@ impl<P: Page> Settle<'_, P> {
         let Report { lane, files, outcome, .. } = report;
         let written: u64 = files.iter().map(|file| file.file_bytes).sum();
         let is_kept = files.iter().any(|file| file.class.is_kept());
-        files.into_iter().for_each(|file| self.shelve(file));
+        files.into_iter().for_each(|file| self.list_in_manifest(file));
         let settled = &mut self.group.log.settled;
         match lane {
             Lane::Settle => (settled.reading, settled.is_keeping) = (None, false),
@@ -211,11 +211,11 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
-    fn shelve(&mut self, file: Directory) {
+    fn list_in_manifest(&mut self, file: Directory) {
         let keys = file.blocks.chunk_by(|a, b| a.0 == b.0).map(|blocks| blocks[0].0);
         let forgotten: Vec<_> = keys.map(|key| (key, self.forgotten(key))).collect();
         let settled = &mut self.group.log.settled;
-        settled.shelf.add(file);
+        settled.manifest.add(file);
         // The job may have begun before a snapshot arrived.
         forgotten.into_iter().for_each(|(key, offsets)| settled.distrust(key, offsets));
     }

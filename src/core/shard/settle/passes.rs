@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::dense::jobs::Task;
 use crate::dense::jobs::settle::{self, Pass, Settler, Stretch};
-use crate::dense::{Lane, Shelf};
+use crate::dense::{Lane, Manifest};
 use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
@@ -70,7 +70,7 @@ impl Passes {
         &mut self,
         partition: &Partition,
         rules: &Compaction,
-        shelf: &Shelf,
+        manifest: &Manifest,
         now: Now,
     ) -> bool {
         let (from, end) = (partition.journal_from(), partition.high_watermark());
@@ -83,7 +83,7 @@ impl Passes {
         // The newest record of a block must be as old as the shortest lag when the oldest is due.
         let lag_ms = rules.max_lag_ms - rules.min_lag_ms;
         let is_late = rules.max_lag_ms < i64::MAX
-            && (self.unsettled.of((partition, from), shelf, now.wallclock) >= Some(lag_ms)
+            && (self.unsettled.of((partition, from), manifest, now.wallclock) >= Some(lag_ms)
                 || begins_older(lag_ms));
         // Timestamps only stand in for the time before a start, because they may all be old.
         let is_from_before = self.first_look.is_none_or(|first| since <= first);
@@ -133,7 +133,7 @@ impl<P: Page> Settle<'_, P> {
             }
             return;
         }
-        self.group.log.settled.brake.set(None);
+        self.group.log.settled.write_throttle.set(None);
         if !self.has_come(self.plan.passes.not_before) {
             return;
         }
@@ -157,7 +157,7 @@ impl<P: Page> Settle<'_, P> {
             false => Some(settlers),
         };
         let Some(settlers) = settlers else { return };
-        let files = [(); 3].map(|()| self.group.log.settled.shelf.next_file());
+        let files = [(); 3].map(|()| self.group.log.settled.manifest.next_file());
         self.run(Task::Settle(settle::Settle::new(stretch, settlers, files)), is_urgent);
         self.plan.passes.began = Some(self.now.time);
         let speed = self.plan.passes.speed.take();
@@ -168,7 +168,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// Keeps producers somewhat below the speed of settling, so that the journal gets shorter.
     fn slow_producers(&mut self, speed: u64) {
-        self.group.log.settled.brake.set(Some(speed / 4 * 3));
+        self.group.log.settled.write_throttle.set(Some(speed / 4 * 3));
         if self.group.replica.is_leader() && self.now.time >= self.plan.passes.next_warning {
             self.plan.passes.next_warning = self.now.time + COMPLAINT_PAUSE;
             let line = format!(
@@ -202,7 +202,7 @@ impl<P: Page> Settle<'_, P> {
         let partition = self.group.partitions.by_key(key)?;
         let (from, next) = (self.position(partition)?, partition.journal_from());
         // After a crash, blocks may have records that the checkpoint looks for in the journal.
-        let missing = self.group.settled.shelf.missing(key, next..Offset(i64::MAX));
+        let missing = self.group.settled.manifest.missing(key, next..Offset(i64::MAX));
         Some(Settler {
             key,
             class: class_of(self.catalog, key),
@@ -233,7 +233,7 @@ impl<P: Page> Settle<'_, P> {
             if rules.is_some_and(|rules| rules.max_lag_ms < i64::MAX) {
                 with_deadline = Some((partition.key, partition.log_start()));
             }
-            if rules.is_some_and(|it| passes.rolls(partition, &it, &log.settled.shelf, now))
+            if rules.is_some_and(|it| passes.rolls(partition, &it, &log.settled.manifest, now))
                 || passes.urged.contains_key(&partition.key)
             {
                 due.push(partition.key);
@@ -252,7 +252,7 @@ impl<P: Page> Settle<'_, P> {
     /// with this item, which changes nothing.
     fn append_filler(&mut self, item: ControlItem) {
         let (log, filler) = (&mut self.group.log, &mut self.plan.passes.filler);
-        let is_quiet = log.is_settled() && log.queue.is_empty() && log.control.is_empty();
+        let is_quiet = log.is_drained() && log.queue.is_empty() && log.control.is_empty();
         if log.is_serving() && is_quiet && log.applied().index > *filler && !log.refuses_records(0)
         {
             *filler = LogIndex(log.applied().index.0 + 1);
@@ -260,7 +260,7 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
-    /// The files of a pass are on the shelf.
+    /// The files of a pass are in the manifest.
     pub(super) fn on_pass(&mut self, pass: &Pass) {
         // A snapshot may have replaced the journal meanwhile.
         if self.group.is_filling() || pass.reached >= self.group.applied().end {
@@ -298,15 +298,15 @@ impl<P: Page> Settle<'_, P> {
         }
     }
 
-    /// Lets a partition go of the journal before `next`, if blocks cover all its records there.
-    /// Returns whether it has needed that part.
+    /// Drops a partition's claim on the journal before `next`, if blocks cover all its records
+    /// there. Returns whether it has needed that part.
     pub(super) fn release(&mut self, key: PartitionKey, next: Landmark) -> bool {
         let log = &mut self.group.log;
         let Some(partition) = log.partitions.by_key_mut(key) else { return false };
         let Some(old) = partition.oldest_position().filter(|old| *old < next.entry) else {
             return false;
         };
-        if !log.settled.shelf.missing(key, partition.journal_from()..next.offset).is_empty() {
+        if !log.settled.manifest.missing(key, partition.journal_from()..next.offset).is_empty() {
             return false;
         }
         log.settled.released(key, old, partition.journal_from());

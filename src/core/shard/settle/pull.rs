@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::dense::jobs::Task;
 use crate::dense::jobs::copy::{Parcel, Store};
-use crate::dense::shelf::Flaw;
+use crate::dense::manifest::Flaw;
 use crate::dense::{Cleaned, Lane};
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
@@ -70,11 +70,11 @@ impl Pull {
 
 impl<P: Page> Settle<'_, P> {
     /// The repair of a journal entry has succeeded or failed.
-    pub fn on_journal_repair(&mut self, at: Position, is_mended: bool) {
+    pub fn on_journal_repair(&mut self, at: Position, is_repaired: bool) {
         let segment = |position| self.group.journal.locate(position).0;
         let has_others = !self.other_members().is_empty();
         let (lost, doomed) = (&mut self.plan.pull.lost_entry, &mut self.plan.passes.doomed);
-        if is_mended {
+        if is_repaired {
             if lost.take_if(|lost| *lost == at).is_some() {
                 *doomed = Position(0);
             }
@@ -95,7 +95,7 @@ impl<P: Page> Settle<'_, P> {
             return;
         }
         let settled = &self.group.settled;
-        let has_loss = settled.may_lack || !settled.shelf.unreadable.is_empty();
+        let has_loss = settled.may_lack || !settled.manifest.unreadable.is_empty();
         if !(has_loss || self.plan.pull.lost_entry.is_some()) {
             return;
         }
@@ -156,7 +156,7 @@ impl<P: Page> Settle<'_, P> {
         let settled = &mut self.group.log.settled;
         (settled.may_lack, settled.metrics.missing) = (!wanted.is_empty(), wanted.len() as u64);
         let Some((key, offsets)) = wanted.first() else {
-            self.plan.dead.extend(std::mem::take(&mut settled.shelf.unreadable).into_keys());
+            self.plan.dead.extend(std::mem::take(&mut settled.manifest.unreadable).into_keys());
             self.plan.pull.replacing.clear();
             if std::mem::take(&mut self.plan.pull.is_told) {
                 self.log(LogLevel::Info, "no settled records are missing any more");
@@ -193,7 +193,8 @@ impl<P: Page> Settle<'_, P> {
                 self.plan.pull.lost_entry = Some(lost);
                 let next = partition.index.landmark_behind(lost, partition.log_end());
                 let (key, end) = (partition.key, next.offset.min(partition.high_watermark()));
-                let missing = self.group.settled.shelf.missing(key, partition.journal_from()..end);
+                let missing =
+                    self.group.settled.manifest.missing(key, partition.journal_from()..end);
                 wanted.extend(missing.into_iter().map(|offsets| (key, offsets)));
                 places.extend((end == next.offset).then_some((key, next)));
             }
@@ -239,7 +240,7 @@ impl<P: Page> Settle<'_, P> {
     fn take_parcel(&mut self, visit: &mut Visit, mut parcel: Parcel) -> bool {
         let forgotten = self.forgotten(parcel.key).end;
         let (key, settled) = (parcel.key, &mut self.group.log.settled);
-        let own = settled.shelf.cleaned(key).cloned().unwrap_or_default();
+        let own = settled.manifest.cleaned(key).cloned().unwrap_or_default();
         let replacing = self.plan.pull.replacing.get(&key).copied().unwrap_or_default();
         let dropped = own.dropped.max(replacing).max(forgotten);
         if parcel.offsets.start < dropped && parcel.purged < dropped {
@@ -252,10 +253,10 @@ impl<P: Page> Settle<'_, P> {
         if parcel.dropped > own.purged().max(replacing) {
             // The member has dropped tombstones of values that this node may still have.
             self.plan.pull.replacing.insert(key, parcel.dropped);
-            let mut stale = settled.shelf.blocks_from(key, Offset(0)).to_vec();
+            let mut stale = settled.manifest.blocks_from(key, Offset(0)).to_vec();
             stale.retain(|block| block.first < parcel.dropped);
             for block in &stale {
-                settled.may_lack |= settled.shelf.set_flaw(key, block, Flaw::Stale);
+                settled.may_lack |= settled.manifest.set_flaw(key, block, Flaw::Stale);
             }
             let mut gathered = visit.parcels.iter().rev().take_while(|it| it.key == key);
             if !stale.is_empty() || gathered.any(|it| it.purged < parcel.dropped) {
@@ -287,7 +288,7 @@ impl<P: Page> Settle<'_, P> {
         let class = class_of(self.catalog, first.key);
         let by_partition = parcels.chunk_by(|a, b| a.key == b.key);
         let cleaned = by_partition.filter_map(|parcels| self.cleaned_with(parcels)).collect();
-        let output = (self.group.log.settled.shelf.next_file(), class);
+        let output = (self.group.log.settled.manifest.next_file(), class);
         let mut store = Store::new(output, parcels, cleaned);
         store.frees_space = refetches.is_some();
         self.plan.pull.storing = Some(store.frees_space);
@@ -317,7 +318,7 @@ impl<P: Page> Settle<'_, P> {
     /// The state of a partition's compaction once it has these parcels.
     fn cleaned_with(&self, parcels: &[Parcel]) -> Option<(PartitionKey, Cleaned)> {
         let key = parcels[0].key;
-        let own = self.group.settled.shelf.cleaned(key);
+        let own = self.group.settled.manifest.cleaned(key);
         let mut cleaned = own.cloned().unwrap_or_default();
         for Parcel { offsets, purged, dropped, .. } in parcels {
             // Stale blocks behind this parcel must be noticed again after a restart.

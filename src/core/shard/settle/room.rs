@@ -44,7 +44,7 @@ impl<P: Page> Settle<'_, P> {
         if self.now.time < not_before {
             return;
         }
-        let files = self.group.settled.shelf.files();
+        let files = self.group.settled.manifest.files();
         let mut in_turn = files.range(DenseId(next)..).chain(files.range(..DenseId(next)));
         let found = in_turn.find_map(|(file, _)| Some((*file, self.compacted_in(*file)?)));
         self.plan.refetch.not_before = self.now.time + self.plan.refetch.backoff.lengthen();
@@ -57,13 +57,13 @@ impl<P: Page> Settle<'_, P> {
     /// The offsets of a file's blocks of compacted topics, if it has any. Blocks behind a flaw in
     /// another file are left out: a restart only finds stale blocks if they are replaced in order.
     fn compacted_in(&self, file: DenseId) -> Option<Vec<Wanted>> {
-        let shelf = &self.group.settled.shelf;
+        let manifest = &self.group.settled.manifest;
         let is_compacted =
             |key| settings(self.catalog, key).is_some_and(|it| it.compaction.is_some());
         let mut wanted = Vec::new();
-        for (key, blocks) in shelf.partitions().filter(|(key, _)| is_compacted(*key)) {
+        for (key, blocks) in manifest.partitions().filter(|(key, _)| is_compacted(*key)) {
             let in_order =
-                blocks.iter().take_while(|it| it.file == file || shelf.flaw(it).is_none());
+                blocks.iter().take_while(|it| it.file == file || manifest.flaw(it).is_none());
             wanted.extend(in_order.filter(|it| it.file == file).map(|it| (key, it.first..it.next)));
         }
         Some(wanted).filter(|wanted| !wanted.is_empty())
@@ -73,7 +73,7 @@ impl<P: Page> Settle<'_, P> {
     pub(super) fn refetch_pays(&self, file: DenseId, parcels: &[Parcel]) -> bool {
         let (mut old, mut new) = (0, 0);
         for Parcel { key, offsets, batches, .. } in parcels {
-            let blocks = self.group.settled.shelf.blocks_from(*key, offsets.start).iter();
+            let blocks = self.group.settled.manifest.blocks_from(*key, offsets.start).iter();
             let ended = blocks.take_while(|it| it.next <= offsets.end);
             let bytes = |block: &Block| u64::from(block.bytes);
             old += ended.filter(|it| it.file == file).map(bytes).sum::<u64>();

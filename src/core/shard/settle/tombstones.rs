@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::journal::page::Page;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::settled_wire::{CleanedAsked, SettledAnswer, SettledQuestion};
 use crate::shard::settle::{Allowed, PAUSE, Settle, settings};
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
@@ -43,7 +43,7 @@ impl<P: Page> Settle<'_, P> {
         partition: &Partition,
         rules: &Compaction,
     ) -> Option<(Offset, Offset)> {
-        let first = self.group.settled.shelf.cleaned(partition.key)?.tombstone?;
+        let first = self.group.settled.manifest.cleaned(partition.key)?.tombstone?;
         let until = self.ripe(partition, rules.delete_retention_ms);
         (first < until && first.0 < partition.stable_offset().0 - 1).then_some((first, until))
     }
@@ -68,7 +68,7 @@ impl<P: Page> Settle<'_, P> {
     fn ripe(&self, partition: &Partition, age_ms: i64) -> Offset {
         let (key, settled) = (partition.key, &self.group.settled);
         let until = self.cleaned_ago(key, age_ms).min(settled.saved_until(partition));
-        settled.shelf.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
+        settled.manifest.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
     }
 
     /// Whether a new checkpoint would let more tombstones go, here or on another member.
@@ -84,7 +84,7 @@ impl<P: Page> Settle<'_, P> {
     /// How far a partition was compacted this long ago.
     pub(super) fn cleaned_ago(&self, key: PartitionKey, age_ms: i64) -> Offset {
         let then = Wallclock(self.now.wallclock.0.saturating_sub(age_ms));
-        self.group.settled.shelf.cleaned(key).map_or(Offset(0), |it| it.until_at(then))
+        self.group.settled.manifest.cleaned(key).map_or(Offset(0), |it| it.until_at(then))
     }
 
     pub(super) fn ask_about_tombstones(&mut self) {
@@ -95,7 +95,7 @@ impl<P: Page> Settle<'_, P> {
         }
         tombstones.heard.retain(|node, _| members.contains(node));
         tombstones.urged.retain(|key, _| self.group.partitions.slot(*key).is_some());
-        let asked = self.group.settled.shelf.partitions().filter_map(|(key, _)| {
+        let asked = self.group.settled.manifest.partitions().filter_map(|(key, _)| {
             let rules = settings(self.catalog, key)?.compaction?;
             let (_, until) = self.ripe_here(self.group.partitions.by_key(key)?, &rules)?;
             Some(CleanedAsked { key, until, age_ms: rules.delete_retention_ms })

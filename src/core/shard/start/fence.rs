@@ -1,7 +1,8 @@
 //! Keeps the past of a backup or of a last node from being taken for its future.
 //!
 //! The journals end at different moments. So the catalog may not know of producer ids and partition
-//! keys that other groups have, and a home may not know of epochs that its participants have seen.
+//! keys that other groups have, and a coordinator may not know of epochs that its participants have
+//! seen.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::metadata::command::PRODUCER_IDS_PER_BLOCK_MAX;
 use crate::metadata::{Applied, Catalog, Command};
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::transactions::{KnownEnds, fence_all};
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// A batch may name any producer id. The catalog has given out none from here on, and passing one
 /// of them could use up all ids.
@@ -20,7 +21,7 @@ const MADE_UP_FROM: i64 = 1 << 62;
 /// # Errors
 /// A sentence, if there are no more producer ids.
 pub(super) fn fence(
-    groups: &mut BTreeMap<GroupId, Checkpoint>,
+    groups: &mut BTreeMap<RaftGroupId, Checkpoint>,
     catalog: &mut Catalog,
     ends: &KnownEnds,
 ) -> Result<(), String> {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::coordinator::{CommittedOffset, Record, Store};
 use crate::journal::source::{GroupFiles, SegmentSource};
-use crate::metadata::placement::home_of_consumer_group;
+use crate::metadata::placement::coordinator_of;
 use crate::metadata::{Catalog, Command, Layout};
 use crate::replica::vote::VOTE_FILE_BYTES;
 use crate::replica::{Members, Vote};
@@ -25,9 +25,9 @@ use crate::shard::start::loss::{Loss, loss_of, vote_of};
 use crate::shard::start::open::{Replayed, replay_group};
 use crate::shard::start::unmarked::Unmarked;
 use crate::transactions::{self, KnownEnds};
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, Offset, Position, Term};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// How many terms are skipped. The other nodes may have led in later terms than this node knows.
 /// Clients that have seen those terms ignore a leader with an earlier one.
@@ -40,7 +40,7 @@ pub struct LastNode<'a> {
     /// The nodes that formed the cluster, its number of groups then, and the level it began at.
     pub formed: &'a [NodeId],
     pub groups: u32,
-    pub formed_level: Level,
+    pub formed_level: FeatureLevel,
     pub segment_bytes: u64,
 }
 
@@ -53,16 +53,16 @@ pub struct Alone {
     /// The other nodes. Their ids are never used again.
     pub gone: Vec<NodeId>,
     /// The groups whose files have less than they once had.
-    pub losses: BTreeMap<GroupId, Loss>,
+    pub losses: BTreeMap<RaftGroupId, Loss>,
     pub topics: usize,
     /// Topics with partitions that this node had no copy of. These partitions are empty now.
     pub emptied: Vec<String>,
     /// The numbers of these partitions, for each topic that has others too.
     pub emptied_in_part: BTreeMap<String, Vec<i32>>,
-    /// How many groups are the homes of consumer groups and transactional ids, and those of them
-    /// that this node had no copy of.
-    pub homes: u32,
-    pub emptied_homes: Vec<GroupId>,
+    /// How many groups are the coordinators of consumer groups and transactional ids, and those of
+    /// them that this node had no copy of.
+    pub coordinators: u32,
+    pub emptied_coordinators: Vec<RaftGroupId>,
     /// Whether any partition has a record.
     pub has_records: bool,
 }
@@ -70,7 +70,7 @@ pub struct Alone {
 /// The state with which a group begins.
 #[derive(Debug)]
 pub struct GroupAlone {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub vote: Vec<u8>,
     pub checkpoint: Vec<u8>,
     /// This node had no replica of the group. If there are remains of a journal, they are deleted.
@@ -132,9 +132,10 @@ impl LastNode<'_> {
         let mut losses = BTreeMap::new();
         for files in files.iter().filter(is_here) {
             let Some(replayed) = self.what_is_left(files, source, &mut losses)? else { continue };
-            let applied = settle(self.node, replayed, &mut commands, &mut ends).map_err(|entry| {
-                format!("group {}: {entry}. Use the release that has written it", files.group)
-            });
+            let applied =
+                apply_alone(self.node, replayed, &mut commands, &mut ends).map_err(|entry| {
+                    format!("group {}: {entry}. Use the release that has written it", files.group)
+                });
             settled.insert(files.group, applied?);
         }
         let catalog_group = settled.get_mut(&CATALOG_GROUP);
@@ -145,9 +146,9 @@ impl LastNode<'_> {
         let next_layout = |layout: &Layout| next_layout(layout, !losses.is_empty());
         let gone = leave_alone(&mut catalog, commands, self.node, next_layout)?;
         let term = last_term(files, &settled);
-        let all = (0..catalog.groups()).map(GroupId);
-        let all: Vec<GroupId> = all.filter(|it| !catalog.layout().is_given_up(*it)).collect();
-        let new: Vec<GroupId> =
+        let all = (0..catalog.groups()).map(RaftGroupId);
+        let all: Vec<RaftGroupId> = all.filter(|it| !catalog.layout().is_given_up(*it)).collect();
+        let new: Vec<RaftGroupId> =
             all.iter().copied().filter(|it| !settled.contains_key(it)).collect();
         for group in &new {
             settled.insert(*group, Checkpoint::before_all(Members::formed(vec![self.node])));
@@ -178,7 +179,7 @@ impl LastNode<'_> {
         &self,
         files: &GroupFiles,
         source: &mut dyn SegmentSource,
-        losses: &mut BTreeMap<GroupId, Loss>,
+        losses: &mut BTreeMap<RaftGroupId, Loss>,
     ) -> Result<Option<Replayed>, String> {
         let group = files.group;
         let refusal = |why| match group {
@@ -203,7 +204,7 @@ impl LastNode<'_> {
 
 impl Alone {
     /// Says what is missing if the groups `new` begin empty. The groups are still to be added.
-    fn without(new: &[GroupId], gone: Vec<NodeId>, catalog: &Catalog) -> Alone {
+    fn without(new: &[RaftGroupId], gone: Vec<NodeId>, catalog: &Catalog) -> Alone {
         let (mut emptied, mut emptied_in_part) = (Vec::new(), BTreeMap::new());
         for topic in catalog.topics() {
             let lost = (0..).zip(&topic.partitions).filter(|(_, it)| new.contains(&it.group));
@@ -213,8 +214,9 @@ impl Alone {
                 emptied_in_part.insert(topic.name.to_string(), lost);
             }
         }
-        let (topics, homes) = (catalog.topic_count(), catalog.layout().formed_groups);
-        let emptied_homes = new.iter().copied().filter(|group| group.0 < homes).collect();
+        let (topics, coordinators) = (catalog.topic_count(), catalog.layout().formed_groups);
+        let emptied_coordinators =
+            new.iter().copied().filter(|group| group.0 < coordinators).collect();
         let (groups, losses, has_records) = (Vec::new(), BTreeMap::new(), false);
         Alone {
             groups,
@@ -223,8 +225,8 @@ impl Alone {
             topics,
             emptied,
             emptied_in_part,
-            homes,
-            emptied_homes,
+            coordinators,
+            emptied_coordinators,
             has_records,
         }
     }
@@ -243,14 +245,14 @@ impl Alone {
     }
 
     /// Whether only other nodes had the consumer group or the transactional id with this name.
-    pub fn lacks_home_of(&self, id: &str) -> bool {
-        self.emptied_homes.contains(&home_of_consumer_group(id, self.homes))
+    pub fn lacks_coordinator_of(&self, id: &str) -> bool {
+        self.emptied_coordinators.contains(&coordinator_of(id, self.coordinators))
     }
 }
 
 /// Applies all entries of a journal, and makes `node` the group's only member. `commands` gets
 /// those that the catalog doesn't include yet.
-fn settle(
+fn apply_alone(
     node: NodeId,
     replayed: Replayed,
     commands: &mut Vec<Command>,
@@ -332,7 +334,7 @@ fn leave_alone(
 /// Moves committed offsets back that lie past the ends of their partitions. The journals of two
 /// groups can end at different moments, so one may have the offset of a record that the other one
 /// lacks. The consumer has read all records there are, and continues with the next new one.
-fn hold_offsets(settled: &mut BTreeMap<GroupId, Checkpoint>, catalog: &Catalog) {
+fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catalog) {
     let partitions = settled.values().flat_map(|group| group.partitions.iter());
     let ends: BTreeMap<PartitionKey, Offset> =
         partitions.map(|partition| (partition.key, partition.log_end())).collect();
@@ -391,7 +393,7 @@ fn forget_unknown(checkpoint: &mut Checkpoint, catalog: &Catalog) {
 }
 
 /// The latest term in any group that this node knows of.
-fn last_term(files: &[GroupFiles], settled: &BTreeMap<GroupId, Checkpoint>) -> Term {
+fn last_term(files: &[GroupFiles], settled: &BTreeMap<RaftGroupId, Checkpoint>) -> Term {
     let votes = files.iter().map(|files| vote_of(files).unwrap_or_else(|known| known));
     let entries = settled.values().map(|settled| settled.applied.term);
     votes.map(|file| file.vote.term).chain(entries).max().unwrap_or_default()

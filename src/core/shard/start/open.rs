@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::coordinator::Store;
-use crate::dense::Shelf;
+use crate::dense::Manifest;
 use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use crate::journal::page::Page;
 use crate::journal::recovery::{self, Cut, JournalFiles, RecoverError, Recovered};
@@ -23,17 +23,17 @@ use crate::shard::log::partitions::Partitions;
 use crate::shard::log::replay::replay;
 use crate::shard::log::settled::Settled;
 use crate::shard::repair::at_start::{Believed, DamageAtStart};
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
 use crate::transactions;
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position, Term};
 use hutong_protocol::model::time::Time;
 
 /// A group that was recovered.
 pub struct Opened<P> {
-    pub group: Group<P>,
+    pub group: RaftGroup<P>,
     /// For group 0, the catalog in its checkpoint.
     pub catalog: Option<Catalog>,
     /// Lines for the log.
@@ -50,8 +50,8 @@ pub fn open_group<P: Page>(
     source: &mut dyn SegmentSource,
 ) -> Result<Opened<P>, String> {
     let mut opened = open_journal(config, files, source)?;
-    let (group, mut settled) = (files.group, Settled::new(Shelf::open(files, source)));
-    for (file, why) in &settled.shelf.unreadable {
+    let (group, mut settled) = (files.group, Settled::new(Manifest::open(files, source)));
+    for (file, why) in &settled.manifest.unreadable {
         let line = format!("group {group}: dense file {file} can't be read: {why}");
         opened.notes.push((LogLevel::Info, line));
     }
@@ -112,7 +112,7 @@ fn open_journal<P: Page>(
     if replica.is_alone() {
         replica.campaign();
     }
-    let group = Group::new(LogParts {
+    let group = RaftGroup::new(LogParts {
         memory: config.memory,
         id: group,
         journal,
@@ -129,7 +129,7 @@ fn open_journal<P: Page>(
 }
 
 /// Adds the folder and the cure to the reason why a group can't be opened.
-fn refusal(config: &ShardConfig, group: GroupId, why: &str) -> String {
+fn refusal(config: &ShardConfig, group: RaftGroupId, why: &str) -> String {
     let cure = match config.is_alone() {
         true => CURE_ALONE,
         false => "If other nodes have the group, move the folder away, and they fill a new one",
@@ -151,7 +151,12 @@ fn is_harmless(config: &ShardConfig, loss: Loss, members: &Members) -> bool {
 
 /// Whether only a lost checkpoint could tell the members. A group that was added has its first ones
 /// there, and a node that was left alone its last ones.
-fn lacks_members(config: &ShardConfig, group: GroupId, found: &Replayed, known: &Members) -> bool {
+fn lacks_members(
+    config: &ShardConfig,
+    group: RaftGroupId,
+    found: &Replayed,
+    known: &Members,
+) -> bool {
     !found.has_checkpoint()
         && match config.is_alone() {
             true => known.voters != [config.node] && found.recovered.last.index.0 > 0,
@@ -159,7 +164,7 @@ fn lacks_members(config: &ShardConfig, group: GroupId, found: &Replayed, known: 
         }
 }
 
-fn members_at_start(config: &ShardConfig, group: GroupId, found: &Replayed) -> Members {
+fn members_at_start(config: &ShardConfig, group: RaftGroupId, found: &Replayed) -> Members {
     let control = found.entries.iter().flat_map(|entry| &entry.control);
     let changes = control.filter_map(|item| match item {
         ControlItem::Members(members) => Some(members.clone()),
@@ -169,7 +174,7 @@ fn members_at_start(config: &ShardConfig, group: GroupId, found: &Replayed) -> M
 }
 
 /// A group's members in its checkpoint. If it has none, they are the ones that it was formed with.
-fn known_members(config: &ShardConfig, group: GroupId, members: Members) -> Members {
+fn known_members(config: &ShardConfig, group: RaftGroupId, members: Members) -> Members {
     match members.voters.is_empty() {
         true => Members::formed(placement::replicas(group, &config.formed)),
         false => members,
@@ -178,7 +183,7 @@ fn known_members(config: &ShardConfig, group: GroupId, members: Members) -> Memb
 
 fn start_replica(
     config: &ShardConfig,
-    group: GroupId,
+    group: RaftGroupId,
     vote_file: &VoteFile,
     members: Members,
     applied: Chain,
@@ -211,7 +216,7 @@ fn open_filling<P: Page>(
     let tail = JournalTail { append: Position(0), last_crc: 0 };
     let nothing = Chain { end: Position(SEGMENT_HEADER_BYTES), ..Chain::default() };
     let members = known_members(config, id, Members::default());
-    let mut group = Group::new(LogParts {
+    let mut group = RaftGroup::new(LogParts {
         memory: config.memory,
         id,
         journal: Journal::new(id, config.node, segments, tail, cache_bytes),
@@ -233,7 +238,7 @@ fn open_filling<P: Page>(
 /// checkpoint, where there are no entries yet. Returns the checkpoint's catalog.
 pub fn go_on_from<P: Page>(
     config: &ShardConfig,
-    group: &mut Group<P>,
+    group: &mut RaftGroup<P>,
     checkpoint: Checkpoint,
 ) -> Option<Catalog> {
     let Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog } =
@@ -369,7 +374,7 @@ fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
     Ok(Checkpoint::before_all(Members::default()))
 }
 
-fn notes(group: GroupId, replayed: usize, cut: Option<Cut>) -> Vec<(LogLevel, String)> {
+fn notes(group: RaftGroupId, replayed: usize, cut: Option<Cut>) -> Vec<(LogLevel, String)> {
     let mut notes = Vec::new();
     if replayed > 0 {
         notes.push(format!("group {group}: read {replayed} journal entries behind the checkpoint"));
@@ -416,7 +421,7 @@ mod tests {
     use crate::journal::page::MemoryPage;
     use crate::replica::Vote;
     use crate::shard::boundary::config::tests::config;
-    use crate::shard::boundary::tickets::ReplyTo;
+    use crate::shard::boundary::request_ids::ReplyTo;
     use crate::shard::log::marker::marker;
     use crate::shard::peers::snapshot_wire::{Offer, Standing};
     use crate::shard::replication::snapshot_transfer::fill::FillWork;
@@ -427,19 +432,25 @@ mod tests {
     struct NoFiles;
 
     impl SegmentSource for NoFiles {
-        fn read(&mut self, _: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
+        fn read(
+            &mut self,
+            _: RaftGroupId,
+            _: SegmentId,
+            _: u64,
+            _: &mut [u8],
+        ) -> Result<(), String> {
             Err("there are none".into())
         }
     }
 
     /// A member that has lost its journal and knows of this term.
-    fn emptied(term: Term) -> Group<MemoryPage> {
+    fn emptied(term: Term) -> RaftGroup<MemoryPage> {
         let formed = vec![NodeId(0), NodeId(1), NodeId(2)];
         let config = ShardConfig { node: NodeId(1), formed, ..config() };
         let (_, slot) = VoteFile::default().next(Vote { term, voted_for: None });
         let mut vote = vec![0; slot.len()];
         vote.extend(slot);
-        let (group, checkpoint) = (GroupId(0), Some(marker(GroupId(0), None)));
+        let (group, checkpoint) = (RaftGroupId(0), Some(marker(RaftGroupId(0), None)));
         let files = GroupFiles { vote, checkpoint, ..GroupFiles::new(group) };
         open_group(&config, &files, &mut NoFiles).expect("it opens").group
     }

@@ -8,7 +8,7 @@ use crate::metadata::access::{ACCESS_LEVEL, AccessChange, UserChange};
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Client;
 use crate::shard::clients::access::audit::BY_CERTIFICATE;
 use crate::shard::cluster::catalog_control::CommandWaiter;
@@ -95,14 +95,14 @@ impl<P: Page> Shard<P> {
     /// Looks at a frame of a client that hasn't logged in, or may have a quota. Returns whether it
     /// may be handled.
     #[inline(never)]
-    pub(crate) fn inspect(&mut self, now: Now, ticket: Ticket, frame: &[u8]) -> bool {
-        let connection = ticket.connection;
+    pub(crate) fn inspect(&mut self, now: Now, request_id: RequestId, frame: &[u8]) -> bool {
+        let connection = request_id.connection;
         let header = RequestHeader::decode(frame);
         if header.is_err() && wire::is_hello(frame) {
             // The peer protocol has a gate of its own.
             return true;
         }
-        if !self.is_within_limits(connection, now) || !self.login(now).admits(ticket, frame) {
+        if !self.is_within_limits(connection, now) || !self.login(now).admits(request_id, frame) {
             return false;
         }
         let access = self.control.catalog.access();

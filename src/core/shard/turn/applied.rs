@@ -18,14 +18,14 @@ impl<P: Page> Shard<P> {
                 LogEvent::Committed { partition, bytes } => {
                     self.fetches.on_committed(partition, bytes);
                 }
-                LogEvent::Command { command, ticket } => {
+                LogEvent::Command { command, request_id } => {
                     self.deleted_topics.note(&command, &self.control.catalog);
                     let (cluster, groups) = (&self.cluster, &mut self.groups);
-                    self.control.committed(command, ticket, cluster, groups, &mut self.outputs);
+                    self.control.committed(command, request_id, cluster, groups, &mut self.outputs);
                 }
                 LogEvent::Coordinator { batch } => {
-                    let home = self.groups.at(index).id;
-                    self.coordination(now).applied(home, batch);
+                    let coordinator = self.groups.at(index).id;
+                    self.coordination(now).applied(coordinator, batch);
                 }
                 LogEvent::LogStart { partition, request } => {
                     self.fetches.on_log_start(partition);
@@ -47,7 +47,7 @@ impl<P: Page> Shard<P> {
         // partition.
         for index in trimmable {
             let settled = &mut self.groups.at_mut(index).log.settled;
-            if settled.shelf.file_count() > 0 {
+            if settled.manifest.file_count() > 0 {
                 // Not at once, because Kafka Streams moves log starts all the time.
                 settled.plan_by(now.time + Duration::from_secs(1));
             }

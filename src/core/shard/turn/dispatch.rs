@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::journal::page::Page;
 use crate::shard::Shard;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::fetch::list_offsets;
 use hutong_protocol::kafka::api::Request;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -15,24 +15,24 @@ impl<P: Page> Shard<P> {
     pub(super) fn dispatch(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         frame: &Bytes,
         request: Request,
     ) {
-        let (time, asked) = (now.time, (ticket, header, frame));
+        let (time, asked) = (now.time, (request_id, header, frame));
         match request {
             Request::Fetch(it) => {
                 let (fetches, mut parts) = self.fetch_parts();
-                fetches.on_fetch(time, ticket, header, &it, &mut parts);
+                fetches.on_fetch(time, request_id, header, &it, &mut parts);
             }
             Request::ListOffsets(it) => {
                 let (fetches, mut parts) = self.fetch_parts();
-                list_offsets::on_list_offsets(time, ticket, header, &it, fetches, &mut parts);
+                list_offsets::on_list_offsets(time, request_id, header, &it, fetches, &mut parts);
             }
             Request::OffsetForLeaderEpoch(it) => {
                 let (_, mut parts) = self.fetch_parts();
-                list_offsets::on_leader_epoch(ticket, header, &it, &mut parts);
+                list_offsets::on_leader_epoch(request_id, header, &it, &mut parts);
             }
             Request::InitProducerId(it) => match &it.transactional_id {
                 Some(id) => self.transacting(now).init(asked, id, &it),
@@ -40,7 +40,7 @@ impl<P: Page> Shard<P> {
                     let rights = self.sessions.rights(&self.control.catalog);
                     self.producer_ids.on_request(
                         time,
-                        ticket,
+                        request_id,
                         header,
                         rights,
                         &mut self.connections,
@@ -48,86 +48,102 @@ impl<P: Page> Shard<P> {
                 }
             },
             Request::AddPartitionsToTxn(it) => {
-                self.transacting(now).add_partitions(ticket, header, &it);
+                self.transacting(now).add_partitions(request_id, header, &it);
             }
-            Request::AddOffsetsToTxn(it) => self.transacting(now).add_offsets(ticket, header, &it),
+            Request::AddOffsetsToTxn(it) => {
+                self.transacting(now).add_offsets(request_id, header, &it)
+            }
             Request::TxnOffsetCommit(it) => self.on_transactional_offsets(now, asked, &it),
             Request::EndTxn(it) => self.transacting(now).end(asked, &it),
-            Request::WriteTxnMarkers(it) => self.transacting(now).abort(ticket, header, &it),
-            Request::ListTransactions(it) => self.transacting(now).list(ticket, header, &it),
+            Request::WriteTxnMarkers(it) => self.transacting(now).abort(request_id, header, &it),
+            Request::ListTransactions(it) => self.transacting(now).list(request_id, header, &it),
             Request::DescribeTransactions(it) => {
-                self.transacting(now).describe(ticket, header, &it);
+                self.transacting(now).describe(request_id, header, &it);
             }
             Request::DescribeProducers(it) => {
-                self.transacting(now).describe_producers(ticket, header, &it);
+                self.transacting(now).describe_producers(request_id, header, &it);
             }
             Request::JoinGroup(it) => {
                 let client_id = header.client_id(frame).unwrap_or_default();
-                self.coordination(now).join_group(ticket, header, client_id, it);
+                self.coordination(now).join_group(request_id, header, client_id, it);
             }
             Request::ConsumerGroupHeartbeat(it) => {
                 let client_id = header.client_id(frame).unwrap_or_default();
-                self.coordination(now).consumer_heartbeat(ticket, header, client_id, &it);
+                self.coordination(now).consumer_heartbeat(request_id, header, client_id, &it);
             }
-            Request::SyncGroup(it) => self.coordination(now).sync_group(ticket, header, it),
-            Request::Heartbeat(it) => self.coordination(now).heartbeat(ticket, header, &it),
-            Request::LeaveGroup(it) => self.coordination(now).leave_group(ticket, header, &it),
-            Request::OffsetCommit(it) => self.coordination(now).commit_offsets(ticket, header, &it),
-            Request::OffsetFetch(it) => self.coordination(now).fetch_offsets(ticket, header, it),
-            Request::OffsetDelete(it) => self.coordination(now).delete_offsets(ticket, header, &it),
+            Request::SyncGroup(it) => self.coordination(now).sync_group(request_id, header, it),
+            Request::Heartbeat(it) => self.coordination(now).heartbeat(request_id, header, &it),
+            Request::LeaveGroup(it) => self.coordination(now).leave_group(request_id, header, &it),
+            Request::OffsetCommit(it) => {
+                self.coordination(now).commit_offsets(request_id, header, &it)
+            }
+            Request::OffsetFetch(it) => {
+                self.coordination(now).fetch_offsets(request_id, header, it)
+            }
+            Request::OffsetDelete(it) => {
+                self.coordination(now).delete_offsets(request_id, header, &it)
+            }
             Request::FindCoordinator(it) => {
-                self.coordination(now).find_coordinator(ticket, header, &it);
+                self.coordination(now).find_coordinator(request_id, header, &it);
             }
-            Request::ListGroups(it) => self.coordination(now).list_groups(ticket, header, &it),
+            Request::ListGroups(it) => self.coordination(now).list_groups(request_id, header, &it),
             Request::DescribeGroups(it) => {
-                self.coordination(now).describe_groups(ticket, header, &it);
+                self.coordination(now).describe_groups(request_id, header, &it);
             }
             Request::ConsumerGroupDescribe(it) => {
-                self.coordination(now).describe_consumer_groups(ticket, header, &it);
+                self.coordination(now).describe_consumer_groups(request_id, header, &it);
             }
-            Request::DeleteGroups(it) => self.coordination(now).delete_groups(ticket, header, &it),
-            Request::ApiVersions(it) => self.admin().api_versions(ticket, header, &it),
-            Request::Metadata(it) => self.admin().metadata(ticket, header, it),
-            Request::DescribeCluster(it) => self.admin().describe_cluster(ticket, header, &it),
+            Request::DeleteGroups(it) => {
+                self.coordination(now).delete_groups(request_id, header, &it)
+            }
+            Request::ApiVersions(it) => self.admin().api_versions(request_id, header, &it),
+            Request::Metadata(it) => self.admin().metadata(request_id, header, it),
+            Request::DescribeCluster(it) => self.admin().describe_cluster(request_id, header, &it),
             Request::DescribeTopicPartitions(it) => {
-                self.admin().describe_topic_partitions(ticket, header, &it);
+                self.admin().describe_topic_partitions(request_id, header, &it);
             }
-            Request::DescribeQuorum(it) => self.admin().describe_quorum(now, ticket, header, &it),
-            Request::DescribeLogDirs(it) => self.admin().describe_log_dirs(ticket, header, it),
-            Request::CreateTopics(it) => self.admin().create_topics(time, ticket, header, it),
-            Request::DeleteTopics(it) => self.admin().delete_topics(time, ticket, header, it),
+            Request::DescribeQuorum(it) => {
+                self.admin().describe_quorum(now, request_id, header, &it)
+            }
+            Request::DescribeLogDirs(it) => self.admin().describe_log_dirs(request_id, header, it),
+            Request::CreateTopics(it) => self.admin().create_topics(time, request_id, header, it),
+            Request::DeleteTopics(it) => self.admin().delete_topics(time, request_id, header, it),
             Request::CreatePartitions(it) => {
-                self.admin().create_partitions(time, ticket, header, it);
+                self.admin().create_partitions(time, request_id, header, it);
             }
-            Request::DeleteRecords(it) => self.admin().delete_records(time, ticket, header, it),
-            Request::DescribeConfigs(it) => self.admin().describe_configs(ticket, header, &it),
-            Request::AlterConfigs(it) => self.admin().alter_configs(time, ticket, header, &it),
+            Request::DeleteRecords(it) => self.admin().delete_records(time, request_id, header, it),
+            Request::DescribeConfigs(it) => self.admin().describe_configs(request_id, header, &it),
+            Request::AlterConfigs(it) => self.admin().alter_configs(time, request_id, header, &it),
             Request::IncrementalAlterConfigs(it) => {
-                self.admin().incremental_alter_configs(time, ticket, header, &it);
+                self.admin().incremental_alter_configs(time, request_id, header, &it);
             }
             Request::UpdateFeatures(it) => {
-                let wanted = self.admin().update_features(time, ticket, header, &it);
+                let wanted = self.admin().update_features(time, request_id, header, &it);
                 if let Some((level, waiter)) = wanted {
                     self.raise_level(level, waiter, time);
                 }
             }
-            Request::DescribeAcls(it) => self.admin().describe_acls(ticket, header, &it),
-            Request::CreateAcls(it) => self.admin().create_acls(time, ticket, header, &it),
-            Request::DeleteAcls(it) => self.admin().delete_acls(time, ticket, header, &it),
-            Request::SaslHandshake(it) => self.login(now).handshake(ticket, header, &it),
+            Request::DescribeAcls(it) => self.admin().describe_acls(request_id, header, &it),
+            Request::CreateAcls(it) => self.admin().create_acls(time, request_id, header, &it),
+            Request::DeleteAcls(it) => self.admin().delete_acls(time, request_id, header, &it),
+            Request::SaslHandshake(it) => self.login(now).handshake(request_id, header, &it),
             Request::SaslAuthenticate(it) => {
-                self.login(now).authenticate(ticket, header, &it.auth_bytes);
+                self.login(now).authenticate(request_id, header, &it.auth_bytes);
             }
             Request::DescribeUserScramCredentials(it) => {
-                self.admin().describe_users(ticket, header, &it);
+                self.admin().describe_users(request_id, header, &it);
             }
             Request::AlterUserScramCredentials(it) => {
-                self.admin().alter_users(time, ticket, header, &it);
+                self.admin().alter_users(time, request_id, header, &it);
             }
-            Request::DescribeClientQuotas(it) => self.admin().describe_quotas(ticket, header, &it),
-            Request::AlterClientQuotas(it) => self.admin().alter_quotas(time, ticket, header, &it),
+            Request::DescribeClientQuotas(it) => {
+                self.admin().describe_quotas(request_id, header, &it)
+            }
+            Request::AlterClientQuotas(it) => {
+                self.admin().alter_quotas(time, request_id, header, &it)
+            }
             Request::ListPartitionReassignments(_) => {
-                self.admin().list_reassignments(ticket, header);
+                self.admin().list_reassignments(request_id, header);
             }
         }
     }

@@ -18,11 +18,11 @@ impl<P: Page> Shard<P> {
         if self.fill(index, now) {
             return;
         }
-        self.work(index, now);
+        self.drive_raft(index, now);
         self.upkeep.clocks.hear(self.groups.at(index), now);
         self.fail_if_deposed(index);
         self.append(index, now);
-        self.work(index, now);
+        self.drive_raft(index, now);
         self.fail_if_deposed(index);
         let events = &mut self.events;
         let group = self.groups.at_mut(index);
@@ -92,8 +92,8 @@ impl<P: Page> Shard<P> {
     /// An item that somebody waits for was cut off, or can't be appended any more.
     pub(crate) fn lose(&mut self, item: ControlItem) {
         match item {
-            ControlItem::Command { ticket, .. } => {
-                self.control.lost(ticket, &self.cluster, &mut self.outputs);
+            ControlItem::Command { request_id, .. } => {
+                self.control.lost(request_id, &self.cluster, &mut self.outputs);
             }
             ControlItem::LogStart { request: Some(request), .. } => {
                 let connections = &mut self.connections;

@@ -7,7 +7,7 @@ use crate::shard::clients::access::audit::Audit;
 use crate::shard::clients::access::login::Login;
 use crate::shard::clients::admin::Admin;
 use crate::shard::clients::consumer_groups::Coordination;
-use crate::shard::clients::fetch::{Fetches, Parts};
+use crate::shard::clients::fetch::{FetchContext, Fetches};
 use crate::shard::clients::produce::Produce;
 use crate::shard::clients::transactions::Transacting;
 use crate::shard::repair::Repair;
@@ -31,8 +31,8 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn fetch_parts(&mut self) -> (&mut Fetches<P>, Parts<'_, P>) {
-        let parts = Parts {
+    pub(crate) fn fetch_parts(&mut self) -> (&mut Fetches<P>, FetchContext<'_, P>) {
+        let parts = FetchContext {
             memory: &self.config.memory,
             catalog: &self.control.catalog,
             cluster: &self.cluster,

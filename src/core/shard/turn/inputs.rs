@@ -4,9 +4,9 @@ use crate::journal::page::Page;
 use crate::shard::boundary::input::{Input, IoFailure};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{GroupId, ReadFor, ShardId, WriteFor};
+use hutong_protocol::model::ids::{RaftGroupId, ReadFor, ShardId, WriteFor};
 use hutong_protocol::model::time::Now;
 
 impl<P: Page> Shard<P> {
@@ -114,13 +114,13 @@ impl<P: Page> Shard<P> {
     }
 
     /// Does something with a group, unless it has been let go of.
-    fn with(&mut self, group: GroupId, what: impl FnOnce(&mut Group<P>)) {
+    fn with(&mut self, group: RaftGroupId, what: impl FnOnce(&mut RaftGroup<P>)) {
         if let Some(group) = self.groups.get_mut(group) {
             what(group);
         }
     }
 
-    pub(crate) fn fatal(&mut self, group: GroupId, what: &str, failure: IoFailure) {
+    pub(crate) fn fatal(&mut self, group: RaftGroupId, what: &str, failure: IoFailure) {
         let reason = format!(
             "group {group}: {what} failed: {failure}. What the disk holds is unknown now, so this \
              node stops; nothing that was acknowledged depends on it"

@@ -22,7 +22,7 @@ use crate::shard::Shard;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::ControlItem;
@@ -30,13 +30,13 @@ use crate::shard::log::marker::marker;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::peers::visit::BALANCE_FROM;
 use crate::shard::peers::wire::{self, MembersTold};
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::start::open;
 use crate::shard::turn::nodes::groups_of_shard;
-use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Position, Term};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
 /// How often a node asks leaders about groups that it may no longer belong to, and notes what it
@@ -51,14 +51,14 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct Holdings {
     /// The epoch of the last layout that was followed, whether the catalog was known then, and its
     /// level.
-    epoch: Option<(u64, bool, Level)>,
+    epoch: Option<(u64, bool, FeatureLevel)>,
     /// Groups whose directories are being made.
-    creating: BTreeSet<GroupId>,
+    creating: BTreeSet<RaftGroupId>,
     /// Groups that couldn't be made. They are tried again at `retry_at`.
-    failed: BTreeSet<GroupId>,
+    failed: BTreeSet<RaftGroupId>,
     retry_at: Option<Time>,
     /// Groups that this node no longer belongs to. They are deleted once nothing is under way.
-    leaving: BTreeSet<GroupId>,
+    leaving: BTreeSet<RaftGroupId>,
     next_ask: Time,
 }
 
@@ -107,7 +107,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn create_if_missing(&mut self, layout: &Layout, group: GroupId) {
+    fn create_if_missing(&mut self, layout: &Layout, group: RaftGroupId) {
         // Only the catalog knows what is in a new group.
         let is_wanted =
             self.control.has_catalog() && layout.holders(group).contains(&self.config.node);
@@ -132,7 +132,7 @@ impl<P: Page> Shard<P> {
     /// A group's directory was made, or couldn't be.
     pub(crate) fn on_group_created(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         result: Result<GroupFiles, IoFailure>,
         now: Time,
     ) {
@@ -187,7 +187,7 @@ impl<P: Page> Shard<P> {
     /// cluster until its groups have removed the other members, and keep nothing for them.
     fn look_for_leavers(&mut self) {
         let is_last = self.cluster.others().next().is_none();
-        self.cluster.has_leavers = is_last && self.groups.iter().any(Group::minds_others);
+        self.cluster.has_leavers = is_last && self.groups.iter().any(RaftGroup::minds_others);
     }
 
     fn change_members(&mut self) {
@@ -242,7 +242,7 @@ impl<P: Page> Shard<P> {
         let Some(layout) = self.control.layout() else { return };
         for group in self.groups.iter_mut().filter(|group| layout.is_given_up(group.id)) {
             // A leader first answers the requests it has accepted, unless it no longer leads.
-            let is_quiet = group.is_settled() && group.pending.is_empty() && group.queue.is_empty();
+            let is_quiet = group.is_drained() && group.pending.is_empty() && group.queue.is_empty();
             let may_go = is_quiet || !group.replica.is_leader();
             if may_go && self.holdings.leaving.insert(group.id) {
                 group.following.close();
@@ -266,7 +266,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// A node asks whether it still belongs to a group that is led here.
-    pub(crate) fn tell_members(&mut self, group: GroupId, reply: ReplyTo) {
+    pub(crate) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let layout = self.control.layout();
         let led = self.groups.get(group).filter(|group| group.is_serving());
         let told = led.zip(layout).map(|(group, layout)| MembersTold {
@@ -278,7 +278,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// The leader of a group says who its members are.
-    pub(crate) fn on_members(&mut self, group: GroupId, told: &MembersTold) {
+    pub(crate) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
         let node = self.config.node;
         let Some(layout) = self.control.layout() else { return };
         let Some(held) = self.groups.get_mut(group) else { return };
@@ -290,11 +290,11 @@ impl<P: Page> Shard<P> {
 
     /// Deletes the groups that this node no longer belongs to. Called between two turns.
     pub(crate) fn let_go(&mut self) {
-        let quiet = |group: &GroupId| {
+        let quiet = |group: &RaftGroupId| {
             self.groups.get(*group).is_none_or(|group| group.is_quiet())
                 && self.settling.get(group).is_none_or(|plan| plan.is_quiet())
         };
-        let done: Vec<GroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
+        let done: Vec<RaftGroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
         for group in done {
             self.holdings.leaving.remove(&group);
             let Some(removed) = self.groups.remove(group) else { continue };
@@ -318,7 +318,7 @@ impl<P: Page> Shard<P> {
 
     /// Answers the requests that wait for a removed group. A connection on which answers are
     /// missing could soon send no more requests.
-    fn answer_for(&mut self, mut removed: Group<P>) {
+    fn answer_for(&mut self, mut removed: RaftGroup<P>) {
         for to in removed.following.abandon() {
             self.answer_received(ReceivedAnswer::nothing(to));
         }
@@ -344,7 +344,7 @@ impl<P: Page> Shard<P> {
 /// this node's layout.
 fn is_out(
     node: NodeId,
-    group: GroupId,
+    group: RaftGroupId,
     told: &MembersTold,
     known: (u64, Term),
     layout: &Layout,
@@ -363,7 +363,13 @@ fn is_out(
 struct NothingWritten;
 
 impl SegmentSource for NothingWritten {
-    fn read(&mut self, group: GroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Result<(), String> {
+    fn read(
+        &mut self,
+        group: RaftGroupId,
+        _: SegmentId,
+        _: u64,
+        _: &mut [u8],
+    ) -> Result<(), String> {
         Err(format!("group {group} was just made"))
     }
 }
@@ -372,7 +378,7 @@ impl SegmentSource for NothingWritten {
 mod tests {
     use super::*;
 
-    const GROUP: GroupId = GroupId(1);
+    const GROUP: RaftGroupId = RaftGroupId(1);
 
     /// A layout that puts group 1 on nodes 0 and 1 of three.
     fn layout(epoch: u64) -> Layout {

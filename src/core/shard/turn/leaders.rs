@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::fitness::BALANCE_INTERVAL;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
@@ -106,7 +106,7 @@ impl<P: Page> Shard<P> {
     }
 
     fn hears_controller(&self) -> bool {
-        self.groups.get(CATALOG_GROUP).is_none_or(Group::hears_leader)
+        self.groups.get(CATALOG_GROUP).is_none_or(RaftGroup::hears_leader)
     }
 
     /// Tells the members of each group at once when this node's disk is full, because the leader

@@ -21,13 +21,13 @@ use crate::metadata::{Applied, Catalog, CatalogError, Command};
 use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::clients::admin::features::held_up;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::peers::wire;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_SHARD, NodeId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How long nodes have to mark their data directories.
@@ -42,13 +42,13 @@ pub struct LevelChanges {
     /// Whether the log already has the line that the level could rise.
     has_reminded: bool,
     /// The level of the catalog, once it is known.
-    current: Option<Level>,
+    current: Option<FeatureLevel>,
 }
 
 /// A change of the level that is in progress.
 #[derive(Debug)]
 struct Rise {
-    to: Level,
+    to: FeatureLevel,
     /// The layout whose nodes were checked. If it changes meanwhile, the catalog refuses the level.
     epoch: u64,
     /// Nodes whose data directories aren't marked yet.
@@ -66,7 +66,12 @@ impl LevelChanges {
 
 impl<P: Page> Shard<P> {
     /// A client or a visitor asks for a level.
-    pub(in crate::shard) fn raise_level(&mut self, to: Level, waiter: CommandWaiter, now: Time) {
+    pub(in crate::shard) fn raise_level(
+        &mut self,
+        to: FeatureLevel,
+        waiter: CommandWaiter,
+        now: Time,
+    ) {
         self.control.changes.note(|| format!("ask for cluster level {to}"));
         if to <= self.control.catalog.level() {
             return self.tell_risen(waiter, Ok(Applied::LevelRaised));
@@ -96,12 +101,12 @@ impl<P: Page> Shard<P> {
     }
 
     /// Which nodes prevent a level, as a text for users. `None` if all nodes support it.
-    pub(in crate::shard) fn held_up(&self, to: Level) -> Option<String> {
+    pub(in crate::shard) fn held_up(&self, to: FeatureLevel) -> Option<String> {
         held_up(&self.config, &self.control.catalog, &self.peers, to)
     }
 
     /// The leader of group 0 asks this node to mark its data directory.
-    pub(in crate::shard) fn on_mark(&mut self, level: Level, reply: ReplyTo) {
+    pub(in crate::shard) fn on_mark(&mut self, level: FeatureLevel, reply: ReplyTo) {
         if level > self.config.release.level {
             let marked = Err(format!("it runs {}", self.config.release));
             return self.peers.answer(reply, |out| wire::put_marked(&marked, out));
@@ -113,7 +118,7 @@ impl<P: Page> Shard<P> {
     /// This node's data directory was marked, or that failed.
     pub(in crate::shard) fn on_directory_marked(
         &mut self,
-        level: Level,
+        level: FeatureLevel,
         result: Result<(), IoFailure>,
     ) {
         let marked = match result {
@@ -140,7 +145,7 @@ impl<P: Page> Shard<P> {
 
     /// Logs a new mark, because this node can't go back to an earlier release any more, even if the
     /// level doesn't rise after all.
-    fn tell_of_mark(&mut self, level: Level) {
+    fn tell_of_mark(&mut self, level: FeatureLevel) {
         if level > self.config.marked_level {
             self.config.marked_level = level;
             let line = format!(
@@ -153,7 +158,11 @@ impl<P: Page> Shard<P> {
 
     /// A node has marked its data directory, or can't do that. Once all nodes have, the level
     /// rises.
-    pub(in crate::shard) fn on_marked(&mut self, node: NodeId, marked: Result<Level, String>) {
+    pub(in crate::shard) fn on_marked(
+        &mut self,
+        node: NodeId,
+        marked: Result<FeatureLevel, String>,
+    ) {
         let Some(rise) = &mut self.level.rise else { return };
         match marked {
             Ok(level) if level >= rise.to => _ = rise.unmarked.remove(&node),
@@ -203,7 +212,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// The catalog has this level now.
-    pub(in crate::shard) fn follow_level(&mut self, level: Level) {
+    pub(in crate::shard) fn follow_level(&mut self, level: FeatureLevel) {
         let known = self.config.release.level;
         if level > known {
             let reason = format!(
@@ -247,7 +256,10 @@ impl<P: Page> Shard<P> {
 
 /// The latest level of the data in the journal of group 0: that of the checkpoint's catalog, or one
 /// that a later entry raises it to. It isn't known yet whether that entry is committed.
-pub(in crate::shard) fn level_on_disk<P: Page>(catalog: &Catalog, groups: &[Group<P>]) -> Level {
+pub(in crate::shard) fn level_on_disk<P: Page>(
+    catalog: &Catalog,
+    groups: &[RaftGroup<P>],
+) -> FeatureLevel {
     let raised = groups.iter().filter_map(|group| group.log.level_appended());
-    raised.fold(catalog.level(), Level::max)
+    raised.fold(catalog.level(), FeatureLevel::max)
 }

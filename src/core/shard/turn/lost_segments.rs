@@ -6,7 +6,7 @@
 use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::time::Now;
 
@@ -54,7 +54,7 @@ impl<P: Page> Shard<P> {
 }
 
 /// The first segment that has records of a partition, if it lies before the journal's start.
-fn lost_segment<P: Page>(group: &Group<P>) -> Option<SegmentId> {
+fn lost_segment<P: Page>(group: &RaftGroup<P>) -> Option<SegmentId> {
     let kept = group.partitions.iter().filter_map(|partition| {
         partition.index.landmark_within(partition.log_start()..partition.high_watermark())
     });

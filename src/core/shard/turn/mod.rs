@@ -66,11 +66,11 @@ impl<P: Page> Shard<P> {
         self.carry_out_applied(now);
         // Fetches go on if there are new records for them.
         self.wake_fetches(now);
-        // Damaged entries are looked for and mended.
-        self.mend(now);
+        // Damaged entries are looked for and repaired.
+        self.drive_repairs(now);
         // Requests whose deadline has passed get an error, and old records are deleted.
         self.expire(now);
-        self.retire(now);
+        self.apply_retention(now);
         // Records that stay leave the journals for dense files.
         self.plan_settling(now);
         // Sessions follow changed users and ACLs, and logins that take too long end.

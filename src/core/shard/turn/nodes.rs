@@ -9,20 +9,20 @@ use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::replica::{Incoming, Outgoing, Trouble};
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
-use crate::shard::boundary::output::{LogLevel, Output, Part};
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::output::{LogLevel, Output, ResponseSlice};
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::peers::{PeerEvent, wire};
 use crate::shard::repair::FoundBy;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::follow::{GroupWork, ReceivedAnswer, Truncated};
 use crate::shard::{Shard, State};
+use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::{
-    CATALOG_GROUP, GroupId, NodeId, ReadFor, ReadId, ShardId, shard_of_group,
+    CATALOG_GROUP, NodeId, RaftGroupId, ReadFor, ReadId, ShardId, shard_of_group,
 };
 use hutong_protocol::model::position::{LogIndex, Term};
-use hutong_protocol::model::qos::Qos;
 use hutong_protocol::model::time::{Now, Time};
 
 /// How often Raft's clock ticks. A leader sends a message every tick. A follower that hears nothing
@@ -30,8 +30,8 @@ use hutong_protocol::model::time::{Now, Time};
 pub const RAFT_TICK: Duration = Duration::from_millis(30);
 
 /// The groups that run on this shard, no matter which nodes hold them.
-pub(crate) fn groups_of_shard(layout: &Layout, shard: ShardId, shards: u16) -> Vec<GroupId> {
-    let groups = (0..layout.groups.len() as u32).map(GroupId);
+pub(crate) fn groups_of_shard(layout: &Layout, shard: ShardId, shards: u16) -> Vec<RaftGroupId> {
+    let groups = (0..layout.groups.len() as u32).map(RaftGroupId);
     groups.filter(|group| shard_of_group(*group, shards) == shard).collect()
 }
 
@@ -51,7 +51,7 @@ impl<P: Page> Shard<P> {
             // messages before it can become a candidate.
             self.next_tick = now.time + RAFT_TICK;
             (0..self.groups.len()).for_each(|index| self.end_listening(index));
-            self.groups.iter_mut().for_each(Group::tick);
+            self.groups.iter_mut().for_each(RaftGroup::tick);
             for index in 0..self.groups.len() {
                 let work = self.groups.at_mut(index).catch_up(now.time);
                 self.do_catch_up(index, work);
@@ -116,7 +116,7 @@ impl<P: Page> Shard<P> {
     /// A read for a member that lags behind is done.
     pub(crate) fn on_member_read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         read: ReadId,
         page: Option<P>,
         now: Now,
@@ -145,7 +145,7 @@ impl<P: Page> Shard<P> {
                 self.on_received(from, group, term, index, now.time);
             }
             PeerEvent::Where { group, reply } => {
-                let standing = self.groups.get(group).map(Group::standing);
+                let standing = self.groups.get(group).map(RaftGroup::standing);
                 self.answer_standing(reply, standing.unwrap_or(Standing::Absent));
             }
             PeerEvent::Stands { from, group, standing, unasked } => {
@@ -207,7 +207,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// A member's disk is full, hangs or is slow.
-    fn on_unfit(&mut self, node: NodeId, group: GroupId, is_full: bool, now: Now) {
+    fn on_unfit(&mut self, node: NodeId, group: RaftGroupId, is_full: bool, now: Now) {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.fitness.heard_of(node, is_full, now.time);
         if is_full && own.is_serving() {
@@ -220,7 +220,7 @@ impl<P: Page> Shard<P> {
     fn on_received(
         &mut self,
         from: NodeId,
-        group: GroupId,
+        group: RaftGroupId,
         term: Term,
         index: LogIndex,
         now: Time,
@@ -235,7 +235,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn on_raft(&mut self, from: NodeId, group: GroupId, message: &Bytes, reply: ReplyTo) {
+    fn on_raft(&mut self, from: NodeId, group: RaftGroupId, message: &Bytes, reply: ReplyTo) {
         let mut rest = &message[..];
         let incoming = Incoming::decode(from, &mut rest);
         let payload = message.slice_ref(rest);
@@ -300,7 +300,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn learn_leader(&mut self, group: GroupId, leader: Leader) {
+    pub(crate) fn learn_leader(&mut self, group: RaftGroupId, leader: Leader) {
         if self.cluster.learn(group, leader) {
             if leader.node != self.cluster.node() {
                 self.fetches.on_led_elsewhere(group);
@@ -313,7 +313,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// Does what a group's Raft asks for.
-    pub(crate) fn work(&mut self, index: usize, now: Now) {
+    pub(crate) fn drive_raft(&mut self, index: usize, now: Now) {
         loop {
             let catalog = &self.control.catalog;
             let group = self.groups.at_mut(index);
@@ -396,9 +396,9 @@ impl<P: Page> Shard<P> {
             // Raft's log begins where the cache does, so a missing entry was just evicted.
             let Some(entry) = group.journal.cached(place.position) else { return };
             let (page, end) = (entry.page.clone(), place.bytes as usize);
-            pages.push(Part::Page { page, start: 0, end });
+            pages.push(ResponseSlice::Page { page, start: 0, end });
         }
-        let at_once = group.pending.waiting(Qos::Replicated) > 0;
+        let at_once = group.pending.waiting(AckLevel::Replicated) > 0;
         self.peers.send_raft(message.to, group.id, at_once, |out| message.encode(out), pages);
     }
 

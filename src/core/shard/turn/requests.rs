@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Asker;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::Taken;
@@ -81,16 +81,17 @@ impl<P: Page> Shard<P> {
                     break;
                 }
                 let next = self.connections.next_frame(connection, &mut read);
-                let Some((ticket, frame)) = next else { break };
+                let Some((request_id, frame)) = next else { break };
                 room -= 1;
-                if !self.sessions.inspects || self.inspect(now, ticket, &read.bytes[frame.clone()])
+                if !self.sessions.inspects
+                    || self.inspect(now, request_id, &read.bytes[frame.clone()])
                 {
-                    self.on_request(now, ticket, &read.bytes, frame);
+                    self.on_request(now, request_id, &read.bytes, frame);
                 }
             }
             self.connections.put_back(connection, read);
         }
-        self.connections.settle_reading(connection, &mut self.outputs);
+        self.connections.update_pause(connection, &mut self.outputs);
     }
 
     /// Handles a connection before this shard serves clients. Other nodes are heard at once.
@@ -112,7 +113,7 @@ impl<P: Page> Shard<P> {
                 self.connections.put_back(connection, read);
                 self.early_clients.push((connection, now.time));
                 // No more is read from the client until then.
-                self.connections.settle_reading(connection, &mut self.outputs);
+                self.connections.update_pause(connection, &mut self.outputs);
             }
         }
     }
@@ -135,63 +136,63 @@ impl<P: Page> Shard<P> {
     pub(crate) fn on_request(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         read: &Bytes,
         frame: Range<usize>,
     ) {
         let header = match RequestHeader::decode(&read[frame.clone()]) {
             Ok(header) => header,
             Err(_) if wire::is_hello(&read[frame.clone()]) => {
-                return self.adopt_peer(ticket.connection, read, frame, now);
+                return self.adopt_peer(request_id.connection, read, frame, now);
             }
-            Err(why) => return self.refuse(now, ticket, why),
+            Err(why) => return self.refuse(now, request_id, why),
         };
         if header.api_key == PRODUCE_KEY {
             self.connections.traffic.request(PRODUCE_INDEX, frame.len());
-            return match self.produce().on_request(now, ticket, header, read, frame.clone()) {
+            return match self.produce().on_request(now, request_id, header, read, frame.clone()) {
                 Ok(Taken::Done) => (),
                 Ok(Taken::Transactional) => {
-                    self.on_transactional_produce(now, ticket, header, &read.slice(frame))
+                    self.on_transactional_produce(now, request_id, header, &read.slice(frame))
                 }
-                Err(why) => self.refuse(now, ticket, why),
+                Err(why) => self.refuse(now, request_id, why),
             };
         }
         if let Some(api) = api_index(header.api_key) {
             self.connections.traffic.request(api, frame.len());
         }
-        self.on_other_request(now, ticket, header, &read.slice(frame));
+        self.on_other_request(now, request_id, header, &read.slice(frame));
     }
 
     /// Handles a request of any API but Produce.
     pub(super) fn on_other_request(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         frame: &Bytes,
     ) {
         match decode_request(&header, frame) {
             Ok(request) => {
                 let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
-                let connection = ticket.connection;
+                let connection = request_id.connection;
                 self.sessions.asker = Some(Asker { connection, api: header.api_key });
                 self.on_behalf_of(connection, now, |shard| {
-                    shard.dispatch(now, ticket, header, frame, request);
+                    shard.dispatch(now, request_id, header, frame, request);
                 });
                 self.sessions.asker = None;
                 if seeks && self.is_cut_off(now.time) {
                     // As long as librdkafka can, it asks the node that it talked to last. So the
                     // connection is closed.
-                    self.connections.close(ticket.connection);
+                    self.connections.close(request_id.connection);
                 }
             }
             Err(DecodeError::UnsupportedVersion { .. }) if header.api_key == API_VERSIONS_KEY => {
                 // Only this API can still get a response, because every client understands its
                 // version 0.
                 let response = api_versions_response(header.api_version, 0, None);
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
-            Err(why) => self.refuse(now, ticket, why),
+            Err(why) => self.refuse(now, request_id, why),
         }
     }
 
@@ -213,14 +214,14 @@ impl<P: Page> Shard<P> {
 
     /// Closes a connection because its client sent something invalid. It logs one line a second at
     /// most, because many clients may have the same problem at once.
-    pub(super) fn refuse(&mut self, now: Now, ticket: Ticket, why: DecodeError) {
+    pub(super) fn refuse(&mut self, now: Now, request_id: RequestId, why: DecodeError) {
         self.metrics.bad_requests += 1;
-        self.connections.close(ticket.connection);
+        self.connections.close(request_id.connection);
         if now.time >= self.next_complaint {
             self.next_complaint = now.time + COMPLAINT_INTERVAL;
             let line = format!(
                 "closed connection {}: {why} ({} bad requests so far)",
-                ticket.connection, self.metrics.bad_requests
+                request_id.connection, self.metrics.bad_requests
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::time::{Now, Time};
@@ -36,7 +36,7 @@ impl<P: Page> Shard<P> {
 
     fn start(&mut self, now: Time) {
         let catalog = self.groups.iter().find(|group| group.id == CATALOG_GROUP);
-        if catalog.is_some_and(Group::is_current) && !self.control.has_catalog() {
+        if catalog.is_some_and(RaftGroup::is_current) && !self.control.has_catalog() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
             // The next turn creates that user, and no event may be coming to cause one.
             self.again |= self.lacks_first_user();
@@ -66,7 +66,7 @@ impl<P: Page> Shard<P> {
             let at_rest = if group.is_stuck() {
                 group.journal.writes_in_flight() == 0
             } else if alone {
-                group.is_settled()
+                group.is_drained()
                     && (group.checkpoint.has_failed()
                         || group.applied().end <= group.checkpoint.position)
             } else {

@@ -2,16 +2,16 @@
 
 use crate::journal::page::Page;
 use crate::shard::boundary::input::IoFailure;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::settle::{Allowed, Settle};
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
 /// The cluster level from which on there are dense files.
-const SETTLING_FROM: Level = Level(2);
+const SETTLING_FROM: FeatureLevel = FeatureLevel(2);
 
 impl<P: Page> Shard<P> {
     /// Plans the work on the files of each group for which that is due.
@@ -29,7 +29,7 @@ impl<P: Page> Shard<P> {
     /// Works on a group's files. Returns `None` if this node doesn't hold the group.
     pub(crate) fn settle<T>(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         now: Now,
         work: impl FnOnce(&mut Settle<'_, P>) -> T,
     ) -> Option<T> {
@@ -67,7 +67,7 @@ impl<P: Page> Shard<P> {
 
     /// A journal has got another segment. If it is nearly full, retention is checked at once, so
     /// that records which have expired aren't copied. Settling is planned with that.
-    pub(crate) fn on_journal_grown(&mut self, group: GroupId, now: Now) {
+    pub(crate) fn on_journal_grown(&mut self, group: RaftGroupId, now: Now) {
         let is_filling_up = self.settle(group, now, |settle| {
             settle.on_room();
             let journal = &settle.group.journal;
@@ -90,7 +90,7 @@ impl<P: Page> Shard<P> {
     pub(crate) fn on_settled_question(
         &mut self,
         from: NodeId,
-        group: GroupId,
+        group: RaftGroupId,
         question: SettledQuestion,
         reply: ReplyTo,
         now: Now,

@@ -6,12 +6,12 @@ use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::replication::snapshot_transfer::fill::FillWork;
 use crate::shard::start::open;
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, NodeId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -20,7 +20,7 @@ impl<P: Page> Shard<P> {
     pub(in crate::shard) fn on_standing(
         &mut self,
         from: NodeId,
-        group: GroupId,
+        group: RaftGroupId,
         standing: Standing,
         unasked: bool,
         now: Time,
@@ -37,7 +37,7 @@ impl<P: Page> Shard<P> {
     pub(in crate::shard) fn on_offer(
         &mut self,
         from: NodeId,
-        group: GroupId,
+        group: RaftGroupId,
         offer: Offer,
         reply: ReplyTo,
         now: Now,
@@ -54,7 +54,7 @@ impl<P: Page> Shard<P> {
     /// A part of a snapshot has arrived.
     pub(in crate::shard) fn on_part(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         head: PartHead,
         bytes: Bytes,
         reply: ReplyTo,

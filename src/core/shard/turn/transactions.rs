@@ -6,7 +6,7 @@ use kafka_protocol::messages::TxnOffsetCommitRequest;
 use crate::journal::page::Page;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::transactions::Parked;
 use crate::shard::clients::transactions::codes::protocol_of;
 use crate::shard::{Shard, State};
@@ -34,16 +34,16 @@ impl<P: Page> Shard<P> {
         self.transacting(now).append() || resumes || self.producer_ids.wants_block()
     }
 
-    fn resume(&mut self, Parked { ticket, header, frame, refusals }: Parked, now: Now) {
-        if self.state != State::Serving || !self.connections.is_open(ticket.connection) {
+    fn resume(&mut self, Parked { request_id, header, frame, refusals }: Parked, now: Now) {
+        if self.state != State::Serving || !self.connections.is_open(request_id.connection) {
             return;
         }
-        self.connections.release(ticket);
-        self.sessions.enter(ticket.connection, &self.control.catalog, now.time);
+        self.connections.release(request_id);
+        self.sessions.enter(request_id.connection, &self.control.catalog, now.time);
         self.transactions.resumed = Some(refusals);
         match header.api_key {
-            PRODUCE_KEY => self.on_transactional_produce(now, ticket, header, &frame),
-            _ => self.on_other_request(now, ticket, header, &frame),
+            PRODUCE_KEY => self.on_transactional_produce(now, request_id, header, &frame),
+            _ => self.on_other_request(now, request_id, header, &frame),
         }
         self.transactions.resumed = None;
     }
@@ -53,14 +53,14 @@ impl<P: Page> Shard<P> {
     pub(super) fn on_transactional_produce(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         frame: &Bytes,
     ) {
-        if self.transacting(now).enrol_records(ticket, header, frame)
-            && let Err(why) = self.produce().on_enrolled(now, ticket, header, frame)
+        if self.transacting(now).enrol_records(request_id, header, frame)
+            && let Err(why) = self.produce().on_enrolled(now, request_id, header, frame)
         {
-            self.refuse(now, ticket, why);
+            self.refuse(now, request_id, why);
         }
     }
 
@@ -68,7 +68,7 @@ impl<P: Page> Shard<P> {
     pub(super) fn on_transactional_offsets(
         &mut self,
         now: Now,
-        asked @ (ticket, header, _): (Ticket, RequestHeader, &Bytes),
+        asked @ (request_id, header, _): (RequestId, RequestHeader, &Bytes),
         request: &TxnOffsetCommitRequest,
     ) {
         if protocol_of(&header) == Protocol::V1
@@ -84,6 +84,6 @@ impl<P: Page> Shard<P> {
             },
             Err(code) => Err(code),
         };
-        self.coordination(now).stage_offsets(ticket, header, request, admitted);
+        self.coordination(now).stage_offsets(request_id, header, request, admitted);
     }
 }

@@ -8,9 +8,9 @@ use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::{checkpoint, retention};
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{CATALOG_GROUP, GroupId, SegmentId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Now;
 
@@ -20,13 +20,13 @@ impl<P: Page> Shard<P> {
         self.admin_requests.expire(now.time, &mut self.connections);
         self.producer_ids.expire(now.time, &mut self.connections);
         self.expire_rise(now.time);
-        let is_led = |group: &Group<P>| group.hears_leader() || group.is_filling();
+        let is_led = |group: &RaftGroup<P>| group.hears_leader() || group.is_filling();
         let is_led = self.groups.is_empty() || self.groups.iter().any(is_led);
         self.unled_since = if is_led { None } else { self.unled_since.or(Some(now.time)) };
         self.coordination(now).expire();
         if self.state == State::Serving && self.consumer_groups.is_retention_due(now.time) {
             let is_astray = self.upkeep.clocks.astray(now).is_some();
-            self.coordination(now).retire_offsets(is_astray);
+            self.coordination(now).apply_offset_retention(is_astray);
         }
         for index in 0..self.groups.len() {
             let group = self.groups.at_mut(index);
@@ -43,7 +43,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// Deletes what topics no longer want to keep.
-    pub(crate) fn retire(&mut self, now: Now) {
+    pub(crate) fn apply_retention(&mut self, now: Now) {
         // `is_due` comes first, because it moves the time of the next check. Otherwise the check
         // would stay due in every turn.
         if !self.upkeep.is_due(now.time) || self.state != State::Serving {
@@ -59,7 +59,7 @@ impl<P: Page> Shard<P> {
         self.upkeep.clocks.retain(|node| catalog.layout().nodes.contains_key(&node));
         self.outputs.extend(self.upkeep.look_at_clock(now));
         for group in self.groups.iter_mut().filter(|group| group.is_serving()) {
-            self.upkeep.retire(&mut group.log, catalog, now);
+            self.upkeep.apply_retention(&mut group.log, catalog, now);
             self.again |= !group.control.is_empty();
         }
         self.outputs.extend(self.upkeep.report(now.time));
@@ -92,7 +92,7 @@ impl<P: Page> Shard<P> {
         }
         let applied = group.applied();
         let is_last = stopping
-            && group.is_settled()
+            && group.is_drained()
             && group.queue.is_empty()
             && !group.checkpoint.is_writing()
             && !group.checkpoint.has_failed()
@@ -113,7 +113,7 @@ impl<P: Page> Shard<P> {
 
     pub(crate) fn on_checkpoint_written(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         result: Result<(), IoFailure>,
         now: Now,
@@ -141,7 +141,7 @@ impl<P: Page> Shard<P> {
 
     pub(crate) fn on_segment_created(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         result: Result<(), IoFailure>,
         now: Now,

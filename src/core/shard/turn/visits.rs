@@ -5,12 +5,12 @@ use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::metadata::layout::balance;
 use crate::shard::Shard;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::{Level, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::PeerSecurity;
 
@@ -99,7 +99,12 @@ impl<P: Page> Shard<P> {
 
     /// The answer to a node that belongs to the cluster but has no data yet. It contains what the
     /// node must know to start.
-    fn joining(&self, cluster_id: &str, node: NodeId, known: Level) -> Result<Vec<u8>, String> {
+    fn joining(
+        &self,
+        cluster_id: &str,
+        node: NodeId,
+        known: FeatureLevel,
+    ) -> Result<Vec<u8>, String> {
         let own = &self.config;
         if cluster_id != own.cluster_id {
             return Err(format!("this is the cluster '{}', not '{cluster_id}'", own.cluster_id));

@@ -25,7 +25,7 @@ use crate::data_dir::{dense_path, group_dir, remove_if_there, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
 use hutong_core::dense::Storage;
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::{DenseId, GroupId, SegmentId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 use read_ahead::ReadAhead;
 use write_behind::{BEHIND_BYTES, WriteBehind};
 
@@ -42,7 +42,7 @@ pub struct DenseFiles {
     data_dir: PathBuf,
     ring: Ring,
     /// The files that are being written, at most one for each lane.
-    begun: FxHashMap<(GroupId, DenseId), Begun>,
+    begun: FxHashMap<(RaftGroupId, DenseId), Begun>,
     /// Direct reads and writes need aligned memory.
     piece: AlignedMemory,
     /// Set during a step that gives way to journals.
@@ -105,7 +105,7 @@ impl DenseFiles {
 
     /// Removes the name of a finished file. A backup that has it open can read on. Its space comes
     /// back with [`DenseFiles::free_removed`].
-    pub fn remove(&mut self, group: GroupId, file: DenseId) {
+    pub fn remove(&mut self, group: RaftGroupId, file: DenseId) {
         remove_or_warn(&dense_path(&self.data_dir, group, file), remove_later);
         self.erasing.erase(&self.data_dir, group);
         self.note_removed();
@@ -146,7 +146,7 @@ impl DenseFiles {
         self.pace.as_ref().map_or(PIECE_BYTES, Pace::piece_bytes)
     }
 
-    fn half_made(&self, group: GroupId, file: DenseId) -> PathBuf {
+    fn half_made(&self, group: RaftGroupId, file: DenseId) -> PathBuf {
         dense_path(&self.data_dir, group, file).with_extension("tmp")
     }
 
@@ -167,7 +167,7 @@ impl DenseFiles {
         Ok(())
     }
 
-    fn write(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {
+    fn write(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> io::Result<()> {
         let piece_bytes = self.piece_bytes();
         let begun = self.begun.get_mut(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
         let (dir, more) = (&self.data_dir, bytes.len() as u64);
@@ -197,7 +197,7 @@ impl DenseFiles {
         Ok(())
     }
 
-    fn name(&mut self, group: GroupId, file: DenseId) -> io::Result<()> {
+    fn name(&mut self, group: RaftGroupId, file: DenseId) -> io::Result<()> {
         let mut begun = self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
         begun.await_writes()?;
         // A spare is longer than what was written over it.
@@ -212,7 +212,7 @@ impl DenseFiles {
     fn link(
         &mut self,
         path: &Path,
-        (group, file): (GroupId, DenseId),
+        (group, file): (RaftGroupId, DenseId),
         end: &[u8],
     ) -> io::Result<()> {
         let (segment, length) = (open_direct(path, false, 0)?, self.ring.segment_bytes);
@@ -242,7 +242,7 @@ impl DenseFiles {
 impl Storage for DenseFiles {
     fn read_journal(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -252,7 +252,7 @@ impl Storage for DenseFiles {
 
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],
@@ -262,7 +262,7 @@ impl Storage for DenseFiles {
 
     fn create(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         bytes: u64,
         frees_space: bool,
@@ -284,19 +284,19 @@ impl Storage for DenseFiles {
         Ok(())
     }
 
-    fn append(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+    fn append(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
         let written = self.write(group, file, bytes);
         written.map_err(|error| failure("write", &self.half_made(group, file), &error))
     }
 
-    fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure> {
+    fn finish(&mut self, group: RaftGroupId, file: DenseId) -> Result<(), IoFailure> {
         let named = self.name(group, file);
         named.map_err(|error| failure("finish", &self.half_made(group, file), &error))
     }
 
     fn keep(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         file: DenseId,
         end: &[u8],
@@ -305,7 +305,7 @@ impl Storage for DenseFiles {
         self.link(&path, (group, file), end).map_err(|error| failure("keep", &path, &error))
     }
 
-    fn discard(&mut self, group: GroupId, file: DenseId) {
+    fn discard(&mut self, group: RaftGroupId, file: DenseId) {
         self.begun.remove(&(group, file));
         remove_or_warn(&self.half_made(group, file), remove_if_there);
     }
@@ -336,7 +336,7 @@ mod tests {
     use hutong_core::journal::source::SegmentSource;
     use hutong_protocol::model::ids::NodeId;
 
-    const GROUP: GroupId = GroupId(2);
+    const GROUP: RaftGroupId = RaftGroupId(2);
     const FILE: DenseId = DenseId(7);
 
     fn new_files(name: &str) -> (PathBuf, DenseFiles) {

@@ -1,5 +1,5 @@
-//! How an accepted connection becomes known: its TLS handshake, its time as a stranger, and whether
-//! it counts as a client or as a node.
+//! How an accepted connection becomes known: its TLS handshake, its time before a login, and
+//! whether it counts as a client or as a node.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
@@ -16,7 +16,7 @@ use crate::os::executor::sleep;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::peers::wire;
 use hutong_protocol::kafka::frame::{FrameError, LENGTH_BYTES};
-use hutong_protocol::limits::STRANGERS_MAX;
+use hutong_protocol::limits::UNAUTHENTICATED_MAX;
 use hutong_protocol::security::names::TlsPeer;
 use hutong_tls::client::is_tls_record;
 use hutong_tls::mistakes::{is_mistake, is_refused_certificate, mistake};
@@ -38,7 +38,7 @@ impl Connection {
         if protocol.has_tls() {
             self.expect_handshake(io);
         } else if protocol.has_sasl() {
-            self.become_stranger(io);
+            self.become_unauthenticated(io);
         }
         if !io.tls.borrow().node.may_shake_hands(self.listener) {
             return Ok(());
@@ -59,16 +59,16 @@ impl Connection {
 
     fn expect_handshake(&self, io: &ShardIo) {
         self.handshake_by.set(Some(io.clock.time() + HANDSHAKE_TIMEOUT));
-        self.become_stranger(io);
+        self.become_unauthenticated(io);
     }
 
-    fn become_stranger(&self, io: &ShardIo) {
-        self.is_stranger.set(true);
-        let must_go = io.strangers.borrow_mut().add(self.address, self.id);
+    fn become_unauthenticated(&self, io: &ShardIo) {
+        self.is_unauthenticated.set(true);
+        let must_go = io.unauthenticated.borrow_mut().add(self.address, self.id);
         if let Some(other) = must_go.and_then(|id| io.connection(id)) {
             io.counters.strangers_dropped.up();
             let why = format!(
-                "more than {STRANGERS_MAX} connections are in their handshake or login, and this \
+                "more than {UNAUTHENTICATED_MAX} connections are in their handshake or login, and this \
                  address has the most of them"
             );
             other.complain(io, &why);
@@ -76,10 +76,10 @@ impl Connection {
         }
     }
 
-    /// Ends the limits for strangers.
+    /// Ends the limits for unauthenticated connections.
     pub fn admit(&self, io: &ShardIo) {
-        if self.is_stranger.take() {
-            io.strangers.borrow_mut().admit(self.address, self.id, io.clock.time());
+        if self.is_unauthenticated.take() {
+            io.unauthenticated.borrow_mut().admit(self.address, self.id, io.clock.time());
         }
     }
 
@@ -228,7 +228,7 @@ impl Connection {
             self.complain(io, &"it expects TLS: give this node --peer-certificate");
         } else if is_tls {
             self.complain(io, &TLS_ON_PLAIN);
-        } else if self.is_stranger.get() {
+        } else if self.is_unauthenticated.get() {
             self.complain(io, &format_args!("before its login, {bad}"));
         } else {
             io.complaints.say(|| format!("closed a connection: {bad}"));

@@ -24,7 +24,7 @@ use crate::driver::shard_io::{Lack, ShardIo};
 use crate::os::executor::spawn_local;
 use hutong_core::journal::page::Page;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::output::Part;
+use hutong_core::shard::output::ResponseSlice;
 use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, ListenerId};
 use hutong_protocol::model::time::Time;
 use hutong_tls::mistakes::is_mistake;
@@ -64,12 +64,12 @@ pub struct Connection {
     /// another node. `Lack` is the limit that was reached.
     on_trial: Cell<Option<(Time, Lack)>>,
     /// Whether it is in its TLS handshake or its first login.
-    is_stranger: Cell<bool>,
+    is_unauthenticated: Cell<bool>,
     handshake_by: Cell<Option<Time>>,
     transport: RefCell<Transport>,
     reader: RefCell<Option<Waker>>,
     writer: RefCell<Option<Waker>>,
-    queue: RefCell<VecDeque<Part<JournalPage>>>,
+    queue: RefCell<VecDeque<ResponseSlice<JournalPage>>>,
     /// How many bytes of the first queued part were sent.
     sent_of_first: Cell<usize>,
     paused: Cell<bool>,
@@ -115,7 +115,7 @@ impl Connection {
             dialed,
             to_node: Cell::new(dialed),
             on_trial: Cell::new(on_trial),
-            is_stranger: Cell::new(false),
+            is_unauthenticated: Cell::new(false),
             handshake_by: Cell::new(None),
             transport: RefCell::new(transport),
             reader: RefCell::default(),
@@ -154,7 +154,7 @@ impl Connection {
     }
 
     /// Queues a response, which leaves when the turn is over.
-    pub fn respond(&self, now: Time, parts: Vec<Part<JournalPage>>) {
+    pub fn respond(&self, now: Time, parts: Vec<ResponseSlice<JournalPage>>) {
         if self.dead.get() {
             return;
         }
@@ -168,7 +168,7 @@ impl Connection {
     /// Shows each page that the responses for a client keep alive. Nodes have their own limit.
     pub fn unread_pages(&self, mut show: impl FnMut(&JournalPage)) {
         for part in self.queue.borrow().iter().filter(|_| !self.to_node.get()) {
-            if let Part::Page { page, .. } = part {
+            if let ResponseSlice::Page { page, .. } = part {
                 show(page);
             }
         }
@@ -245,8 +245,8 @@ impl Connection {
             self.kill();
             return;
         }
-        if self.is_stranger.get() {
-            io.strangers.borrow_mut().remove(self.address, self.id);
+        if self.is_unauthenticated.get() {
+            io.unauthenticated.borrow_mut().remove(self.address, self.id);
         }
         self.queue.borrow_mut().clear();
         io.connections.borrow_mut().remove(&self.id);
@@ -342,8 +342,8 @@ impl Connection {
             return Poll::Ready(Err(Ended));
         }
         let mut scratch = io.scratch.borrow_mut();
-        let is_stranger = self.is_stranger.get();
-        let space = partial.space(&mut scratch, is_stranger || io.budgets.is_contended());
+        let is_unauthenticated = self.is_unauthenticated.get();
+        let space = partial.space(&mut scratch, is_unauthenticated || io.budgets.is_contended());
         let asked = space.len();
         let mut transport = self.transport.borrow_mut();
         let read = match transport.poll_read(context, space) {
@@ -357,8 +357,8 @@ impl Connection {
         if read == asked || !transport.stream.is_drained() {
             io.inbox.has_more_to_read();
         }
-        let cut = match is_stranger {
-            true => partial.take_from_stranger(&scratch, read),
+        let cut = match is_unauthenticated {
+            true => partial.take_from_unauthenticated(&scratch, read),
             false => partial.take(&mut scratch, read),
         };
         match cut {
@@ -454,10 +454,10 @@ impl Connection {
     }
 }
 
-fn bytes_of(part: &Part<JournalPage>) -> &[u8] {
+fn bytes_of(part: &ResponseSlice<JournalPage>) -> &[u8] {
     match part {
-        Part::Bytes(bytes) => bytes,
-        Part::Page { page, start, end } => &page.bytes()[*start..*end],
+        ResponseSlice::Bytes(bytes) => bytes,
+        ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
     }
 }
 

@@ -20,7 +20,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::args::SinkArgs;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_node::disk::journal_page::JournalPage;
 use hutong_node::driver::Core;
 use hutong_node::driver::solo::serve_alone;
@@ -80,7 +80,7 @@ impl Sink {
             }
         }
         if !out.is_empty() {
-            parts.push(Part::Bytes(out.into()));
+            parts.push(ResponseSlice::Bytes(out.into()));
         }
         if !parts.is_empty() {
             self.outputs.push_back(Output::Respond { connection, parts });
@@ -93,7 +93,7 @@ impl Sink {
         &mut self,
         frame: &Bytes,
         out: &mut Vec<u8>,
-        parts: &mut Vec<Part<JournalPage>>,
+        parts: &mut Vec<ResponseSlice<JournalPage>>,
     ) -> Result<(), Unknown> {
         let header = RequestHeader::decode(frame).map_err(|_| Unknown)?;
         if header.api_key == PRODUCE_KEY {
@@ -110,7 +110,7 @@ impl Sink {
             }
             Request::Fetch(request) => {
                 if !out.is_empty() {
-                    parts.push(Part::Bytes(std::mem::take(out).into()));
+                    parts.push(ResponseSlice::Bytes(std::mem::take(out).into()));
                 }
                 self.records.fetch(&header, &request, parts);
                 return Ok(());

@@ -7,7 +7,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
 
-use hutong_core::shard::output::Part;
+use hutong_core::shard::output::ResponseSlice;
 use hutong_node::disk::journal_page::JournalPage;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
@@ -47,7 +47,7 @@ impl Records {
         &self,
         header: &RequestHeader,
         request: &FetchRequest,
-        parts: &mut Vec<Part<JournalPage>>,
+        parts: &mut Vec<ResponseSlice<JournalPage>>,
     ) {
         let (version, correlation) = (header.api_version, header.correlation_id);
         let topics = request.topics.len();
@@ -76,13 +76,13 @@ impl Records {
         let bytes = Bytes::from(frame.bytes);
         let mut from = 0;
         for (splice, offset) in frame.splices.iter().zip(offsets) {
-            parts.push(Part::Bytes(bytes.slice(from..splice.at)));
-            parts.push(Part::Bytes(Bytes::copy_from_slice(&offset.to_be_bytes())));
-            parts.push(Part::Bytes(self.batch.clone()));
+            parts.push(ResponseSlice::Bytes(bytes.slice(from..splice.at)));
+            parts.push(ResponseSlice::Bytes(Bytes::copy_from_slice(&offset.to_be_bytes())));
+            parts.push(ResponseSlice::Bytes(self.batch.clone()));
             from = splice.at;
         }
         if from < bytes.len() {
-            parts.push(Part::Bytes(bytes.slice(from..)));
+            parts.push(ResponseSlice::Bytes(bytes.slice(from..)));
         }
     }
 

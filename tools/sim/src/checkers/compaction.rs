@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 
 use crate::checkers::FetchedPart;
 use crate::checkers::ledger::History;
@@ -32,7 +32,7 @@ pub struct Compaction {
     /// The tombstones that were dropped.
     dropped: BTreeSet<(PartitionKey, i64)>,
     /// Replicas that were damaged, or had a snapshot. That can undo their compaction for a while.
-    pub repaired: BTreeSet<(usize, GroupId)>,
+    pub repaired: BTreeSet<(usize, RaftGroupId)>,
     /// The batches that were sent without keys.
     pub keyless: BTreeSet<(PartitionId, RecordId)>,
     /// How far wall clocks were set, all together. Ages may be wrong by that much.
@@ -143,7 +143,7 @@ impl World {
 
     fn check_dropped(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         key: PartitionKey,
         tombstone: &Record,
     ) -> Result<(), String> {
@@ -174,14 +174,14 @@ impl World {
     }
 
     /// Members learn of changes at different times. They all agree about such a node.
-    fn has_always_held(&self, node: usize, group: GroupId) -> bool {
+    fn has_always_held(&self, node: usize, group: RaftGroupId) -> bool {
         let layouts = self.checks.consensus.layouts().iter();
         let mut layouts = layouts.filter(|layout| layout.groups.len() > group.0 as usize);
         layouts.all(|layout| layout.holders(group).contains(&NodeId(node as u32)))
     }
 
     /// Whether the values that a node has compacted away must stay away.
-    pub(crate) fn stays_clean(&self, node: usize, group: GroupId) -> bool {
+    pub(crate) fn stays_clean(&self, node: usize, group: RaftGroupId) -> bool {
         !self.checks.compaction.repaired.contains(&(node, group))
             && self.has_always_held(node, group)
     }
@@ -219,7 +219,7 @@ impl World {
         let orphans = self.checks.compaction.orphans.get(&key);
         let orphaned_at = |record: &Record| orphans?.get(&record.offset).copied();
         match records.iter().find(|it| orphaned_at(it).is_some_and(|at| at < sent_at)) {
-            Some(record) if self.stays_clean(node, GroupId(group)) => {
+            Some(record) if self.stays_clean(node, RaftGroupId(group)) => {
                 Err(wrong(format!("{record:?} is back after its tombstone was dropped")))
             }
             _ => Ok(next),

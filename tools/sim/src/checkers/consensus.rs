@@ -12,9 +12,9 @@ use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::metadata::Layout;
 use hutong_core::shard::Shard;
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::checkers::ledger::Ledger;
 use crate::checkers::placement::Placement;
@@ -97,12 +97,12 @@ impl Written {
 
 impl Consensus {
     /// Starts with the empty catalog of a new cluster.
-    pub fn begin(&mut self, groups: u32, nodes: &[NodeId], level: Level) {
+    pub fn begin(&mut self, groups: u32, nodes: &[NodeId], level: FeatureLevel) {
         self.placement.begin(groups, nodes, level);
     }
 
     /// The cluster's level, according to the applied entries.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> FeatureLevel {
         self.placement.level()
     }
 
@@ -119,7 +119,7 @@ impl Consensus {
     pub fn wrote(
         &mut self,
         node: usize,
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         page: &MemoryPage,
     ) -> Result<(), String> {
@@ -145,7 +145,7 @@ impl Consensus {
         Ok(())
     }
 
-    fn wrote_entry(&mut self, node: usize, group: GroupId, head: &EntryHead, bytes: &[u8]) {
+    fn wrote_entry(&mut self, node: usize, group: RaftGroupId, head: &EntryHead, bytes: &[u8]) {
         let written = self.written.entry((node, group.0)).or_default();
         let at = head.header.index.0 as usize - 1;
         // A rewritten entry removes all entries after it.
@@ -167,7 +167,7 @@ impl Consensus {
     pub fn repairs(
         &self,
         node: usize,
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         page: &MemoryPage,
     ) -> Result<(), String> {
@@ -197,10 +197,10 @@ impl Consensus {
     ///
     /// # Errors
     /// If the data isn't a valid entry.
-    pub fn mended_at_start(
+    pub fn repaired_at_start(
         &mut self,
         node: usize,
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         page: &MemoryPage,
     ) -> Result<(), String> {
@@ -221,7 +221,7 @@ impl Consensus {
 
     /// A node removes a part of a journal. Either nobody needs it any more, or the node discards
     /// everything and is filled again.
-    pub fn removed(&mut self, node: usize, group: GroupId, positions: Range<u64>) {
+    pub fn removed(&mut self, node: usize, group: RaftGroupId, positions: Range<u64>) {
         let Some(written) = self.written.get_mut(&(node, group.0)) else { return };
         for entry in written {
             if entry.is_some_and(|entry| positions.contains(&entry.position)) {
@@ -231,14 +231,14 @@ impl Consensus {
     }
 
     /// A node drops a group with its journal.
-    pub fn let_go(&mut self, node: usize, group: GroupId) {
+    pub fn let_go(&mut self, node: usize, group: RaftGroupId) {
         self.lost(node, group);
         self.flushed.remove(&(node, group.0));
         self.had.remove(&(node, group.0));
     }
 
     /// A node loses a group's journal with its disk. Its earlier acknowledgements may still count.
-    pub fn lost(&mut self, node: usize, group: GroupId) {
+    pub fn lost(&mut self, node: usize, group: RaftGroupId) {
         self.written.remove(&(node, group.0));
         self.compared.remove(&(node, group.0));
     }
@@ -379,8 +379,8 @@ impl Consensus {
     }
 
     /// The group that keeps a consumer group.
-    pub fn home_of(&self, consumer_group: &str) -> Option<u32> {
-        self.placement.home_of(consumer_group)
+    pub fn coordinator_for(&self, consumer_group: &str) -> Option<u32> {
+        self.placement.coordinator_for(consumer_group)
     }
 
     /// Whether no later leader of a group is known.
@@ -407,23 +407,23 @@ impl Consensus {
 
     /// Chooses an entry that is on a node's disk for sure. So many entries follow it that no crash
     /// can excuse its loss. Returns its group, position and size.
-    pub fn settled_entry(&self, node: usize, chance: u64) -> Option<(GroupId, Position, u32)> {
+    pub fn safe_entry(&self, node: usize, chance: u64) -> Option<(RaftGroupId, Position, u32)> {
         let mut found = Vec::new();
         for ((_, group), written) in self.written.range((node, 0)..(node + 1, 0)) {
             let flushed = self.flushed.get(&(node, *group)).copied().unwrap_or(0);
-            let settled = written.len().saturating_sub(ENTRIES_BEHIND);
-            let on_disk = written[..settled].iter().flatten();
+            let safe = written.len().saturating_sub(ENTRIES_BEHIND);
+            let on_disk = written[..safe].iter().flatten();
             found.extend(
                 on_disk
                     .filter(|entry| entry.end() <= flushed)
-                    .map(|entry| (GroupId(*group), Position(entry.position), entry.bytes)),
+                    .map(|entry| (RaftGroupId(*group), Position(entry.position), entry.bytes)),
             );
         }
         (!found.is_empty()).then(|| found[chance as usize % found.len()])
     }
 
     /// Whether any node has applied the entry at this position.
-    pub fn is_committed(&self, group: GroupId, position: Position) -> bool {
+    pub fn is_committed(&self, group: RaftGroupId, position: Position) -> bool {
         let committed = self.committed.get(&group.0).map_or(&[][..], Vec::as_slice);
         committed.iter().rev().flatten().any(|entry| entry.position == position.0)
     }

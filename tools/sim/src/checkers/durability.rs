@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::ack_level::AckLevel;
 
 use crate::checkers::name;
 use crate::connection::{PartitionId, SentBatch};
@@ -31,7 +31,7 @@ pub struct Durability {
 #[derive(Clone, Debug)]
 struct Promise {
     record: RecordId,
-    level: Qos,
+    level: AckLevel,
     /// The node that made the promise. `group` is the group that holds the record.
     node: usize,
     group: u32,
@@ -45,7 +45,7 @@ pub struct Acknowledged {
     pub node: usize,
     /// The group that holds the batch.
     pub group: u32,
-    pub level: Qos,
+    pub level: AckLevel,
     /// When the request was sent. The response may have been created long before it arrived,
     /// because it had to wait for earlier ones.
     pub since: u64,
@@ -55,7 +55,7 @@ pub struct Acknowledged {
 
 impl Promise {
     fn is_for_good(&self) -> bool {
-        self.level == Qos::Durable
+        self.level == AckLevel::Durable
     }
 }
 
@@ -71,14 +71,14 @@ impl Durability {
         let Acknowledged { node, group, level, since, still_leads } = by;
         let crashes = self.crashes.partition_point(|(at, _)| *at < since);
         let is_void = match level {
-            Qos::Durable => false,
-            Qos::Replicated => self.crashes.len() - crashes > 1,
+            AckLevel::Durable => false,
+            AckLevel::Replicated => self.crashes.len() - crashes > 1,
             _ => !still_leads,
         };
         if is_void {
             return Ok(());
         }
-        self.has_weak |= level != Qos::Durable;
+        self.has_weak |= level != AckLevel::Durable;
         let promised = self.promised.entry(batch.partition).or_default();
         for n in 0..batch.count {
             let offset = base_offset + i64::from(n);
@@ -112,13 +112,13 @@ impl Durability {
         // A record that a consumer has seen is committed, so it must survive, too.
         let promise = promised.entry(fetched.offset).or_insert(Promise {
             record: fetched.record,
-            level: Qos::Durable,
+            level: AckLevel::Durable,
             node: 0,
             group: 0,
             crashes: 0,
         });
         if promise.record == fetched.record {
-            promise.level = Qos::Durable;
+            promise.level = AckLevel::Durable;
             return Ok(());
         }
         Err(format!(
@@ -138,17 +138,17 @@ impl Durability {
         self.crashes.push((now, node));
         let crashes = self.crashes.len();
         self.keep(|promise| match promise.level {
-            Qos::Durable | Qos::Flushed => true,
+            AckLevel::Durable | AckLevel::Flushed => true,
             // A single node is a majority.
-            Qos::Replicated => !alone && crashes - promise.crashes < 2,
-            Qos::Received | Qos::OneWay => promise.node != node,
+            AckLevel::Replicated => !alone && crashes - promise.crashes < 2,
+            AckLevel::Received | AckLevel::OneWay => promise.node != node,
         });
     }
 
     /// A node whose process was killed has lost its disk.
     pub fn wiped(&mut self, node: usize) {
         self.keep(|promise| match promise.level {
-            Qos::Durable | Qos::Replicated => true,
+            AckLevel::Durable | AckLevel::Replicated => true,
             _ => promise.node != node,
         });
     }
@@ -158,8 +158,8 @@ impl Durability {
     pub fn elected(&mut self, group: u32, node: usize, away: &[usize]) {
         let crashes = std::mem::take(&mut self.crashes);
         self.keep(|promise| match promise.level {
-            Qos::Durable => true,
-            Qos::Replicated => match crashes.get(promise.crashes) {
+            AckLevel::Durable => true,
+            AckLevel::Replicated => match crashes.get(promise.crashes) {
                 Some((_, killed)) => {
                     promise.group != group || away.iter().all(|away| away == killed)
                 }

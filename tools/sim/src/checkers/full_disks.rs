@@ -5,9 +5,9 @@
 //! segments but the one in use, and the dense files whose records have expired.
 
 use hutong_core::journal::page::MemoryPage;
-use hutong_core::shard::replication::Group;
+use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::DenseId;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::checkers::liveness::PATIENCE;
 use crate::plan::SECOND;
@@ -19,7 +19,7 @@ const MARGIN_BYTES: u64 = 256 << 10;
 impl World {
     /// Keeps the full disks full for longer than the check waits. Returns whether there are any.
     pub(crate) fn keep_disks_full(&mut self) -> bool {
-        if !self.plan.settling.is_on() || self.checks.consensus.level() == Level::FIRST {
+        if !self.plan.settling.is_on() || self.checks.consensus.level() == FeatureLevel::FIRST {
             return false;
         }
         let until = self.now + PATIENCE + 10 * SECOND;
@@ -50,10 +50,10 @@ impl World {
     }
 
     /// A file of a leader in which `retention.ms` has ended all records.
-    fn expired_file(&self, group: &Group<MemoryPage>) -> Option<DenseId> {
+    fn expired_file(&self, group: &RaftGroup<MemoryPage>) -> Option<DenseId> {
         let now = self.clocks(0).wallclock.0 - self.clock_slack_ms();
-        let mut expired: Vec<DenseId> = group.settled.shelf.files().keys().copied().collect();
-        for (key, blocks) in group.settled.shelf.partitions() {
+        let mut expired: Vec<DenseId> = group.settled.manifest.files().keys().copied().collect();
+        for (key, blocks) in group.settled.manifest.partitions() {
             let retention_ms = self.history(key).and_then(|(topic, _)| topic.retention_ms);
             let oldest = retention_ms.map_or(i64::MIN, |ms| now - ms);
             for kept in blocks.iter().skip_while(|block| block.max_timestamp < oldest) {

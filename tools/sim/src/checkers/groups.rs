@@ -166,10 +166,10 @@ impl Groups {
         if let Some(held) = held {
             held.retain(|partition| owns.contains(partition));
         }
-        self.settle_doubts();
+        self.resolve_doubts();
     }
 
-    fn settle_doubts(&mut self) {
+    fn resolve_doubts(&mut self) {
         let held = &self.held;
         self.doubts.retain(|doubt| {
             let members = &held[&doubt.group];

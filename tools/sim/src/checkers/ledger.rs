@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Position;
 
 use crate::wire::{self, Record, Role};
@@ -13,12 +13,12 @@ use crate::wire::{self, Record, Role};
 /// The committed records of all partitions.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    journals: BTreeMap<GroupId, Journal>,
+    journals: BTreeMap<RaftGroupId, Journal>,
     partitions: BTreeMap<PartitionKey, History>,
     /// Offsets that log starts have passed, and that `retention` hasn't checked yet.
     pub deleted: Vec<(PartitionKey, Range<i64>)>,
     /// Markers and the first records of transactional batches that weren't checked yet.
-    pub transactional: Vec<(GroupId, PartitionKey, Record)>,
+    pub transactional: Vec<(RaftGroupId, PartitionKey, Record)>,
 }
 
 /// All that was ever committed in a partition.
@@ -149,7 +149,7 @@ impl Written {
 
 impl Ledger {
     /// A node writes an entry.
-    pub fn wrote(&mut self, group: GroupId, head: &EntryHead, bytes: &[u8]) {
+    pub fn wrote(&mut self, group: RaftGroupId, head: &EntryHead, bytes: &[u8]) {
         let journal = self.journals.entry(group).or_default();
         let index = head.header.index.0;
         if index > journal.applied {
@@ -159,7 +159,7 @@ impl Ledger {
     }
 
     /// This entry and all before it are committed.
-    pub fn committed(&mut self, group: GroupId, index: u64, mut crc: u32) {
+    pub fn committed(&mut self, group: RaftGroupId, index: u64, mut crc: u32) {
         let Some(journal) = self.journals.get_mut(&group).filter(|it| it.applied < index) else {
             return;
         };

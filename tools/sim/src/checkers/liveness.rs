@@ -8,7 +8,7 @@ use crate::node::Running;
 use crate::plan::SECOND;
 
 /// How long after the last fault everything must have finished.
-pub const SETTLE: u64 = 40 * SECOND;
+pub const CALM: u64 = 40 * SECOND;
 /// How long a request may take that waits for others, such as the members of a group.
 const REQUEST: u64 = 20 * SECOND;
 /// How long a clean stop, a start or an audit may take without faults.
@@ -21,7 +21,7 @@ pub const DENSE_PATIENCE: u64 = 400 * SECOND;
 ///
 /// # Errors
 /// A request without a response.
-pub fn settled(connections: &BTreeMap<u64, Connection>, now: u64) -> Result<(), String> {
+pub fn all_answered(connections: &BTreeMap<u64, Connection>, now: u64) -> Result<(), String> {
     for (id, connection) in connections {
         if connection.vandal {
             continue;

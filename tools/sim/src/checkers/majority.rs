@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::replica::Members;
 use hutong_core::shard::Shard;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 use crate::checkers::consensus::Consensus;
 
 /// What each node knew about each group after its shard's last turn.
 #[derive(Debug, Default)]
 pub struct Majority {
-    last: BTreeMap<(usize, GroupId), Known>,
+    last: BTreeMap<(usize, RaftGroupId), Known>,
 }
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Majority {
     }
 
     /// A node drops a group.
-    pub fn let_go(&mut self, node: usize, group: GroupId) {
+    pub fn let_go(&mut self, node: usize, group: RaftGroupId) {
         self.last.remove(&(node, group));
     }
 

@@ -4,7 +4,7 @@
 //! are told. `progress`, `queues`, `consensus` and `majority` check the state of the shards after
 //! each turn. `responses`, `deadlines` and `liveness` check when clients get responses. `placement`
 //! isn't a rule. It tells the others which group holds a partition. `access` checks passwords,
-//! rights and quotas. `compaction` and `shelves` compare dense files with the committed records,
+//! rights and quotas. `compaction` and `manifests` compare dense files with the committed records,
 //! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
 //! node frees space without help. `transactions` has all rules of transactions.
 
@@ -19,6 +19,7 @@ pub mod idempotence;
 pub mod ledger;
 pub mod liveness;
 pub mod majority;
+pub mod manifests;
 pub mod offsets;
 pub mod order;
 pub mod placement;
@@ -26,13 +27,12 @@ pub mod progress;
 pub mod queues;
 pub mod responses;
 pub mod retention;
-pub mod shelves;
 pub mod transactions;
 pub mod visibility;
 
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 use crate::connection::PartitionId;
 use crate::host::Place;
@@ -89,7 +89,7 @@ impl Checks {
         for group in shard.groups().iter().filter(|group| group.is_serving()) {
             let (id, consensus) = (group.id.0, &self.consensus);
             if consensus.is_newest(id, group.replica.term().0) {
-                let is_kept = |name: &str| consensus.home_of(name) == Some(id);
+                let is_kept = |name: &str| consensus.coordinator_for(name) == Some(id);
                 self.groups.kept(&group.consumer_groups, is_kept, now)?;
             }
         }
@@ -126,14 +126,14 @@ impl Checks {
     }
 
     /// A node drops a group.
-    pub fn let_go(&mut self, node: usize, group: GroupId) {
+    pub fn let_go(&mut self, node: usize, group: RaftGroupId) {
         self.progress.let_go(node, group);
         self.consensus.let_go(node, group);
         self.majority.let_go(node, group);
     }
 
     /// A node has lost its disk, which held these groups.
-    pub fn wiped(&mut self, node: usize, groups: &[GroupId]) {
+    pub fn wiped(&mut self, node: usize, groups: &[RaftGroupId]) {
         self.durability.wiped(node);
         for group in groups {
             self.progress.let_go(node, *group);

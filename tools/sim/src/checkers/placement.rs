@@ -7,7 +7,7 @@ use hutong_core::journal::format::{Entry, EntryHead, RunKind};
 use hutong_core::metadata::{Catalog, Command, Layout};
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::connection::PartitionId;
 
@@ -31,20 +31,20 @@ pub struct Placement {
 
 impl Placement {
     /// Starts with the empty catalog of a new cluster.
-    pub fn begin(&mut self, groups: u32, nodes: &[NodeId], level: Level) {
+    pub fn begin(&mut self, groups: u32, nodes: &[NodeId], level: FeatureLevel) {
         let catalog = Catalog::new(groups, nodes, level);
         self.layouts = vec![catalog.layout().clone()];
         self.catalog = Some(catalog);
     }
 
     /// The cluster's level.
-    pub fn level(&self) -> Level {
-        self.catalog.as_ref().map_or(Level::FIRST, Catalog::level)
+    pub fn level(&self) -> FeatureLevel {
+        self.catalog.as_ref().map_or(FeatureLevel::FIRST, Catalog::level)
     }
 
     /// The group that keeps a consumer group.
-    pub fn home_of(&self, consumer_group: &str) -> Option<u32> {
-        Some(self.catalog.as_ref()?.home_of_consumer_group(consumer_group).0)
+    pub fn coordinator_for(&self, consumer_group: &str) -> Option<u32> {
+        Some(self.catalog.as_ref()?.coordinator_of(consumer_group).0)
     }
 
     /// A node writes an entry of group 0.

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 /// Each group's positions after its shard's last turn.
 #[derive(Debug, Default)]
 pub struct ProgressCheck {
-    last: BTreeMap<(usize, GroupId), Positions>,
+    last: BTreeMap<(usize, RaftGroupId), Positions>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl ProgressCheck {
     }
 
     /// A node drops a group.
-    pub fn let_go(&mut self, node: usize, group: GroupId) {
+    pub fn let_go(&mut self, node: usize, group: RaftGroupId) {
         self.last.remove(&(node, group));
     }
 

@@ -19,7 +19,7 @@ use crate::topics::Keyed;
 use crate::wire::RecordId;
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// The resource type for the settings of a topic.
 const TOPIC: i8 = 2;
@@ -105,7 +105,7 @@ impl Writer {
         let Some(id) = follow_leader(world, connection, number, partition) else { return again };
         self.waiting = true;
         let percent = if self.compacts { u64::from(self.changes_policy) } else { 5 };
-        if world.checks.consensus.level() > Level::FIRST && world.random.chance(percent) {
+        if world.checks.consensus.level() > FeatureLevel::FIRST && world.random.chance(percent) {
             self.change_policy(world, id, name);
         } else {
             self.write(world, id, &name, partition);
@@ -259,7 +259,7 @@ impl Reader {
     ) -> Option<u64> {
         let think = match world.phase {
             Phase::Faults => 150 * MS,
-            Phase::Emptying | Phase::Settling | Phase::Tidying => SECOND,
+            Phase::Emptying | Phase::Calming | Phase::Tidying => SECOND,
             _ if self.is_done() => return None,
             _ => 10 * MS,
         };
@@ -295,7 +295,7 @@ impl Reader {
         let Some((_, code, offset)) = next.first() else { return };
         let is_stuck = *code != 0 && *offset == self.offset;
         self.offset = *offset;
-        // Nobody can mend what a single node has lost.
+        // Nobody can repair what a single node has lost.
         let is_lost = is_stuck && !world.is_cluster() && world.hosts[0].is_damaged();
         if is_lost || parts.first().is_some_and(|part| *offset >= part.end) {
             self.todo.pop();

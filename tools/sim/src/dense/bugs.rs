@@ -4,7 +4,7 @@ use hutong_core::dense::jobs::{Done, Task};
 use hutong_core::dense::{Class, Directory, Job, Report};
 use hutong_core::journal::format::SegmentHeader;
 use hutong_protocol::kafka::record_batch;
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Wallclock;
 
@@ -52,9 +52,9 @@ impl World {
                 for source in &mut task.sources {
                     let Some(round) = &mut source.round else { continue };
                     let ripe = (0..self.hosts.len()).filter(counts).filter_map(|other| {
-                        let shelf = &held(&self.hosts[other], job.group)?.settled.shelf;
+                        let manifest = &held(&self.hosts[other], job.group)?.settled.manifest;
                         let then = self.clocks(other).wallclock.0 - round.delete_retention_ms;
-                        let cleaned = shelf.cleaned(source.key);
+                        let cleaned = manifest.cleaned(source.key);
                         Some(cleaned.map_or(Offset(0), |it| it.until_at(Wallclock(then))))
                     });
                     round.tombstones_before = ripe.min().unwrap_or_default();
@@ -89,7 +89,7 @@ impl World {
     }
 
     /// Uses a removed segment again, although it was kept.
-    pub(crate) fn bend_removal(&mut self, node: usize, group: GroupId, segment: SegmentId) {
+    pub(crate) fn bend_removal(&mut self, node: usize, group: RaftGroupId, segment: SegmentId) {
         if self.lie != Lie::ReusesKeptSegment {
             return;
         }

@@ -7,7 +7,7 @@
 use hutong_core::dense::block::SEAL_BYTES;
 use hutong_core::dense::format::FOOTER_BYTES;
 use hutong_core::dense::gather::LINE_BYTES;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 use crate::dense::files::Name;
 use crate::events::Event;
@@ -75,7 +75,7 @@ impl World {
         Some(copies.iter().map(|copy| end - copy * size + random.below(40)).collect())
     }
 
-    fn may_damage(&self, node: usize, group: GroupId) -> bool {
+    fn may_damage(&self, node: usize, group: RaftGroupId) -> bool {
         // The effects of most planted bugs must not be confused with those of old disks.
         if !matches!(self.lie, Lie::Honest | Lie::PullsTooLittle) {
             return false;
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// A group's dense files are damaged on this node, or look so because a read has failed.
-    pub(crate) fn hurt(&mut self, node: usize, group: GroupId) {
+    pub(crate) fn hurt(&mut self, node: usize, group: RaftGroupId) {
         let host = &mut self.hosts[node];
         host.disk.dense.damaged.insert(group);
         self.checks.compaction.repaired.insert((node, group));

@@ -12,13 +12,13 @@ use hutong_core::journal::format::SegmentHeader;
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::shard::input::IoFailure;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey, SegmentId};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 
 use crate::disk::Disk;
 use crate::random::Random;
 
 /// Identifies a file on its disk.
-pub type Name = (GroupId, DenseId);
+pub type Name = (RaftGroupId, DenseId);
 
 /// The dense files of all groups.
 #[derive(Debug, Default)]
@@ -30,13 +30,13 @@ pub struct DenseFiles {
     removed: BTreeMap<Name, Vec<u8>>,
     /// What is left of the reserve while the disk is full. Removed files add to it.
     pub reserve: u64,
-    /// The groups whose files were damaged, and aren't known to be mended.
-    pub damaged: BTreeSet<GroupId>,
+    /// The groups whose files were damaged, and aren't known to be repaired.
+    pub damaged: BTreeSet<RaftGroupId>,
 }
 
 impl DenseFiles {
     /// A group's files with their lengths.
-    pub fn list(&self, group: GroupId) -> Vec<(DenseId, u64)> {
+    pub fn list(&self, group: RaftGroupId) -> Vec<(DenseId, u64)> {
         let files = self.files.range((group, DenseId(0))..=(group, DenseId(u32::MAX)));
         files.map(|((_, file), bytes)| (*file, bytes.len() as u64)).collect()
     }
@@ -70,7 +70,7 @@ impl DenseFiles {
     /// The batches that count of a block, if it is intact.
     pub fn batches(
         &self,
-        group: GroupId,
+        group: RaftGroupId,
         key: PartitionKey,
         block: &Block,
     ) -> Option<Cow<'_, [u8]>> {
@@ -93,7 +93,7 @@ impl DenseFiles {
     }
 
     /// Removes a group's files for good.
-    pub fn remove_group(&mut self, group: GroupId) {
+    pub fn remove_group(&mut self, group: RaftGroupId) {
         self.files.retain(|(of, _), _| *of != group);
         self.removed.retain(|(of, _), _| *of != group);
         self.damaged.remove(&group);
@@ -148,7 +148,7 @@ impl JobDisk<'_> {
 impl Storage for JobDisk<'_> {
     fn read_journal(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -160,7 +160,7 @@ impl Storage for JobDisk<'_> {
 
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],
@@ -171,7 +171,7 @@ impl Storage for JobDisk<'_> {
 
     fn create(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         bytes: u64,
         frees_space: bool,
@@ -187,7 +187,7 @@ impl Storage for JobDisk<'_> {
         Ok(())
     }
 
-    fn append(&mut self, group: GroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+    fn append(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
         assert_aligned(0, bytes);
         self.call()?;
         let dense = &mut self.disk.dense;
@@ -200,7 +200,7 @@ impl Storage for JobDisk<'_> {
         Ok(())
     }
 
-    fn finish(&mut self, group: GroupId, file: DenseId) -> Result<(), IoFailure> {
+    fn finish(&mut self, group: RaftGroupId, file: DenseId) -> Result<(), IoFailure> {
         self.call()?;
         let name = (group, file);
         let (bytes, _) = self.disk.dense.unfinished.remove(&name).expect("it was begun");
@@ -214,7 +214,7 @@ impl Storage for JobDisk<'_> {
 
     fn keep(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         file: DenseId,
         end: &[u8],
@@ -233,7 +233,7 @@ impl Storage for JobDisk<'_> {
         })
     }
 
-    fn discard(&mut self, group: GroupId, file: DenseId) {
+    fn discard(&mut self, group: RaftGroupId, file: DenseId) {
         let begun = self.disk.dense.unfinished.remove(&(group, file));
         self.disk.dense.reserve += begun.map_or(0, |(bytes, _)| bytes.len() as u64);
         self.discarded = Some((group, file));

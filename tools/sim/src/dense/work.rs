@@ -4,9 +4,9 @@ use hutong_core::dense::jobs::{Done, Task};
 use hutong_core::dense::{Job, Lane, Report};
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::shard::input::{Input, IoFailure};
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::dense::files::{JobDisk, Name};
 use crate::events::Event;
@@ -31,12 +31,12 @@ pub enum Work {
 
 impl Work {
     /// Whether this is a job of that group.
-    pub fn is_job_of(&self, group: GroupId) -> bool {
+    pub fn is_job_of(&self, group: RaftGroupId) -> bool {
         matches!(self, Work::Job(job) if job.group == group)
     }
 
     /// Whether this may tell the shard that a block of that group is damaged.
-    pub fn may_report_damage(&self, group: GroupId) -> bool {
+    pub fn may_report_damage(&self, group: RaftGroupId) -> bool {
         match self {
             Work::Job(job) => job.group == group,
             Work::Report(report) => report.group == group,
@@ -59,10 +59,10 @@ impl World {
         if host.work.values().any(|work| work.is_job_of(group) && is_alike(work)) {
             return Err(format!("group {group} has two jobs in the lane {lane:?}"));
         }
-        if self.checks.consensus.level() == Level::FIRST {
+        if self.checks.consensus.level() == FeatureLevel::FIRST {
             return Err(format!("group {group} has a job before the level has risen"));
         }
-        if self.checks.consensus.level() < Level(3) && matches!(job.task, Task::Keep(_)) {
+        if self.checks.consensus.level() < FeatureLevel(3) && matches!(job.task, Task::Keep(_)) {
             return Err(format!("group {group} keeps a segment below level 3"));
         }
         self.bend_job(place.node, &mut job);
@@ -71,7 +71,7 @@ impl World {
     }
 
     /// A shard makes a job urgent.
-    pub(crate) fn hurry_job(&mut self, node: usize, group: GroupId, lane: Lane) {
+    pub(crate) fn hurry_job(&mut self, node: usize, group: RaftGroupId, lane: Lane) {
         for work in self.hosts[node].work.values_mut() {
             if let Work::Job(job) = work {
                 job.is_urgent |= job.group == group && job.lane() == lane;

@@ -8,9 +8,9 @@ use hutong_core::shard::NodeAddress;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, JOURNAL_WRITES_IN_FLIGHT_MAX, REPAIRS_IN_FLIGHT_MAX,
 };
-use hutong_protocol::model::ids::{GroupId, ReadId, SegmentId, WriteFor, WriteId};
+use hutong_protocol::model::ids::{RaftGroupId, ReadId, SegmentId, WriteFor, WriteId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::disk::{Disk, Journal, Operation};
 use crate::lie::Lie;
@@ -28,7 +28,7 @@ impl Disk {
     /// If the core must not ask for this write.
     pub fn write_journal(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         write: WriteId,
         segment: SegmentId,
         at: u64,
@@ -71,7 +71,7 @@ impl Disk {
     /// Starts a journal read.
     pub fn read_journal(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         read: ReadId,
         segment: SegmentId,
         at: u64,
@@ -90,7 +90,12 @@ impl Disk {
     ///
     /// # Errors
     /// If another vote is being written.
-    pub fn write_vote(&mut self, group: GroupId, at: u64, page: MemoryPage) -> Result<u64, String> {
+    pub fn write_vote(
+        &mut self,
+        group: RaftGroupId,
+        at: u64,
+        page: MemoryPage,
+    ) -> Result<u64, String> {
         self.alone(|other| matches!(other, Operation::Vote { group: of, .. } if *of == group))?;
         Ok(self.begin(Operation::Vote { group, at, page }))
     }
@@ -101,7 +106,7 @@ impl Disk {
     /// If another checkpoint is being written.
     pub fn write_checkpoint(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         bytes: Bytes,
     ) -> Result<u64, String> {
@@ -117,7 +122,7 @@ impl Disk {
     /// If another segment is being created.
     pub fn create_segment(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         part: Range<u64>,
         header: Bytes,
@@ -129,7 +134,7 @@ impl Disk {
     }
 
     /// Starts to remove a segment.
-    pub fn remove_segment(&mut self, group: GroupId, segment: SegmentId) -> u64 {
+    pub fn remove_segment(&mut self, group: RaftGroupId, segment: SegmentId) -> u64 {
         let operation = self.begin(Operation::Remove { group, segment });
         self.helper.push_back(operation);
         operation
@@ -139,7 +144,7 @@ impl Disk {
     ///
     /// # Errors
     /// If it exists and isn't being deleted.
-    pub fn create_group(&mut self, group: GroupId, checkpoint: Bytes) -> Result<u64, String> {
+    pub fn create_group(&mut self, group: RaftGroupId, checkpoint: Bytes) -> Result<u64, String> {
         let deletes =
             |it: &Operation| matches!(it, Operation::RemoveGroup { group: of, .. } if *of == group);
         let is_here = self.groups_here().any(|here| here == group);
@@ -155,7 +160,7 @@ impl Disk {
     ///
     /// # Errors
     /// If any of its files is being written.
-    pub fn remove_group(&mut self, group: GroupId, checkpoint: Bytes) -> Result<u64, String> {
+    pub fn remove_group(&mut self, group: RaftGroupId, checkpoint: Bytes) -> Result<u64, String> {
         self.alone(|other| match other {
             Operation::Journal(Journal { group: of, .. })
             | Operation::Vote { group: of, .. }
@@ -175,7 +180,7 @@ impl Disk {
     }
 
     /// Starts to mark the disk for a level. The shard that runs `group` gets the result.
-    pub fn begin_mark(&mut self, group: GroupId, level: Level) -> u64 {
+    pub fn begin_mark(&mut self, group: RaftGroupId, level: FeatureLevel) -> u64 {
         self.begin(Operation::Mark { group, level })
     }
 

@@ -7,9 +7,9 @@ use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::ids::{GroupId, SegmentId};
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::disk::{Disk, Done, Files, Journal, Operation};
 use crate::lie::Lie;
@@ -97,7 +97,7 @@ impl Disk {
         }
     }
 
-    fn complete_mark(&mut self, group: GroupId, level: Level, full: bool) -> Done {
+    fn complete_mark(&mut self, group: RaftGroupId, level: FeatureLevel, full: bool) -> Done {
         let result = if full { Err(IoFailure::NoSpace) } else { Ok(()) };
         if !full {
             self.mark(level);
@@ -105,13 +105,13 @@ impl Disk {
         Done { group, input: Input::DirectoryMarked { level, result } }
     }
 
-    fn apply_create_group(&mut self, group: GroupId, checkpoint: &Bytes) {
+    fn apply_create_group(&mut self, group: RaftGroupId, checkpoint: &Bytes) {
         let files = self.groups.entry(group.0).or_default();
         files.checkpoint.get_or_insert_with(|| checkpoint.to_vec());
         files.is_gone = false;
     }
 
-    fn apply_remove_group(&mut self, group: GroupId, checkpoint: &Bytes) {
+    fn apply_remove_group(&mut self, group: RaftGroupId, checkpoint: &Bytes) {
         let files = self.files(group);
         let vote = std::mem::take(&mut files.vote);
         let checkpoint = Some(checkpoint.to_vec());
@@ -137,7 +137,7 @@ impl Disk {
         before
     }
 
-    pub(super) fn apply_vote(&mut self, group: GroupId, at: u64, bytes: &[u8]) {
+    pub(super) fn apply_vote(&mut self, group: RaftGroupId, at: u64, bytes: &[u8]) {
         let vote = &mut self.files(group).vote;
         vote.resize(VOTE_FILE_BYTES, 0);
         vote[at as usize..at as usize + bytes.len()].copy_from_slice(bytes);
@@ -145,7 +145,7 @@ impl Disk {
 
     fn apply_create(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         part: &Range<u64>,
         header: &Bytes,
@@ -169,7 +169,7 @@ impl Disk {
         files.segments.insert(segment.0, file);
     }
 
-    fn apply_remove(&mut self, group: GroupId, segment: SegmentId) {
+    fn apply_remove(&mut self, group: RaftGroupId, segment: SegmentId) {
         let files = self.files(group);
         let Some(file) = files.segments.remove(&segment.0) else { return };
         if files.spares.len() < SPARES_MAX {

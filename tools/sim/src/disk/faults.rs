@@ -4,7 +4,7 @@ use hutong_core::journal::format::ENTRY_HEADER_BYTES;
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 use crate::dense::files::DenseFiles;
@@ -136,7 +136,7 @@ impl Disk {
         file.write(journal.at, &MemoryPage::from(torn));
     }
 
-    fn tear_vote(&mut self, group: GroupId, at: u64, page: &MemoryPage, random: &mut Random) {
+    fn tear_vote(&mut self, group: RaftGroupId, at: u64, page: &MemoryPage, random: &mut Random) {
         let bytes = match random.below(3) {
             0 => return,
             1 => page.bytes(),
@@ -179,7 +179,7 @@ impl Disk {
     /// doesn't exist any more.
     pub fn rot(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         bytes: u32,
         random: &mut Random,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hutong_core::replica::vote::VoteFile;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 use crate::dense::files::Name;
@@ -30,14 +30,14 @@ impl Folder {
 
 impl Disk {
     /// Copies a group's folder.
-    pub fn folder(&self, group: GroupId) -> Folder {
+    pub fn folder(&self, group: RaftGroupId) -> Folder {
         let dense = self.dense.files.iter().filter(|((of, _), _)| *of == group);
         let dense = dense.map(|(name, bytes)| (*name, bytes.clone())).collect();
         Folder { files: self.groups[&group.0].clone(), dense }
     }
 
     /// Replaces a group's folder.
-    pub fn put_folder(&mut self, group: GroupId, mut folder: Folder) {
+    pub fn put_folder(&mut self, group: RaftGroupId, mut folder: Folder) {
         self.groups.insert(group.0, folder.files);
         self.dense.remove_group(group);
         self.dense.files.append(&mut folder.dense);
@@ -45,7 +45,7 @@ impl Disk {
 
     /// Whether the copy of the vote shows that a folder is older, and up to where it says that the
     /// journal was on disk.
-    pub fn outdates(&self, group: GroupId, folder: &Folder) -> Option<Position> {
+    pub fn outdates(&self, group: RaftGroupId, folder: &Folder) -> Option<Position> {
         let copy = VoteFile::of_copy(self.vote_copies.get(&group)?)?;
         folder.vote().is_older_than(&copy).then_some(copy.flushed)
     }

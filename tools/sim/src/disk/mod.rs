@@ -21,9 +21,9 @@ use hutong_core::shard::NodeAddress;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::log::marker::is_marker;
-use hutong_protocol::model::ids::{DenseId, GroupId, ReadId, SegmentId, WriteId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadId, SegmentId, WriteId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::dense::files::DenseFiles;
 use crate::lie::Lie;
@@ -38,7 +38,7 @@ pub struct Disk {
     segment_bytes: u64,
     groups: BTreeMap<u32, Files>,
     /// The copy of each group's vote, which lies outside its folder.
-    pub vote_copies: BTreeMap<GroupId, Vec<u8>>,
+    pub vote_copies: BTreeMap<RaftGroupId, Vec<u8>>,
     pub dense: DenseFiles,
     /// Whether checkpoints fit on the full disk. A node leaves room for them, but other programs
     /// may take it.
@@ -46,7 +46,7 @@ pub struct Disk {
     /// The nodes of the cluster, as this node last stored them.
     known_nodes: Vec<NodeAddress>,
     /// The level that the data directory is marked for.
-    marked: Level,
+    marked: FeatureLevel,
     operations: BTreeMap<u64, Operation>,
     next_operation: u64,
     /// Operations that a single helper thread carries out in order. Other operations run in
@@ -70,7 +70,7 @@ struct Files {
 
 #[derive(Clone, Debug)]
 struct Journal {
-    group: GroupId,
+    group: RaftGroupId,
     write: WriteId,
     segment: SegmentId,
     at: u64,
@@ -82,39 +82,39 @@ struct Journal {
 enum Operation {
     Journal(Journal),
     Vote {
-        group: GroupId,
+        group: RaftGroupId,
         at: u64,
         page: MemoryPage,
     },
     Read {
-        group: GroupId,
+        group: RaftGroupId,
         read: ReadId,
         segment: SegmentId,
         at: u64,
         bytes: usize,
     },
     Checkpoint {
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         bytes: Bytes,
     },
     Create {
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         /// The bytes that get space. If they begin at 0, the file is new.
         part: Range<u64>,
         header: Bytes,
     },
     Remove {
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
     },
     CreateGroup {
-        group: GroupId,
+        group: RaftGroupId,
         checkpoint: Bytes,
     },
     RemoveGroup {
-        group: GroupId,
+        group: RaftGroupId,
         checkpoint: Bytes,
     },
     Remember {
@@ -122,8 +122,8 @@ enum Operation {
     },
     /// The shard that runs this group has asked for it.
     Mark {
-        group: GroupId,
-        level: Level,
+        group: RaftGroupId,
+        level: FeatureLevel,
     },
 }
 
@@ -138,7 +138,7 @@ impl Operation {
 /// The input that reports a completed operation.
 #[derive(Debug)]
 pub struct Done {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub input: Input<MemoryPage>,
 }
 
@@ -152,7 +152,7 @@ impl Disk {
             dense: DenseFiles::default(),
             has_room_for_checkpoints: false,
             known_nodes: Vec::new(),
-            marked: Level::FIRST,
+            marked: FeatureLevel::FIRST,
             operations: BTreeMap::new(),
             next_operation: 0,
             helper: VecDeque::new(),
@@ -161,7 +161,7 @@ impl Disk {
         }
     }
 
-    fn files(&mut self, group: GroupId) -> &mut Files {
+    fn files(&mut self, group: RaftGroupId) -> &mut Files {
         self.groups.get_mut(&group.0).expect("a group of this node")
     }
 
@@ -171,19 +171,19 @@ impl Disk {
     }
 
     /// Marks the disk for a level, unless it is already marked for a later one.
-    pub fn mark(&mut self, level: Level) {
+    pub fn mark(&mut self, level: FeatureLevel) {
         self.marked = level.max(self.marked);
     }
 
     /// The level that the disk is marked for.
-    pub fn marked(&self) -> Level {
+    pub fn marked(&self) -> FeatureLevel {
         self.marked
     }
 
     /// The groups that this node has.
-    pub fn groups_here(&self) -> impl Iterator<Item = GroupId> + use<'_> {
+    pub fn groups_here(&self) -> impl Iterator<Item = RaftGroupId> + use<'_> {
         let here = self.groups.iter().filter(|(_, files)| !files.is_gone);
-        here.map(|(group, _)| GroupId(*group))
+        here.map(|(group, _)| RaftGroupId(*group))
     }
 
     /// The stored nodes of the cluster. The list is empty if none were ever stored.
@@ -192,12 +192,12 @@ impl Disk {
     }
 
     /// Adds groups without any data.
-    pub fn begin_with(&mut self, groups: &[GroupId]) {
+    pub fn begin_with(&mut self, groups: &[RaftGroupId]) {
         self.groups.extend(groups.iter().map(|group| (group.0, Files::default())));
     }
 
     /// Replaces a group's vote and checkpoint while no process runs. The group may be new.
-    pub fn replace(&mut self, group: GroupId, vote: Vec<u8>, checkpoint: Vec<u8>) {
+    pub fn replace(&mut self, group: RaftGroupId, vote: Vec<u8>, checkpoint: Vec<u8>) {
         let files = self.groups.entry(group.0).or_default();
         (files.vote, files.checkpoint) = (vote, Some(checkpoint));
     }
@@ -208,7 +208,7 @@ impl Disk {
     }
 
     /// Writes an entry at once and for good, because the node's process doesn't run yet.
-    pub fn mend(&mut self, group: GroupId, segment: SegmentId, at: u64, bytes: &[u8]) {
+    pub fn repair(&mut self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: &[u8]) {
         if let Some(file) = self.files(group).segments.get_mut(&segment.0) {
             file.write(at, &MemoryPage::from(bytes.to_vec()));
             file.space = file.space.max(at + bytes.len() as u64);
@@ -216,26 +216,26 @@ impl Disk {
     }
 
     /// The entry at a position, if there is a complete one.
-    pub fn entry(&self, group: GroupId, position: Position) -> Option<Vec<u8>> {
+    pub fn entry(&self, group: RaftGroupId, position: Position) -> Option<Vec<u8>> {
         let (segment, at) = (position.0 / self.segment_bytes, position.0 % self.segment_bytes);
         self.groups.get(&group.0)?.segments.get(&segment)?.entry(at, position)
     }
 
     /// The position from which a start reads a group's journal.
-    pub fn read_from(&self, group: GroupId) -> Position {
+    pub fn read_from(&self, group: RaftGroupId) -> Position {
         let checkpoint = self.groups.get(&group.0).and_then(|files| files.checkpoint.as_ref());
         let decoded = checkpoint.and_then(|bytes| checkpoint::decode(bytes).ok());
         decoded.map_or(Position(0), |checkpoint| checkpoint.applied.end)
     }
 
     /// Whether a group's journal was discarded, and the snapshot for it isn't complete yet.
-    pub fn is_given_up(&self, group: GroupId) -> bool {
+    pub fn is_given_up(&self, group: RaftGroupId) -> bool {
         let checkpoint = self.groups.get(&group.0).and_then(|files| files.checkpoint.as_ref());
         checkpoint.is_some_and(|bytes| is_marker(bytes))
     }
 
     /// The files of a group that a start finds.
-    pub fn group_files(&self, group: GroupId) -> GroupFiles {
+    pub fn group_files(&self, group: RaftGroupId) -> GroupFiles {
         let files = &self.groups[&group.0];
         let space = files.segments.last_key_value().map(|(_, last)| last.space);
         let part = space.filter(|space| *space < self.segment_bytes);
@@ -259,7 +259,7 @@ impl Disk {
 impl SegmentSource for Disk {
     fn read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -271,7 +271,7 @@ impl SegmentSource for Disk {
 
     fn read_dense(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         file: DenseId,
         at: u64,
         into: &mut [u8],

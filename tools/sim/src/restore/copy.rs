@@ -12,10 +12,10 @@ use crate::wire;
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::shard::Shard;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::output::{Output, Part};
+use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_core::shard::start::last_node::LastNode;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId, ShardId};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Wallclock};
 
 const CLIENT: ConnectionId = ConnectionId(1);
@@ -41,7 +41,7 @@ impl Restored {
     /// If it doesn't start.
     pub fn start(
         plan: &Plan,
-        (node, formed_level): (usize, Level),
+        (node, formed_level): (usize, FeatureLevel),
         mut disk: Disk,
         now: Now,
     ) -> Result<Restored, String> {
@@ -133,8 +133,8 @@ impl Restored {
             }
             Output::Respond { parts, .. } => {
                 self.response.extend(parts.iter().flat_map(|part| match part {
-                    Part::Bytes(bytes) => &bytes[..],
-                    Part::Page { page, start, end } => &page.bytes()[*start..*end],
+                    ResponseSlice::Bytes(bytes) => &bytes[..],
+                    ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
                 }));
                 return Ok(None);
             }

@@ -1,12 +1,13 @@
 //! A backup during a run with transactions, and its restore after the run.
 //!
-//! Each group of one node is copied at another moment and in any order, so that a home may be ahead
-//! of its participants or behind them. `copy` runs the restored node, and `checks` has its rules.
+//! Each group of one node is copied at another moment and in any order, so that a coordinator may
+//! be ahead of its participants or behind them. `copy` runs the restored node, and `checks` has its
+//! rules.
 
 mod checks;
 mod copy;
 
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Now;
 
 use crate::Options;
@@ -23,7 +24,7 @@ pub struct Backup {
     random: Random,
     node: usize,
     /// The groups that are still to be copied, the next one last.
-    left: Vec<GroupId>,
+    left: Vec<RaftGroupId>,
     next_at: u64,
     /// The mean time between the copies of two groups.
     pause: u64,
@@ -45,8 +46,8 @@ impl Backup {
         }
         let mut random = Random::new(options.seed ^ 0x6261_636b_7570);
         let node = random.below(plan.nodes as u64) as usize;
-        let groups = (0..plan.groups).map(GroupId);
-        let mut left: Vec<GroupId> = groups.filter(|group| holds(plan, node, *group)).collect();
+        let groups = (0..plan.groups).map(RaftGroupId);
+        let mut left: Vec<RaftGroupId> = groups.filter(|group| holds(plan, node, *group)).collect();
         left.sort_by_cached_key(|_| random.next());
         let next_at = random.between(plan.faults_for / 4, plan.faults_for * 3 / 4);
         let pause = random.pick(&[20 * MS, 300 * MS, SECOND]);

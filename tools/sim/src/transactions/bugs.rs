@@ -2,7 +2,7 @@
 
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::transactions::{Envelope, Message};
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 use crate::connection::What;
 use crate::lie::Lie;
@@ -10,8 +10,9 @@ use crate::transactions::replies::{Answer, Gain, Verdict};
 use crate::transactions::requests::{Sender, Step};
 use crate::world::World;
 
-/// The confirmation that a home gets for an outcome, which then never reaches the group `to`.
-pub fn confirm_unwritten(lie: Lie, to: GroupId, messages: &[u8]) -> Option<ShardMessage> {
+/// The confirmation that a coordinator gets for an outcome, which then never reaches the group
+/// `to`.
+pub fn confirm_unwritten(lie: Lie, to: RaftGroupId, messages: &[u8]) -> Option<ShardMessage> {
     if lie != Lie::ConfirmsUnwritten {
         return None;
     }

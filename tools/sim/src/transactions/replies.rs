@@ -14,7 +14,7 @@ use crate::transactions::requests::{Batch, Grant, Question, Step};
 use crate::wire::response;
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::qos::Qos;
+use hutong_protocol::model::ack_level::AckLevel;
 
 /// What an error code means for a producer, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -142,7 +142,7 @@ impl World {
             stored.extend((part.error_code == 0).then_some(sent.partition));
             if part.error_code == 0 && self.topics.is_live(&sent.partition.0) {
                 let group = self.checks.consensus.group_of(&sent.partition).unwrap_or_default();
-                let (level, since) = (Qos::Durable, asked.sent_at);
+                let (level, since) = (AckLevel::Durable, asked.sent_at);
                 let by = Acknowledged { node, group, level, since, still_leads: true };
                 self.checks.durability.acknowledged(sent, part.base_offset, by)?;
             }

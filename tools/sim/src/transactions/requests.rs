@@ -25,7 +25,7 @@ use crate::world::World;
 
 /// The time-out in a Produce request.
 const PRODUCE_TIMEOUT: u64 = 2 * SECOND;
-/// How long a node may hold a Produce request while it asks the transaction's home.
+/// How long a node may hold a Produce request while it asks the transaction's coordinator.
 const HOLD: u64 = 11 * SECOND;
 
 /// A producer id and its epoch.

@@ -1,5 +1,5 @@
-//! Loses, repeats and delays the messages between homes and participants. The network does that,
-//! too, but seldom at the moments that matter.
+//! Loses, repeats and delays the messages between coordinators and participants. The network does
+//! that, too, but seldom at the moments that matter.
 
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;

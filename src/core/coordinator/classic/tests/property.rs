@@ -152,7 +152,7 @@ impl World {
                 }
             }
         }
-        self.settle();
+        self.converge();
         let each = self.coordinator.classic_groups().map(|(_, group)| group.held_bytes());
         assert_eq!(self.coordinator.held_bytes(), each.sum::<usize>());
         // The timer is never too late.
@@ -246,7 +246,7 @@ impl World {
         }
     }
 
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         while let Some(batch) = self.coordinator.take_batch() {
             self.unapplied.push(batch);
         }
@@ -318,7 +318,7 @@ impl World {
             for client in 0..CLIENTS {
                 self.step(Step::Act(client));
                 self.step(Step::Apply);
-                self.settle();
+                self.converge();
             }
             self.step(Step::Wait(1000));
             self.step(Step::Apply);

@@ -41,7 +41,7 @@ pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         rig.lines.push(format!("> {line}"));
         rig.command(line);
-        rig.settle();
+        rig.converge();
     }
     let wanted: Vec<&str> =
         expected.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -287,7 +287,7 @@ impl Rig {
         while let Some(next) = self.coordinator.next_deadline().filter(|at| *at <= end) {
             self.now.time = self.now.time.max(next);
             self.with(expire);
-            self.settle();
+            self.converge();
         }
         self.now.time = end;
     }
@@ -316,7 +316,7 @@ impl Rig {
     }
 
     /// Applies all waiting records, and those that follow from them.
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         loop {
             for (caller, answer) in self.coordinator.take_answers() {
                 let name = self.callers.remove(&caller).expect("nobody is answered twice");

@@ -211,7 +211,7 @@ impl World {
     }
 
     /// Lets all running clients continue undisturbed until nothing changes any more.
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         // Enough time passes to notice dead clients. The others send heartbeats all the time.
         for round in 0..40 {
             for client in 0..CLIENTS {
@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    fn check_settled(&self) {
+    fn check_converged(&self) {
         let running: Vec<usize> = (0..CLIENTS).filter(|n| self.clients[*n].alive).collect();
         let group = &self.rig.group;
         let anew = super::records::from_snapshot(group.state());
@@ -257,7 +257,7 @@ proptest! {
         for step in &steps {
             world.take(step);
         }
-        world.settle();
-        world.check_settled();
+        world.converge();
+        world.check_converged();
     }
 }

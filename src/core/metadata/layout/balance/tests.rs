@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use hutong_protocol::model::ids::{GroupId, shard_of_group};
+use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
 
 /// A layout without numbers of shards. Its nodes are numbered from 1.
 fn formed(groups: u32, nodes: u32) -> Layout {
@@ -29,7 +29,7 @@ fn balanced(layout: &Layout) -> Layout {
 }
 
 /// For each node, how many groups name it on each of its shards.
-fn count(layout: &Layout, nodes_of: impl Fn(GroupId) -> Vec<NodeId>) -> Vec<Vec<usize>> {
+fn count(layout: &Layout, nodes_of: impl Fn(RaftGroupId) -> Vec<NodeId>) -> Vec<Vec<usize>> {
     let ids: Vec<NodeId> = layout.staying().collect();
     let mut counts: Vec<_> = ids.iter().map(|id| vec![0; layout.shards_of(*id).into()]).collect();
     for group in layout.group_ids() {
@@ -166,15 +166,15 @@ fn the_groups_of_a_topic_with_other_replicas_are_led_by_all_shards() {
 fn the_groups_of_a_topic_are_where_they_always_were() {
     let made = |layout: Layout| {
         let more = layout.with_groups_of(2, &[]).unwrap().unwrap();
-        let ids = |group| more.holders(GroupId(group)).iter().map(|node| node.0).collect();
+        let ids = |group| more.holders(RaftGroupId(group)).iter().map(|node| node.0).collect();
         (9..18).map(ids).collect::<Vec<Vec<u32>>>()
     };
     let by_node = [[1, 2], [3, 1], [2, 3], [1, 2], [3, 1], [2, 3], [1, 2], [3, 1], [2, 3]];
     assert_eq!(made(formed(9, 3)), by_node);
     // That rule also spreads the leaders of the groups that were there.
-    let uneven = formed(3, 3).preferring(GroupId(1), NodeId(1)).unwrap();
+    let uneven = formed(3, 3).preferring(RaftGroupId(1), NodeId(1)).unwrap();
     let more = uneven.with_groups_of(1, &[]).unwrap().unwrap();
-    assert_eq!(more.first(GroupId(1)), Some(NodeId(2)));
+    assert_eq!(more.first(RaftGroupId(1)), Some(NodeId(2)));
     let by_shard = [[1, 2], [2, 3], [3, 1], [3, 1], [1, 2], [2, 3], [2, 3], [3, 1], [1, 2]];
     assert_eq!(made(seen(&[3, 3, 3], true)), by_shard);
 }

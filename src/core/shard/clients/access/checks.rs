@@ -12,7 +12,9 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 use super::login::{Login, Token};
 use crate::metadata::access::Access;
 use crate::shard::boundary::output::Output;
-use hutong_protocol::limits::{FAILING_ADDRESSES_MAX, LOGIN_CHECKS_MAX, STRANGER_FRAME_BYTES_MAX};
+use hutong_protocol::limits::{
+    FAILING_ADDRESSES_MAX, LOGIN_CHECKS_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX,
+};
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::check::{LoginCheck, Verdict};
@@ -80,9 +82,9 @@ impl Checks {
 impl<P> Login<'_, P> {
     /// Handles a client's next token.
     pub(super) fn on_token(&mut self, token: Token, bytes: &[u8]) {
-        let Some(proof) = self.take_proof(token.ticket.connection) else { return };
+        let Some(proof) = self.take_proof(token.request_id.connection) else { return };
         let next = match (proof, token.mechanism) {
-            _ if bytes.len() > STRANGER_FRAME_BYTES_MAX => Err("its token is too large"),
+            _ if bytes.len() > UNAUTHENTICATED_FRAME_BYTES_MAX => Err("its token is too large"),
             (Proof::None, Mechanism::Scram(hash)) => self.begin_scram(token, hash, bytes),
             (Proof::None, Mechanism::Plain) => plain::read(bytes).map(|(user, password)| {
                 let own = self.access.users.get(user).and_then(|own| own.keys().next());
@@ -120,11 +122,11 @@ impl<P> Login<'_, P> {
 
     /// Keeps a proof for the next step.
     fn go_on(&mut self, token: Token, proof: Proof) {
-        let connection = token.ticket.connection;
+        let connection = token.request_id.connection;
         let Some(exchange) = self.exchange(connection) else { return };
         exchange.proof = proof;
         let Some(check) = self.check_of(connection) else { return };
-        self.connections.hold(token.ticket);
+        self.connections.hold(token.request_id);
         if self.checks.under_way < LOGIN_CHECKS_MAX && self.checks.waiting.is_empty() {
             self.start_check(connection, check);
         } else {
@@ -193,7 +195,7 @@ impl<P> Login<'_, P> {
 
     fn decide(&mut self, token: Token, claimed: Option<&str>, check: LoginCheck, verdict: Verdict) {
         match (check, verdict) {
-            (_, Verdict::Unavailable(why)) => self.break_off(token.ticket.connection, &why),
+            (_, Verdict::Unavailable(why)) => self.break_off(token.request_id.connection, &why),
             (LoginCheck::Password { password, credential }, verdict) => {
                 let user = claimed.unwrap_or_default();
                 match self.is_current(user, &credential) {

@@ -22,12 +22,12 @@ use super::checks::{Checks, Proof};
 use super::{Client, Sessions};
 use crate::metadata::access::Access;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::connections::Connections;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{
-    STRANGER_FRAME_BYTES_MAX, STRANGER_REQUESTS_MAX, USER_NAME_BYTES_MAX,
+    UNAUTHENTICATED_FRAME_BYTES_MAX, UNAUTHENTICATED_REQUESTS_MAX, USER_NAME_BYTES_MAX,
 };
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
@@ -72,7 +72,7 @@ pub(super) struct LoggedIn {
 /// A token of a client that waits for its answer.
 #[derive(Clone, Copy)]
 pub(super) struct Token {
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     /// `None` for a bare token.
     header: Option<RequestHeader>,
     pub mechanism: Mechanism,
@@ -89,23 +89,23 @@ pub struct Login<'a, P> {
 
 impl<P> Login<'_, P> {
     /// Whether a frame may be handled as a request. If not, it has been dealt with.
-    pub fn admits(&mut self, ticket: Ticket, frame: &[u8]) -> bool {
-        let Some(session) = self.sessions.get_mut(ticket.connection) else {
-            self.connections.close(ticket.connection);
+    pub fn admits(&mut self, request_id: RequestId, frame: &[u8]) -> bool {
+        let Some(session) = self.sessions.get_mut(request_id.connection) else {
+            self.connections.close(request_id.connection);
             return false;
         };
         let is = |api: ApiKey| frame.starts_with(&(api as i16).to_be_bytes());
         let is_valid = session.logged_in.is_some() && self.audit.now.time < session.expires;
         let why = match &mut session.step {
             Step::Done if self.audit.now.time < session.expires => return true,
-            _ if frame.len() > STRANGER_FRAME_BYTES_MAX && session.logged_in.is_none() => {
+            _ if frame.len() > UNAUTHENTICATED_FRAME_BYTES_MAX && session.logged_in.is_none() => {
                 "it sent a large request before it logged in"
             }
             Step::Done | Step::Fresh { .. } if is(ApiKey::SaslHandshake) => return true,
             Step::Done => "its session has ended, and it didn't log in again",
             Step::Fresh { requests } if is(ApiKey::ApiVersions) => {
                 *requests += 1;
-                if *requests <= STRANGER_REQUESTS_MAX {
+                if *requests <= UNAUTHENTICATED_REQUESTS_MAX {
                     return true;
                 }
                 "it keeps asking for the API versions"
@@ -115,7 +115,7 @@ impl<P> Login<'_, P> {
             }
             Step::Exchange(exchange) if exchange.is_bare => {
                 let mechanism = exchange.mechanism;
-                self.on_token(Token { ticket, header: None, mechanism }, frame);
+                self.on_token(Token { request_id, header: None, mechanism }, frame);
                 return false;
             }
             Step::Exchange(_) if is(ApiKey::SaslAuthenticate) => return true,
@@ -123,19 +123,24 @@ impl<P> Login<'_, P> {
             Step::Exchange(_) if is_valid && !is(ApiKey::SaslHandshake) => return true,
             Step::Exchange(_) | Step::Failed(_) => "it sent a request in the middle of its login",
         };
-        self.break_off(ticket.connection, why);
+        self.break_off(request_id.connection, why);
         false
     }
 
     /// Answers a SaslHandshake request.
-    pub fn handshake(&mut self, ticket: Ticket, header: RequestHeader, it: &SaslHandshakeRequest) {
-        let (connection, now) = (ticket.connection, self.audit.now.time);
+    pub fn handshake(
+        &mut self,
+        request_id: RequestId,
+        header: RequestHeader,
+        it: &SaslHandshakeRequest,
+    ) {
+        let (connection, now) = (request_id.connection, self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
         let listener = self.audit.config.access.listeners.get(session.client.listener.0 as usize);
         let mut response = SaslHandshakeResponse::default();
         let Some(listener) = listener.filter(|listener| listener.protocol.has_sasl()) else {
             response.error_code = ErrorCode::ILLEGAL_SASL_STATE.code();
-            return self.connections.respond(ticket, &header, &response);
+            return self.connections.respond(request_id, &header, &response);
         };
         let names: Vec<_> = listener.mechanisms.iter().map(|offered| offered.name()).collect();
         response.mechanisms = names.iter().map(|name| StrBytes::from_static_str(name)).collect();
@@ -160,23 +165,23 @@ impl<P> Login<'_, P> {
                     self.sessions.close_at(connection, Some(deadline));
                 }
                 self.sessions.inspects = true;
-                return self.connections.respond(ticket, &header, &response);
+                return self.connections.respond(request_id, &header, &response);
             }
         };
-        self.connections.respond(ticket, &header, &response.with_error_code(code.code()));
+        self.connections.respond(request_id, &header, &response.with_error_code(code.code()));
         self.break_off(connection, &why);
     }
 
     /// Handles a SaslAuthenticate request.
-    pub fn authenticate(&mut self, ticket: Ticket, header: RequestHeader, bytes: &[u8]) {
-        if let Some(&mut Exchange { mechanism, .. }) = self.exchange(ticket.connection) {
-            return self.on_token(Token { ticket, header: Some(header), mechanism }, bytes);
+    pub fn authenticate(&mut self, request_id: RequestId, header: RequestHeader, bytes: &[u8]) {
+        if let Some(&mut Exchange { mechanism, .. }) = self.exchange(request_id.connection) {
+            return self.on_token(Token { request_id, header: Some(header), mechanism }, bytes);
         }
         let why = "No login is under way: it begins with a handshake on a listener with SASL.";
         let response = SaslAuthenticateResponse::default()
             .with_error_code(ErrorCode::ILLEGAL_SASL_STATE.code())
             .with_error_message(Some(StrBytes::from_static_str(why)));
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     pub(super) fn exchange(&mut self, connection: ConnectionId) -> Option<&mut Exchange> {
@@ -189,7 +194,7 @@ impl<P> Login<'_, P> {
     /// Answers a token.
     pub(super) fn answer(&mut self, token: Token, answer: &str, lifetime: Option<Duration>) {
         let Some(header) = token.header else {
-            return self.connections.answer_bare(token.ticket, answer.as_bytes());
+            return self.connections.answer_bare(token.request_id, answer.as_bytes());
         };
         let mut response = SaslAuthenticateResponse::default()
             .with_error_message(None)
@@ -199,12 +204,12 @@ impl<P> Login<'_, P> {
             // with very large numbers.
             response.session_lifetime_ms = lifetime.as_millis().clamp(1, i32::MAX as u128) as i64;
         }
-        self.connections.respond(token.ticket, &header, &response);
+        self.connections.respond(token.request_id, &header, &response);
     }
 
     /// Ends a login whose client has proved that it is `user`. `valid` is how long that holds.
     pub(super) fn accept(&mut self, token: Token, user: &str, last: &str, valid: Option<Duration>) {
-        let (connection, now) = (token.ticket.connection, self.audit.now.time);
+        let (connection, now) = (token.request_id.connection, self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
         let is_again = session.logged_in.is_some();
         if !is_user_name(user) {
@@ -239,7 +244,7 @@ impl<P> Login<'_, P> {
     }
 
     pub(super) fn report_failure(&mut self, token: Token, claimed: Option<&str>, why: &str) {
-        let Some(client) = self.sessions.client(token.ticket.connection) else { return };
+        let Some(client) = self.sessions.client(token.request_id.connection) else { return };
         let mut client = Client::clone(client);
         if let Some(user) = claimed {
             client.principal = principal_of(&user[..user.floor_char_boundary(USER_NAME_BYTES_MAX)]);
@@ -249,12 +254,12 @@ impl<P> Login<'_, P> {
 
     /// Lets a token wait for its error, so that a client that tries again at once costs little.
     pub(super) fn fail_later(&mut self, token: Token) {
-        let (connection, now) = (token.ticket.connection, self.audit.now.time);
+        let (connection, now) = (token.request_id.connection, self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
         session.step = Step::Failed(Some(token));
         let delay = self.checks.count_failure(&session.client.host, now);
         self.sessions.close_at(connection, Some(now + delay));
-        self.connections.hold(token.ticket);
+        self.connections.hold(token.request_id);
     }
 
     /// Closes a connection whose login can't go on.
@@ -294,14 +299,14 @@ impl<P> Login<'_, P> {
         self.sessions.next_deadline().filter(|deadline| *deadline <= self.audit.now.time)?;
         let (_, connection) = self.sessions.deadlines.pop_first()?;
         match self.sessions.get(connection)?.step {
-            Step::Failed(Some(Token { ticket, header: Some(header), mechanism })) => {
+            Step::Failed(Some(Token { request_id, header: Some(header), mechanism })) => {
                 // An unknown user and a wrong password get the same words.
                 let name = mechanism.name();
                 let why = format!("Authentication failed: invalid credentials for {name}");
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ErrorCode::SASL_AUTHENTICATION_FAILED.code())
                     .with_error_message(Some(StrBytes::from_string(why)));
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Step::Exchange(_) => self.break_off(connection, "its login took too long"),
             _ => {}

@@ -18,12 +18,12 @@ use kafka_protocol::protocol::StrBytes;
 use crate::journal::page::Page;
 use crate::metadata::Command;
 use crate::metadata::access::AccessChange;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::{Admin, CONFIG_TIMEOUT, Response, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{ACL_COMPARISONS_MAX, ACLS_PER_CHANGE_MAX};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::{
     Acl, AclFilter, Operation, Pattern, Permission, ResourceKind,
@@ -66,7 +66,7 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeAcls request.
     pub fn describe_acls(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeAclsRequest,
     ) {
@@ -78,14 +78,14 @@ impl<P: Page> Admin<'_, P> {
                 response.resources = by_resource(acls.filter(|acl| filter.matches(acl)));
             }
         }
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// Handles a CreateAcls request. All its valid ACLs are one command.
     pub fn create_acls(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &CreateAclsRequest,
     ) {
@@ -102,14 +102,14 @@ impl<P: Page> Admin<'_, P> {
         let response = CreateAclsResponse::default().with_results(results.collect());
         let command = (!acls.is_empty()).then_some(Command::Access(AccessChange::CreateAcls(acls)));
         let response = Response::CreateAcls(response);
-        self.run(ticket, header, now + CONFIG_TIMEOUT, response, vec![command], false);
+        self.run(request_id, header, now + CONFIG_TIMEOUT, response, vec![command], false);
     }
 
     /// Handles a DeleteAcls request. All ACLs that its filters find are one command.
     pub fn delete_acls(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DeleteAclsRequest,
     ) {
@@ -143,7 +143,7 @@ impl<P: Page> Admin<'_, P> {
         let acls: Vec<Acl> = acls.into_iter().cloned().collect();
         let command = (!acls.is_empty()).then_some(Command::Access(AccessChange::DeleteAcls(acls)));
         let response = Response::DeleteAcls(response);
-        self.run(ticket, header, now + CONFIG_TIMEOUT, response, vec![command], false);
+        self.run(request_id, header, now + CONFIG_TIMEOUT, response, vec![command], false);
     }
 }
 
@@ -168,7 +168,7 @@ fn refused((code, why): Refusal) -> (i16, Option<StrBytes>) {
     (code.code(), Some(StrBytes::from_static_str(why)))
 }
 
-fn acl_of(creation: &AclCreation, level: Level) -> Result<Acl, Refusal> {
+fn acl_of(creation: &AclCreation, level: FeatureLevel) -> Result<Acl, Refusal> {
     let acl = Acl {
         principal: creation.principal.to_string(),
         kind: ResourceKind::from_code(creation.resource_type).ok_or(UNKNOWN_CODE)?,

@@ -22,7 +22,7 @@ use crate::metadata::{
     Asked, BrokerFacts, Command, ConfigChange, ConfigError, ConfigKind, ConfigSource,
     DescribedConfig, Topic, TopicConfig, default_of_all,
 };
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::{
     Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, named_twice, split, text,
 };
@@ -43,7 +43,7 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeConfigs request.
     pub fn describe_configs(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeConfigsRequest,
     ) {
@@ -74,7 +74,7 @@ impl<P: Page> Admin<'_, P> {
             }
         });
         let response = DescribeConfigsResponse::default().with_results(results.collect());
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// Checks the request's right on a resource. That comes before anything is looked at.
@@ -142,7 +142,7 @@ impl<P: Page> Admin<'_, P> {
     pub fn alter_configs(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &AlterConfigsRequest,
     ) {
@@ -176,14 +176,14 @@ impl<P: Page> Admin<'_, P> {
         let response = AlterConfigsResponse::default().with_responses(results);
         let response = Response::AlterConfigs(response);
         let deadline = now + CONFIG_TIMEOUT;
-        self.run(ticket, header, deadline, response, commands, request.validate_only);
+        self.run(request_id, header, deadline, response, commands, request.validate_only);
     }
 
     /// Handles an IncrementalAlterConfigs request.
     pub fn incremental_alter_configs(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &IncrementalAlterConfigsRequest,
     ) {
@@ -216,7 +216,7 @@ impl<P: Page> Admin<'_, P> {
         let response = IncrementalAlterConfigsResponse::default().with_responses(results);
         let response = Response::IncrementalAlterConfigs(response);
         let deadline = now + CONFIG_TIMEOUT;
-        self.run(ticket, header, deadline, response, commands, request.validate_only);
+        self.run(request_id, header, deadline, response, commands, request.validate_only);
     }
 
     /// The command that makes these changes. `None` if they change nothing.

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::journal::page::Page;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{CatalogError, PartitionPlacement, Topic};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::{Admin, error_code, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::kafka::api::{
@@ -60,7 +60,7 @@ impl<P: Page> Admin<'_, P> {
     /// Answers an ApiVersions request.
     pub fn api_versions(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &ApiVersionsRequest,
     ) {
@@ -75,14 +75,19 @@ impl<P: Page> Admin<'_, P> {
             let (version, epoch) = (catalog.transaction_version(), catalog.features_epoch());
             add_transaction_version(&mut response, version, epoch);
         }
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// Answers a Metadata request. If a missing topic may be created automatically, its creation
     /// has begun by then.
-    pub fn metadata(&mut self, ticket: Ticket, header: RequestHeader, request: MetadataRequest) {
+    pub fn metadata(
+        &mut self,
+        request_id: RequestId,
+        header: RequestHeader,
+        request: MetadataRequest,
+    ) {
         let version = header.api_version;
-        let listener = self.connections.listener(ticket.connection);
+        let listener = self.connections.listener(request_id.connection);
         let unreached = match version {
             LISTENER_ERROR_FROM.. => ErrorCode::LISTENER_NOT_FOUND,
             _ => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -110,7 +115,9 @@ impl<P: Page> Admin<'_, P> {
                 });
                 let described =
                     asked.filter(|asked| told.insert(*asked)).map(|asked| match asked {
-                        Ok(name) => self.metadata_by_name(ticket.connection, name, create, asker),
+                        Ok(name) => {
+                            self.metadata_by_name(request_id.connection, name, create, asker)
+                        }
                         Err(id) => self.metadata_by_id(id, version, asker),
                     });
                 described.collect()
@@ -137,7 +144,7 @@ impl<P: Page> Admin<'_, P> {
                 self.cluster_operations(request.include_cluster_authorized_operations),
             )
             .with_topics(topics);
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// The topics that the client may know of.
@@ -249,13 +256,13 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeCluster request.
     pub fn describe_cluster(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeClusterRequest,
     ) {
         /// Kafka's number for brokers. 2 would mean Kafka's separate controllers.
         const BROKERS: i8 = 1;
-        let listener = self.connections.listener(ticket.connection);
+        let listener = self.connections.listener(request_id.connection);
         let mut response = DescribeClusterResponse::default()
             .with_cluster_id(StrBytes::from_string(self.cluster.id().to_string()))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
@@ -280,13 +287,13 @@ impl<P: Page> Admin<'_, P> {
                 });
             response.brokers = brokers.collect();
         }
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// Answers a DescribeTopicPartitions request with as many partitions as fit.
     pub fn describe_topic_partitions(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeTopicPartitionsRequest,
     ) {
@@ -302,7 +309,7 @@ impl<P: Page> Admin<'_, P> {
             let resumes = names.first().is_some_and(|name| name.as_str() == &**cursor.topic_name);
             from = if resumes { usize::try_from(cursor.partition_index).unwrap_or(0) } else { 0 };
         }
-        let listener = self.connections.listener(ticket.connection);
+        let listener = self.connections.listener(request_id.connection);
         let asker = Asker { listener, unreached: ErrorCode::LISTENER_NOT_FOUND };
         let asked = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
         let mut room = asked.min(DESCRIBED_PARTITIONS_MAX);
@@ -321,7 +328,7 @@ impl<P: Page> Admin<'_, P> {
                 break;
             }
         }
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     fn topic_partitions(

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use crate::journal::page::Page;
 use crate::metadata::{Catalog, Command};
 use crate::shard::boundary::config::ShardConfig;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::{
     Admin, Refusal, Response, deadline_after, each_once, named_twice, text,
 };
@@ -19,7 +19,7 @@ use crate::shard::peers::Peers;
 use hutong_protocol::kafka::api::{GROUP_VERSION, LEVEL_FEATURE, TRANSACTION_VERSION};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// The first version that has no result for each feature: the first error stands for all.
@@ -30,7 +30,7 @@ const UPGRADE: i8 = 1;
 
 /// What an update of a feature takes.
 enum Step {
-    Raise(Level),
+    Raise(FeatureLevel),
     Propose(Command),
 }
 
@@ -40,13 +40,13 @@ impl<P: Page> Admin<'_, P> {
     pub fn update_features(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &UpdateFeaturesRequest,
-    ) -> Option<(Level, CommandWaiter)> {
+    ) -> Option<(FeatureLevel, CommandWaiter)> {
         if let Err(code) = self.rights().cluster() {
             let response = UpdateFeaturesResponse::default().with_error_code(code.code());
-            self.connections.respond(ticket, &header, &response);
+            self.connections.respond(request_id, &header, &response);
             return None;
         }
         let asked = each_once(&request.feature_updates, |update| update.feature.as_str());
@@ -87,8 +87,8 @@ impl<P: Page> Admin<'_, P> {
         let response = Response::UpdateFeatures(response.with_error_message(None));
         let deadline = deadline_after(now, request.timeout_ms);
         let (requests, connections) = (&mut *self.requests, &mut *self.connections);
-        let id = requests.begin(ticket, header, deadline, response, wanted.len(), connections);
-        requests.settle(id, connections);
+        let id = requests.begin(request_id, header, deadline, response, wanted.len(), connections);
+        requests.answer_if_complete(id, connections);
         let mut raise = None;
         for (part, step) in wanted {
             let waiter = CommandWaiter::Admin { request: id, part };
@@ -122,15 +122,15 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// The level that an update asks for; `None` if it is there already.
-    fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<Level>, Refusal> {
+    fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<FeatureLevel>, Refusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
         let (wanted, feature) = (update.max_version_level, update.feature.as_str());
         let (finalized, newest) = match feature {
             LEVEL_FEATURE => (self.control.catalog.level(), self.config.release.level),
-            GROUP_VERSION => (Level(1), Level(1)),
+            GROUP_VERSION => (FeatureLevel(1), FeatureLevel(1)),
             _ => return refused(format!("there is no feature '{feature}'")),
         };
-        match u16::try_from(wanted).map(Level) {
+        match u16::try_from(wanted).map(FeatureLevel) {
             Ok(to) if to == finalized => Ok(None),
             Ok(to) if to > newest => refused(format!(
                 "{feature} can be {newest} at most: this node runs {}",
@@ -167,7 +167,7 @@ pub fn held_up<P>(
     config: &ShardConfig,
     catalog: &Catalog,
     peers: &Peers<P>,
-    to: Level,
+    to: FeatureLevel,
 ) -> Option<String> {
     let mut reasons = Vec::new();
     for node in catalog.layout().nodes.keys() {

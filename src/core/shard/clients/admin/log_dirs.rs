@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::journal::page::Page;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::Admin;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -20,33 +20,33 @@ impl<P: Page> Admin<'_, P> {
     /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
     pub fn describe_log_dirs(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: DescribeLogDirsRequest,
     ) {
         if let Err(code) = self.rights().cluster() {
             let response = DescribeLogDirsResponse::default().with_error_code(code.code());
-            return self.connections.respond(ticket, &header, &response);
+            return self.connections.respond(request_id, &header, &response);
         }
-        self.connections.hold(ticket);
+        self.connections.hold(request_id);
         let waiting = &mut self.requests.log_dirs;
         if waiting.is_empty() {
             self.outputs.push_back(Output::MeasureDisk);
         }
-        waiting.push((ticket, header, request));
+        waiting.push((request_id, header, request));
     }
 
     /// Answers all requests that wait for the size of the disk. `space` is `None` if the system
     /// doesn't know it.
     pub fn disk_measured(&mut self, space: Option<DiskSpace>) {
-        for (ticket, header, request) in std::mem::take(&mut self.requests.log_dirs) {
+        for (request_id, header, request) in std::mem::take(&mut self.requests.log_dirs) {
             let mut result = self.log_dir(&request);
             if let Some(DiskSpace { total, free }) = space {
                 result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
                 result.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
             }
             let response = DescribeLogDirsResponse::default().with_results(vec![result]);
-            self.connections.respond(ticket, &header, &response);
+            self.connections.respond(request_id, &header, &response);
         }
     }
 

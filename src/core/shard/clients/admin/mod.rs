@@ -26,7 +26,7 @@ use crate::metadata::access::AccessFault;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::access::rights::{Allowed, Rights};
@@ -36,7 +36,7 @@ use crate::shard::clients::random::Random;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::peers::Peers;
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::ACCESS_CHANGES_PER_REQUEST_MAX;
@@ -60,7 +60,7 @@ pub struct Admin<'a, P> {
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
     pub peers: &'a Peers<P>,
-    pub groups: &'a mut Groups<P>,
+    pub groups: &'a mut RaftGroups<P>,
     pub connections: &'a mut Connections<P>,
     pub sessions: &'a mut Sessions,
     pub quotas: &'a mut Quotas,
@@ -82,13 +82,13 @@ pub struct AdminRequests {
     logged: BTreeSet<&'static str>,
     /// DescribeLogDirs requests that wait for the size of the disk. Each connection has one at
     /// most.
-    log_dirs: Vec<(Ticket, RequestHeader, DescribeLogDirsRequest)>,
+    log_dirs: Vec<(RequestId, RequestHeader, DescribeLogDirsRequest)>,
     quorum: QuorumRequests,
 }
 
 #[derive(Debug)]
 struct AdminRequest {
-    ticket: Ticket,
+    request_id: RequestId,
     header: RequestHeader,
     deadline: Time,
     /// It is filled in part by part. Parts that aren't done yet have the error REQUEST_TIMED_OUT.
@@ -117,18 +117,18 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl AdminRequests {
     /// Begins a request with `missing` parts in progress. If there are none, the caller must call
-    /// `settle` to send the response.
+    /// `answer_if_complete` to send the response.
     fn begin<P>(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         deadline: Time,
         response: Response,
         missing: usize,
         connections: &mut Connections<P>,
     ) -> usize {
-        connections.hold(ticket);
-        let request = AdminRequest { ticket, header, deadline, response, missing };
+        connections.hold(request_id);
+        let request = AdminRequest { request_id, header, deadline, response, missing };
         let id = self.next;
         self.next += 1;
         self.requests.insert(id, request);
@@ -137,7 +137,7 @@ impl AdminRequests {
     }
 
     /// Answers a request if none of its parts is in progress any more.
-    fn settle<P>(&mut self, id: usize, connections: &mut Connections<P>) {
+    fn answer_if_complete<P>(&mut self, id: usize, connections: &mut Connections<P>) {
         if self.requests.get(&id).is_some_and(|request| request.missing == 0) {
             self.finish(id, connections);
         }
@@ -155,7 +155,7 @@ impl AdminRequests {
         let Some(request) = self.requests.get_mut(&id) else { return };
         fill(&mut request.response);
         request.missing -= 1;
-        self.settle(id, connections);
+        self.answer_if_complete(id, connections);
     }
 
     /// Notes that the command for a part is done.
@@ -198,24 +198,26 @@ impl AdminRequests {
 
     fn finish<P>(&mut self, id: usize, connections: &mut Connections<P>) {
         let Some(request) = self.requests.remove(&id) else { return };
-        let AdminRequest { ticket, header, deadline, response, .. } = request;
+        let AdminRequest { request_id, header, deadline, response, .. } = request;
         self.deadlines.remove(&(deadline, id));
         match &response {
-            Response::CreateTopics(response) => connections.respond(ticket, &header, response),
-            Response::DeleteTopics(response) => connections.respond(ticket, &header, response),
-            Response::CreatePartitions(response) => connections.respond(ticket, &header, response),
-            Response::AlterConfigs(response) => connections.respond(ticket, &header, response),
-            Response::IncrementalAlterConfigs(response) => {
-                connections.respond(ticket, &header, response);
+            Response::CreateTopics(response) => connections.respond(request_id, &header, response),
+            Response::DeleteTopics(response) => connections.respond(request_id, &header, response),
+            Response::CreatePartitions(response) => {
+                connections.respond(request_id, &header, response)
             }
-            Response::DeleteRecords(response) => connections.respond(ticket, &header, response),
-            Response::CreateAcls(response) => connections.respond(ticket, &header, response),
-            Response::DeleteAcls(response) => connections.respond(ticket, &header, response),
-            Response::AlterUsers(response) => connections.respond(ticket, &header, response),
-            Response::AlterQuotas(response) => connections.respond(ticket, &header, response),
+            Response::AlterConfigs(response) => connections.respond(request_id, &header, response),
+            Response::IncrementalAlterConfigs(response) => {
+                connections.respond(request_id, &header, response);
+            }
+            Response::DeleteRecords(response) => connections.respond(request_id, &header, response),
+            Response::CreateAcls(response) => connections.respond(request_id, &header, response),
+            Response::DeleteAcls(response) => connections.respond(request_id, &header, response),
+            Response::AlterUsers(response) => connections.respond(request_id, &header, response),
+            Response::AlterQuotas(response) => connections.respond(request_id, &header, response),
             Response::UpdateFeatures(response) => {
                 let response = features::in_version(response, header.api_version);
-                connections.respond(ticket, &header, &response);
+                connections.respond(request_id, &header, &response);
             }
         }
     }
@@ -240,7 +242,7 @@ impl<P: Page> Admin<'_, P> {
     /// part that has already been refused.
     fn run(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         deadline: Time,
         mut response: Response,
@@ -253,7 +255,7 @@ impl<P: Page> Admin<'_, P> {
             let Some(command) = command else { continue };
             let mut checked = self.control.catalog.check(&command);
             if checked.is_ok() && !validate_only {
-                checked = self.spend_partitions(ticket.connection, &command, may_refuse);
+                checked = self.spend_partitions(request_id.connection, &command, may_refuse);
             }
             if checked.is_ok() && !validate_only {
                 proposed.push((part, command));
@@ -261,15 +263,15 @@ impl<P: Page> Admin<'_, P> {
                 response.fill(part, &checked);
             }
         }
-        self.tell_throttle(ticket.connection, &mut response);
+        self.tell_throttle(request_id.connection, &mut response);
         let missing = proposed.len();
         let requests = &mut *self.requests;
-        let id = requests.begin(ticket, header, deadline, response, missing, self.connections);
+        let id = requests.begin(request_id, header, deadline, response, missing, self.connections);
         for (part, command) in proposed {
             let waiter = CommandWaiter::Admin { request: id, part };
             self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
         }
-        self.requests.settle(id, self.connections);
+        self.requests.answer_if_complete(id, self.connections);
     }
 }
 

@@ -23,12 +23,12 @@ use crate::journal::page::Page;
 use crate::replica::status::Member;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::Admin;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::model::ids::{GroupId, ListenerId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{ListenerId, NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::time::Now;
 
 /// The topic whose partitions stand for the groups.
@@ -50,7 +50,7 @@ pub struct QuorumRequests {
 
 #[derive(Debug)]
 struct QuorumRequest {
-    ticket: Ticket,
+    request_id: RequestId,
     header: RequestHeader,
     topics: Vec<TopicData>,
     /// How many shards haven't replied yet.
@@ -62,15 +62,15 @@ impl<P: Page> Admin<'_, P> {
     pub fn describe_quorum(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeQuorumRequest,
     ) {
         if let Err(code) = self.rights().cluster() {
             let response = DescribeQuorumResponse::default().with_error_code(code.code());
-            return self.connections.respond(ticket, &header, &response);
+            return self.connections.respond(request_id, &header, &response);
         }
-        let mut elsewhere = BTreeMap::<ShardId, BTreeSet<GroupId>>::new();
+        let mut elsewhere = BTreeMap::<ShardId, BTreeSet<RaftGroupId>>::new();
         let topics = request.topics.iter().map(|asked| {
             let is_named = !asked.partitions.is_empty();
             let partitions = self.asked_groups(asked).into_iter();
@@ -90,12 +90,12 @@ impl<P: Page> Admin<'_, P> {
         });
         let topics: Vec<TopicData> = topics.collect();
         if elsewhere.is_empty() {
-            return self.answer_quorum(ticket, &header, topics);
+            return self.answer_quorum(request_id, &header, topics);
         }
-        self.connections.hold(ticket);
+        self.connections.hold(request_id);
         let request = self.requests.quorum.next;
         self.requests.quorum.next += 1;
-        let waiting = QuorumRequest { ticket, header, topics, missing: elsewhere.len() };
+        let waiting = QuorumRequest { request_id, header, topics, missing: elsewhere.len() };
         self.requests.quorum.waiting.insert(request, waiting);
         for (to, groups) in elsewhere {
             let message = ShardMessage::AskQuorum { request, groups: groups.into_iter().collect() };
@@ -104,7 +104,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Another shard of this node asks what this shard knows about its groups.
-    pub fn tell_quorum(&mut self, to: ShardId, request: u64, groups: &[GroupId], now: Now) {
+    pub fn tell_quorum(&mut self, to: ShardId, request: u64, groups: &[RaftGroupId], now: Now) {
         let told = groups.iter().map(|group| self.describe_known(group.0 as i32, now)).collect();
         let message = ShardMessage::Quorum { request, told };
         self.outputs.push_back(Output::SendShard { to, message });
@@ -123,21 +123,27 @@ impl<P: Page> Admin<'_, P> {
         }
         waiting.missing -= 1;
         if waiting.missing == 0
-            && let Some(QuorumRequest { ticket, header, topics, .. }) = requests.remove(&request)
+            && let Some(QuorumRequest { request_id, header, topics, .. }) =
+                requests.remove(&request)
         {
-            self.answer_quorum(ticket, &header, topics);
+            self.answer_quorum(request_id, &header, topics);
         }
     }
 }
 
 impl<P: Page> Admin<'_, P> {
-    fn answer_quorum(&mut self, ticket: Ticket, header: &RequestHeader, topics: Vec<TopicData>) {
+    fn answer_quorum(
+        &mut self,
+        request_id: RequestId,
+        header: &RequestHeader,
+        topics: Vec<TopicData>,
+    ) {
         let mut response = DescribeQuorumResponse::default();
         if header.api_version >= NODES_FROM {
-            let listener = self.connections.listener(ticket.connection);
+            let listener = self.connections.listener(request_id.connection);
             response.nodes = self.nodes_of(&topics, listener);
         }
-        self.connections.respond(ticket, header, &response.with_topics(topics));
+        self.connections.respond(request_id, header, &response.with_topics(topics));
     }
 
     /// The groups that a request asks for. Each is described only once, so that a small request
@@ -146,7 +152,7 @@ impl<P: Page> Admin<'_, P> {
         match asked.partitions.as_slice() {
             [] if &**asked.topic_name == GROUPS_TOPIC => {
                 let layout = self.control.catalog.layout();
-                let groups = (0..self.control.catalog.groups()).map(GroupId);
+                let groups = (0..self.control.catalog.groups()).map(RaftGroupId);
                 groups.filter(|it| !layout.is_given_up(*it)).map(|it| it.0 as i32).collect()
             }
             partitions => partitions.iter().map(|asked| asked.partition_index).collect(),
@@ -154,13 +160,13 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// The group that a partition stands for.
-    fn group_of(&self, number: i32) -> Option<GroupId> {
+    fn group_of(&self, number: i32) -> Option<RaftGroupId> {
         let groups = self.control.catalog.groups();
-        u32::try_from(number).ok().filter(|number| *number < groups).map(GroupId)
+        u32::try_from(number).ok().filter(|number| *number < groups).map(RaftGroupId)
     }
 
     /// The group that a partition stands for, if it belongs to another shard of this node.
-    fn place_elsewhere(&self, number: i32) -> Option<(ShardId, GroupId)> {
+    fn place_elsewhere(&self, number: i32) -> Option<(ShardId, RaftGroupId)> {
         let group = self.group_of(number)?;
         let shard = shard_of_group(group, self.config.shards);
         (shard != self.config.shard).then_some((shard, group))
@@ -216,7 +222,7 @@ impl<P: Page> Admin<'_, P> {
             .with_observers(learners.iter().map(state).collect())
     }
 
-    fn describe_led(&self, number: i32, group: &Group<P>, now: Now) -> PartitionData {
+    fn describe_led(&self, number: i32, group: &RaftGroup<P>, now: Now) -> PartitionData {
         let last = group.replica.last_index().0 as i64;
         let mut described = PartitionData::default()
             .with_partition_index(number)
@@ -246,7 +252,13 @@ impl<P: Page> Admin<'_, P> {
 
     /// Describes another member of a group that this shard leads. If the member has all entries, it
     /// was caught up when it was last heard. If not, nobody knows when it last was.
-    fn describe_member(&self, group: GroupId, member: Member, last: i64, now: Now) -> ReplicaState {
+    fn describe_member(
+        &self,
+        group: RaftGroupId,
+        member: Member,
+        last: i64,
+        now: Now,
+    ) -> ReplicaState {
         let matched = member.matched.map_or(UNKNOWN, |index| index.0 as i64);
         let heard = self.peers.last_heard(member.node);
         let ago = heard.map(|heard| now.time.since(heard).as_millis() as i64);
@@ -257,7 +269,7 @@ impl<P: Page> Admin<'_, P> {
             .with_last_caught_up_timestamp(if matched == last { heard } else { UNKNOWN })
     }
 
-    fn replica_state(&self, group: GroupId, node: NodeId) -> ReplicaState {
+    fn replica_state(&self, group: RaftGroupId, node: NodeId) -> ReplicaState {
         ReplicaState::default().with_replica_id(BrokerId(self.cluster.replica_of(group, node)))
     }
 

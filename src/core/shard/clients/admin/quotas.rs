@@ -14,7 +14,7 @@ use crate::metadata::access::quota::{
     ENTITY_TYPES, Entity, Name, QuotaKey, Rate, canonical_address,
 };
 use crate::metadata::{CatalogError, Command};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::{
     Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, named_twice, split, text, within_limit,
 };
@@ -36,7 +36,7 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeClientQuotas request.
     pub fn describe_quotas(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeClientQuotasRequest,
     ) {
@@ -59,14 +59,14 @@ impl<P: Page> Admin<'_, P> {
                 response.with_error_code(code.code()).with_error_message(Some(text(&why)))
             }
         };
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// Handles an AlterClientQuotas request. Each entity is one command.
     pub fn alter_quotas(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &AlterClientQuotasRequest,
     ) {
@@ -97,7 +97,14 @@ impl<P: Page> Admin<'_, P> {
             );
         }
         let response = Response::AlterQuotas(response);
-        self.run(ticket, header, now + CONFIG_TIMEOUT, response, commands, request.validate_only);
+        self.run(
+            request_id,
+            header,
+            now + CONFIG_TIMEOUT,
+            response,
+            commands,
+            request.validate_only,
+        );
     }
 
     /// Spends a client's quota for the partitions that a valid command creates or deletes. If the

@@ -9,13 +9,13 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::{LogStartRequest, Ticket};
+use crate::shard::boundary::request_ids::{LogStartRequest, RequestId};
 use crate::shard::clients::admin::{Admin, Response, deadline_after, each_once, named_twice};
 use crate::shard::clients::fetch::place;
 use crate::shard::log::entry::ControlItem;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
@@ -31,11 +31,11 @@ impl<P: Page> Admin<'_, P> {
     pub fn delete_records(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: DeleteRecordsRequest,
     ) {
-        let mut moves: Vec<(usize, GroupId, PartitionKey, Offset)> = Vec::new();
+        let mut moves: Vec<(usize, RaftGroupId, PartitionKey, Offset)> = Vec::new();
         let mut part = 0;
         let mut topics = Vec::new();
         let mut asked = BTreeMap::new();
@@ -77,13 +77,13 @@ impl<P: Page> Admin<'_, P> {
         }
         let requests = &mut *self.requests;
         let missing = moves.len();
-        let id = requests.begin(ticket, header, deadline, response, missing, self.connections);
+        let id = requests.begin(request_id, header, deadline, response, missing, self.connections);
         for (part, group, key, offset) in moves {
             let group = self.groups.get_mut(group).expect("it was just seen");
             let request = Some(LogStartRequest { request: id, part });
             group.log.control.push(ControlItem::LogStart { partition: key, offset, request });
         }
-        self.requests.settle(id, self.connections);
+        self.requests.answer_if_complete(id, self.connections);
     }
 
     fn log_start_for(
@@ -91,7 +91,7 @@ impl<P: Page> Admin<'_, P> {
         topic: &str,
         partition: i32,
         offset: i64,
-    ) -> Result<(GroupId, PartitionKey, Offset), ErrorCode> {
+    ) -> Result<(RaftGroupId, PartitionKey, Offset), ErrorCode> {
         self.rights().topic(topic)?;
         let topic = self.control.catalog.topic(topic.as_bytes());
         let placement = topic.and_then(|topic| place(topic, partition));

@@ -19,7 +19,7 @@ use crate::journal::page::Page;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::configs::{no_value, source_number};
 use crate::shard::clients::admin::{
     Admin, Refusal, Response, deadline_after, each_once, named_twice, outcome, text,
@@ -40,7 +40,7 @@ impl<P: Page> Admin<'_, P> {
     pub fn create_topics(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: CreateTopicsRequest,
     ) {
@@ -85,7 +85,7 @@ impl<P: Page> Admin<'_, P> {
         let response = CreateTopicsResponse::default().with_topics(results);
         let response = Response::CreateTopics(response);
         let deadline = deadline_after(now, request.timeout_ms);
-        self.run(ticket, header, deadline, response, commands, request.validate_only);
+        self.run(request_id, header, deadline, response, commands, request.validate_only);
     }
 
     fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
@@ -196,7 +196,7 @@ impl<P: Page> Admin<'_, P> {
     pub fn delete_topics(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: DeleteTopicsRequest,
     ) {
@@ -252,14 +252,14 @@ impl<P: Page> Admin<'_, P> {
         let response = DeleteTopicsResponse::default().with_responses(results);
         let response = Response::DeleteTopics(response);
         let deadline = deadline_after(now, request.timeout_ms);
-        self.run(ticket, header, deadline, response, commands, false);
+        self.run(request_id, header, deadline, response, commands, false);
     }
 
     /// Handles a CreatePartitions request.
     pub fn create_partitions(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: CreatePartitionsRequest,
     ) {
@@ -296,7 +296,7 @@ impl<P: Page> Admin<'_, P> {
         let response = CreatePartitionsResponse::default().with_results(results);
         let response = Response::CreatePartitions(response);
         let deadline = deadline_after(now, request.timeout_ms);
-        self.run(ticket, header, deadline, response, commands, request.validate_only);
+        self.run(request_id, header, deadline, response, commands, request.validate_only);
     }
 }
 

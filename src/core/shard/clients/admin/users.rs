@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use crate::journal::page::Page;
 use crate::metadata::Command;
 use crate::metadata::access::{AccessChange, UserChange};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::admin::{
     Admin, CONFIG_TIMEOUT, Refusal, Response, each_once, split, text, within_limit,
 };
@@ -32,14 +32,14 @@ impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeUserScramCredentials request. The response has no salts and no keys.
     pub fn describe_users(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeUserScramCredentialsRequest,
     ) {
         let mut response = DescribeUserScramCredentialsResponse::default().with_error_message(None);
         if let Err((code, why)) = self.allowed(self.rights().cluster()) {
             (response.error_code, response.error_message) = (code.code(), Some(text(&why)));
-            return self.connections.respond(ticket, &header, &response);
+            return self.connections.respond(request_id, &header, &response);
         }
         let users = &self.control.catalog.access().users;
         let names = match request.users.as_deref().unwrap_or_default() {
@@ -63,14 +63,14 @@ impl<P: Page> Admin<'_, P> {
             result.with_error_code(code.code()).with_error_message(Some(text(&why)))
         });
         response.results = results.collect();
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// Handles an AlterUserScramCredentials request. Each user is one command.
     pub fn alter_users(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &AlterUserScramCredentialsRequest,
     ) {
@@ -97,7 +97,7 @@ impl<P: Page> Admin<'_, P> {
             );
         }
         let response = Response::AlterUsers(response);
-        self.run(ticket, header, now + CONFIG_TIMEOUT, response, commands, false);
+        self.run(request_id, header, now + CONFIG_TIMEOUT, response, commands, false);
     }
 
     fn user_command(&mut self, name: &str, (delete, set): Asked<'_>) -> Result<Command, Refusal> {

@@ -17,8 +17,8 @@ use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
-use crate::shard::boundary::output::{Output, Part};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::output::{Output, ResponseSlice};
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::counters::{Traffic, durations};
 use hutong_protocol::kafka::api::{
     FETCH_INDEX, PRODUCE_INDEX, SASL_AUTHENTICATE_INDEX, api_index, encode_response,
@@ -90,7 +90,7 @@ struct Order {
 #[derive(Debug)]
 struct Early<P> {
     since: Time,
-    parts: Vec<Part<P>>,
+    parts: Vec<ResponseSlice<P>>,
 }
 
 #[derive(Debug)]
@@ -105,7 +105,7 @@ struct Connection<P> {
     /// Responses that wait for earlier ones.
     early: BTreeMap<u64, Early<P>>,
     /// Responses in the right order, which are sent at the end of the turn.
-    parts: Vec<Part<P>>,
+    parts: Vec<ResponseSlice<P>>,
     /// The last part of them, to which more responses are appended.
     tail: Vec<u8>,
     /// The size of the previous tail in bytes. The next one will probably be as large.
@@ -302,7 +302,7 @@ impl<P> Connections<P> {
         &mut self,
         id: ConnectionId,
         read: &mut Read,
-    ) -> Option<(Ticket, Range<usize>)> {
+    ) -> Option<(RequestId, Range<usize>)> {
         let connection = self.find(id)?;
         if !connection.may_go_on() {
             return None;
@@ -311,7 +311,7 @@ impl<P> Connections<P> {
         read.at = frame.end;
         let sequence = connection.next_request;
         connection.next_request += 1;
-        Some((Ticket { connection: id, sequence }, frame))
+        Some((RequestId { connection: id, sequence }, frame))
     }
 
     /// The place of the next request in the received bytes. The request isn't taken, so it needs no
@@ -341,19 +341,19 @@ impl<P> Connections<P> {
     }
 
     /// Holds up all later requests of the connection until this one has its response.
-    pub fn hold(&mut self, ticket: Ticket) {
-        if let Some(connection) = self.find(ticket.connection) {
-            connection.held_by = Some(ticket.sequence);
+    pub fn hold(&mut self, request_id: RequestId) {
+        if let Some(connection) = self.find(request_id.connection) {
+            connection.held_by = Some(request_id.sequence);
         }
     }
 
     /// Lets the later requests of a connection go on, although this one has no response yet.
-    pub fn release(&mut self, ticket: Ticket) {
-        if let Some(connection) = self.find(ticket.connection)
-            && connection.held_by.take_if(|by| *by == ticket.sequence).is_some()
+    pub fn release(&mut self, request_id: RequestId) {
+        if let Some(connection) = self.find(request_id.connection)
+            && connection.held_by.take_if(|by| *by == request_id.sequence).is_some()
             && !connection.backlog.is_empty()
         {
-            self.runnable.push(ticket.connection);
+            self.runnable.push(request_id.connection);
         }
     }
 
@@ -363,7 +363,7 @@ impl<P> Connections<P> {
     }
 
     /// Stops reading from the socket while there is a backlog, and resumes it afterwards.
-    pub fn settle_reading(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
+    pub fn update_pause(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
         let Some(connection) = self.find(id) else { return };
         let wanted = !connection.backlog.is_empty();
         if wanted != connection.paused {
@@ -377,23 +377,23 @@ impl<P> Connections<P> {
     }
 
     /// Answers a Produce request. `encode` appends the frame to the connection's output.
-    pub fn answer(&mut self, ticket: Ticket, encode: impl FnOnce(&mut Vec<u8>)) {
-        self.answer_of(PRODUCE_INDEX, ticket, encode);
+    pub fn answer(&mut self, request_id: RequestId, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.answer_of(PRODUCE_INDEX, request_id, encode);
     }
 
     /// Answers a SASL token that came without a header.
-    pub fn answer_bare(&mut self, ticket: Ticket, token: &[u8]) {
-        self.answer_of(SASL_AUTHENTICATE_INDEX, ticket, |out| {
+    pub fn answer_bare(&mut self, request_id: RequestId, token: &[u8]) {
+        self.answer_of(SASL_AUTHENTICATE_INDEX, request_id, |out| {
             out.extend((token.len() as u32).to_be_bytes());
             out.extend(token);
         });
     }
 
     #[inline(always)]
-    fn answer_of(&mut self, api: usize, ticket: Ticket, encode: impl FnOnce(&mut Vec<u8>)) {
-        let Some(slot) = self.slot_of(ticket.connection) else { return };
+    fn answer_of(&mut self, api: usize, request_id: RequestId, encode: impl FnOnce(&mut Vec<u8>)) {
+        let Some(slot) = self.slot_of(request_id.connection) else { return };
         let connection = &mut self.slots[slot];
-        if ticket.sequence == connection.next_answer {
+        if request_id.sequence == connection.next_answer {
             let before = connection.tail.len();
             if before == 0 {
                 connection.tail.reserve(connection.last_tail_bytes);
@@ -408,10 +408,10 @@ impl<P> Connections<P> {
             let mut bytes = Vec::new();
             encode(&mut bytes);
             self.traffic.response(api, bytes.len());
-            let parts = vec![Part::Bytes(bytes.into())];
-            connection.early.insert(ticket.sequence, Early { since: self.order.now, parts });
+            let parts = vec![ResponseSlice::Bytes(bytes.into())];
+            connection.early.insert(request_id.sequence, Early { since: self.order.now, parts });
         }
-        connection.answered(ticket, &mut self.dirty, &mut self.runnable);
+        connection.answered(request_id, &mut self.dirty, &mut self.runnable);
     }
 
     /// Answers a request with a message of the protocol.
@@ -420,7 +420,7 @@ impl<P> Connections<P> {
     /// connection is closed then, so that the client doesn't wait for a response.
     pub fn respond<M: Encodable + HeaderVersion + ErrorCodes>(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: &RequestHeader,
         response: &M,
     ) {
@@ -429,10 +429,10 @@ impl<P> Connections<P> {
             Ok(()) => {
                 let api = api_index(header.api_key).expect("what isn't offered isn't answered");
                 self.traffic.errors_of(api, response);
-                self.answer_of(api, ticket, |out| out.extend_from_slice(&bytes));
+                self.answer_of(api, request_id, |out| out.extend_from_slice(&bytes));
             }
             Err(fault) => {
-                self.close(ticket.connection);
+                self.close(request_id.connection);
                 self.faults.push(fault.to_string());
             }
         }
@@ -445,18 +445,18 @@ impl<P> Connections<P> {
 
     /// Answers a Fetch request with these parts. Without any parts, it ends a Produce request that
     /// gets no response.
-    pub fn answer_parts(&mut self, ticket: Ticket, parts: Vec<Part<P>>) {
-        let Some(slot) = self.slot_of(ticket.connection) else { return };
+    pub fn answer_parts(&mut self, request_id: RequestId, parts: Vec<ResponseSlice<P>>) {
+        let Some(slot) = self.slot_of(request_id.connection) else { return };
         let connection = &mut self.slots[slot];
-        self.traffic.response(FETCH_INDEX, parts.iter().map(Part::len).sum());
-        if ticket.sequence == connection.next_answer {
+        self.traffic.response(FETCH_INDEX, parts.iter().map(ResponseSlice::len).sum());
+        if request_id.sequence == connection.next_answer {
             connection.take_parts(parts);
             connection.next_answer += 1;
             connection.follow_up(&mut self.order);
         } else {
-            connection.early.insert(ticket.sequence, Early { since: self.order.now, parts });
+            connection.early.insert(request_id.sequence, Early { since: self.order.now, parts });
         }
-        connection.answered(ticket, &mut self.dirty, &mut self.runnable);
+        connection.answered(request_id, &mut self.dirty, &mut self.runnable);
     }
 
     /// Notes that the socket has accepted bytes.
@@ -505,10 +505,10 @@ impl<P> Connections<P> {
             let Some(slot) = self.by_id.get(&id) else { continue };
             let connection = &mut self.slots[*slot];
             connection.dirty = false;
-            connection.settle_tail();
+            connection.flush_tail();
             let parts = std::mem::take(&mut connection.parts);
             if !parts.is_empty() {
-                let bytes = parts.iter().map(Part::len).sum::<usize>();
+                let bytes = parts.iter().map(ResponseSlice::len).sum::<usize>();
                 connection.unsent_bytes += bytes;
                 self.unsent_bytes += bytes;
                 outputs.push_back(Output::Respond { connection: id, parts });
@@ -574,19 +574,19 @@ impl<P> Connection<P> {
     /// Notes that a request of this connection has its response.
     fn answered(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         dirty: &mut Vec<ConnectionId>,
         runnable: &mut Vec<ConnectionId>,
     ) {
         if !self.dirty {
             self.dirty = true;
-            dirty.push(ticket.connection);
+            dirty.push(request_id.connection);
         }
-        if self.held_by == Some(ticket.sequence) {
+        if self.held_by == Some(request_id.sequence) {
             self.held_by = None;
             // Without a backlog, another turn would have nothing to do.
             if !self.backlog.is_empty() {
-                runnable.push(ticket.connection);
+                runnable.push(request_id.connection);
             }
         }
     }
@@ -600,18 +600,18 @@ impl<P> Connection<P> {
         }
     }
 
-    fn take_parts(&mut self, parts: Vec<Part<P>>) {
+    fn take_parts(&mut self, parts: Vec<ResponseSlice<P>>) {
         if !parts.is_empty() {
-            self.settle_tail();
+            self.flush_tail();
             self.parts.extend(parts);
         }
     }
 
-    fn settle_tail(&mut self) {
+    fn flush_tail(&mut self) {
         if !self.tail.is_empty() {
             let tail = std::mem::take(&mut self.tail);
             self.last_tail_bytes = tail.len().min(TAIL_BYTES_RESERVED_MAX);
-            self.parts.push(Part::Bytes(tail.into()));
+            self.parts.push(ResponseSlice::Bytes(tail.into()));
         }
     }
 }

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Coordination, Reply, code_of, code_of_result};
 use crate::coordinator::classic::{Caller, Fault, Join, Joined, MemberRef, Sync, Synced};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{
@@ -41,29 +41,29 @@ impl<P: Page> Coordination<'_, P> {
     /// Handles a JoinGroup request.
     pub fn join_group(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         client_id: &str,
         request: JoinGroupRequest,
     ) {
-        let home = match self.route_named(&request.group_id) {
+        let raft_group = match self.route_named(&request.group_id) {
             Ok(_) if says_too_much(&request) => Err(ErrorCode::INVALID_REQUEST),
             // The members' agreement must be recorded. If that isn't possible now, the present
             // members just continue.
             routed => routed.and_then(|_| self.route_recorded(&request.group_id)),
         };
-        let home = match home {
-            Ok(home) => home,
+        let raft_group = match raft_group {
+            Ok(raft_group) => raft_group,
             Err(code) => {
                 let response = join_refused(header.api_version, code, request.member_id);
-                return self.connections.respond(ticket, &header, &response);
+                return self.connections.respond(request_id, &header, &response);
             }
         };
-        self.connections.hold(ticket);
-        let caller = self.wait(ticket, header, Reply::Join, vec![home]);
+        self.connections.hold(request_id);
+        let caller = self.wait(request_id, header, Reply::Join, vec![raft_group]);
         let mut join = self.word_join(caller, &header, client_id, request);
-        join.client_host = self.connections.host(ticket.connection).to_string();
-        self.with_env(home, |coordinator, context, env| coordinator.join(context, env, join));
+        join.client_host = self.connections.host(request_id.connection).to_string();
+        self.with_env(raft_group, |coordinator, context, env| coordinator.join(context, env, join));
     }
 
     fn word_join(
@@ -107,23 +107,28 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Handles a SyncGroup request.
-    pub fn sync_group(&mut self, ticket: Ticket, header: RequestHeader, request: SyncGroupRequest) {
+    pub fn sync_group(
+        &mut self,
+        request_id: RequestId,
+        header: RequestHeader,
+        request: SyncGroupRequest,
+    ) {
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-        let home = match self.route_named(&request.group_id) {
+        let raft_group = match self.route_named(&request.group_id) {
             // Kafka checks this first, too.
             _ if header.api_version >= SYNC_PROTOCOL_FROM && !names_protocol => {
                 Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
             }
             routed => routed.and_then(|_| self.route_recorded(&request.group_id)),
         };
-        let home = match home {
-            Ok(home) => home,
+        let raft_group = match raft_group {
+            Ok(raft_group) => raft_group,
             Err(code) => {
-                return self.connections.respond(ticket, &header, &sync_refused(code));
+                return self.connections.respond(request_id, &header, &sync_refused(code));
             }
         };
-        self.connections.hold(ticket);
-        let caller = self.wait(ticket, header, Reply::Sync, vec![home]);
+        self.connections.hold(request_id);
+        let caller = self.wait(request_id, header, Reply::Sync, vec![raft_group]);
         let assignments = request.assignments.iter();
         let sync = Sync {
             caller,
@@ -139,20 +144,25 @@ impl<P: Page> Coordination<'_, P> {
                 .map(|a| (a.member_id.to_string(), Bytes::copy_from_slice(&a.assignment)))
                 .collect(),
         };
-        self.with_env(home, |coordinator, context, env| coordinator.sync(context, env, sync));
+        self.with_env(raft_group, |coordinator, context, env| coordinator.sync(context, env, sync));
     }
 
     /// Answers a Heartbeat request.
-    pub fn heartbeat(&mut self, ticket: Ticket, header: RequestHeader, request: &HeartbeatRequest) {
+    pub fn heartbeat(
+        &mut self,
+        request_id: RequestId,
+        header: RequestHeader,
+        request: &HeartbeatRequest,
+    ) {
         let code = match self.route_named(&request.group_id) {
-            Ok(home) => {
+            Ok(raft_group) => {
                 let member = MemberRef {
                     group: request.group_id.to_string(),
                     generation: request.generation_id,
                     member_id: request.member_id.to_string(),
                     instance_id: owned(&request.group_instance_id),
                 };
-                let result = self.with_env(home, |coordinator, context, env| {
+                let result = self.with_env(raft_group, |coordinator, context, env| {
                     coordinator.heartbeat(context, env, &member)
                 });
                 code_of_result(result)
@@ -160,21 +170,21 @@ impl<P: Page> Coordination<'_, P> {
             Err(code) => code,
         };
         let response = HeartbeatResponse::default().with_error_code(code.code());
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// Handles a LeaveGroup request.
     pub fn leave_group(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &LeaveGroupRequest,
     ) {
-        let home = match self.route_named(&request.group_id) {
-            Ok(home) => home,
+        let raft_group = match self.route_named(&request.group_id) {
+            Ok(raft_group) => raft_group,
             Err(code) => {
                 let response = LeaveGroupResponse::default().with_error_code(code.code());
-                return self.connections.respond(ticket, &header, &response);
+                return self.connections.respond(request_id, &header, &response);
             }
         };
         let mut response = LeaveGroupResponse::default();
@@ -190,9 +200,9 @@ impl<P: Page> Coordination<'_, P> {
             let all = request.members.iter();
             all.map(|m| (m.member_id.as_str(), m.group_instance_id.as_deref())).collect()
         };
-        self.connections.hold(ticket);
-        let caller = self.wait(ticket, header, Reply::Leave(response), vec![home]);
-        self.with_env(home, |coordinator, context, env| {
+        self.connections.hold(request_id);
+        let caller = self.wait(request_id, header, Reply::Leave(response), vec![raft_group]);
+        self.with_env(raft_group, |coordinator, context, env| {
             coordinator.leave(context, env, caller, &request.group_id, &leaving);
         });
     }

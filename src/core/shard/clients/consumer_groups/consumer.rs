@@ -18,10 +18,10 @@ use crate::coordinator::modern::{
     DescribedMember, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions, TopicPartition,
 };
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::model::ids::{GroupId, TopicId};
+use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 
 /// The first version in which members choose their own ids.
 const OWN_ID_FROM: i16 = 1;
@@ -34,23 +34,25 @@ impl<P: Page> Coordination<'_, P> {
     /// Handles a ConsumerGroupHeartbeat request.
     pub fn consumer_heartbeat(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         client_id: &str,
         request: &ConsumerGroupHeartbeatRequest,
     ) {
         let joins = request.member_epoch == JOIN_EPOCH;
-        let home = match self.route_named(&request.group_id) {
+        let raft_group = match self.route_named(&request.group_id) {
             Ok(_) if joins => self.route_recorded(&request.group_id),
             routed => routed,
         };
         let mut subscribed = request.subscribed_topic_names.iter().flatten();
-        let home = home.and_then(|home| {
-            subscribed.try_for_each(|topic| self.rights.topic(topic)).map(|()| home)
+        let raft_group = raft_group.and_then(|raft_group| {
+            subscribed.try_for_each(|topic| self.rights.topic(topic)).map(|()| raft_group)
         });
-        let home = match home {
-            Ok(home) => home,
-            Err(code) => return self.connections.respond(ticket, &header, &refused(code, None)),
+        let raft_group = match raft_group {
+            Ok(raft_group) => raft_group,
+            Err(code) => {
+                return self.connections.respond(request_id, &header, &refused(code, None));
+            }
         };
         let drawn;
         let mut member_id = request.member_id.as_str();
@@ -58,11 +60,11 @@ impl<P: Page> Coordination<'_, P> {
             drawn = Uuid::from_bytes(self.random.uuid()).to_string();
             member_id = &drawn;
         }
-        let host = self.connections.host(ticket.connection);
+        let host = self.connections.host(request_id.connection);
         let beat = word_heartbeat(member_id, (client_id, &host), request);
-        self.connections.hold(ticket);
-        let caller = self.wait(ticket, header, Reply::Heartbeat, vec![home]);
-        self.with_env(home, |coordinator, context, env| {
+        self.connections.hold(request_id);
+        let caller = self.wait(request_id, header, Reply::Heartbeat, vec![raft_group]);
+        self.with_env(raft_group, |coordinator, context, env| {
             coordinator.consumer_heartbeat(context, env, caller, &request.group_id, &beat);
         });
     }
@@ -70,7 +72,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Answers a ConsumerGroupDescribe request from the recorded state.
     pub fn describe_consumer_groups(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &ConsumerGroupDescribeRequest,
     ) {
@@ -80,23 +82,23 @@ impl<P: Page> Coordination<'_, P> {
                 .with_group_id(id.clone())
                 .with_authorized_operations(self.operations_on(id, wants_operations));
             match self.route_named(id) {
-                Ok(home) => self.describe_consumer(header.api_version, home, described),
+                Ok(raft_group) => self.describe_consumer(header.api_version, raft_group, described),
                 Err(code) => described.with_error_code(code.code()),
             }
         });
         let response = ConsumerGroupDescribeResponse::default().with_groups(groups.collect());
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     fn describe_consumer(
         &self,
         version: i16,
-        home: GroupId,
+        raft_group: RaftGroupId,
         described: DescribedGroup,
     ) -> DescribedGroup {
         let id = described.group_id.as_str();
-        let stored = group_of(self.groups, home).consumer_groups.group(id);
-        let live = self.state.coordinator(home).and_then(|coordinator| coordinator.group(id));
+        let stored = group_of(self.groups, raft_group).consumer_groups.group(id);
+        let live = self.state.coordinator(raft_group).and_then(|coordinator| coordinator.group(id));
         let is_classic = matches!(live, Some(LiveGroup::Classic(_)));
         let state = stored.and_then(|stored| stored.modern()).filter(|_| !is_classic);
         let Some(state) = state else {

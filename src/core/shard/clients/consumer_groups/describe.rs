@@ -16,10 +16,10 @@ use crate::coordinator::classic::{ClassicGroup, State};
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{LiveGroup, Members, StoredGroup};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The first version of DescribeGroups that has an error for a missing group. Before, the response
@@ -36,7 +36,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Answers a DescribeGroups request.
     pub fn describe_groups(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeGroupsRequest,
     ) {
@@ -47,21 +47,26 @@ impl<P: Page> Coordination<'_, P> {
                 .with_authorized_operations(self.operations_on(id, wants_operations));
             // An empty id is accepted, too, because old simple consumers have no other.
             match self.route(id) {
-                Ok(home) => self.describe(header.api_version, home, described),
+                Ok(raft_group) => self.describe(header.api_version, raft_group, described),
                 Err(code) => described.with_error_code(code.code()),
             }
         });
         let response = DescribeGroupsResponse::default().with_groups(groups.collect());
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
-    fn describe(&self, version: i16, home: GroupId, described: DescribedGroup) -> DescribedGroup {
+    fn describe(
+        &self,
+        version: i16,
+        raft_group: RaftGroupId,
+        described: DescribedGroup,
+    ) -> DescribedGroup {
         let id = described.group_id.to_string();
-        let coordinator = self.state.coordinator(home).expect("route has found it");
+        let coordinator = self.state.coordinator(raft_group).expect("route has found it");
         if let Some(LiveGroup::Classic(group)) = coordinator.group(&id) {
             return describe_members(group, described);
         }
-        let stored = group_of(self.groups, home).consumer_groups.group(&id);
+        let stored = group_of(self.groups, raft_group).consumer_groups.group(&id);
         let modern = stored.is_some_and(|stored| stored.modern().is_some());
         if let Some(stored) = stored.filter(|_| !modern) {
             return described
@@ -82,7 +87,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Answers a ListGroups request with the groups that this shard coordinates.
     pub fn list_groups(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &ListGroupsRequest,
     ) {
@@ -95,7 +100,7 @@ impl<P: Page> Coordination<'_, P> {
                 // Without these groups, the list would look complete although it isn't.
                 let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code();
                 let response = ListGroupsResponse::default().with_error_code(code);
-                return self.connections.respond(ticket, &header, &response);
+                return self.connections.respond(request_id, &header, &response);
             }
             let listed = self.listed(group.id).into_iter();
             groups.extend(
@@ -118,13 +123,13 @@ impl<P: Page> Coordination<'_, P> {
             );
         }
         let response = ListGroupsResponse::default().with_groups(groups);
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// The consumer groups of one coordinator.
-    fn listed(&self, home: GroupId) -> BTreeMap<&str, Listed<'_>> {
-        let Some(coordinator) = self.state.coordinator(home) else { return BTreeMap::new() };
-        let stored = group_of(self.groups, home).consumer_groups.groups();
+    fn listed(&self, raft_group: RaftGroupId) -> BTreeMap<&str, Listed<'_>> {
+        let Some(coordinator) = self.state.coordinator(raft_group) else { return BTreeMap::new() };
+        let stored = group_of(self.groups, raft_group).consumer_groups.groups();
         let mut listed: BTreeMap<&str, Listed<'_>> = stored
             .map(|(id, stored)| {
                 let modern = stored.modern();
@@ -143,7 +148,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Handles a DeleteGroups request.
     pub fn delete_groups(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DeleteGroupsRequest,
     ) {
@@ -151,18 +156,18 @@ impl<P: Page> Coordination<'_, P> {
         let mut named = BTreeSet::new();
         let mut request = request.clone();
         request.groups_names.retain(|id| named.insert(id.clone()));
-        self.connections.hold(ticket);
+        self.connections.hold(request_id);
         let reply = Reply::DeleteGroups(DeleteGroupsResponse::default());
-        let caller = self.wait(ticket, header, reply, Vec::new());
+        let caller = self.wait(request_id, header, reply, Vec::new());
         let mut missing = Vec::new();
         let mut results = Vec::new();
         for id in &request.groups_names {
             let routed = self.route_recorded(id);
-            let deleted = routed.and_then(|home| {
-                let delete = self.with(home, |coordinator, context| {
+            let deleted = routed.and_then(|raft_group| {
+                let delete = self.with(raft_group, |coordinator, context| {
                     coordinator.delete_group(context, caller, id.to_string())
                 });
-                delete.map(|()| missing.push(home)).map_err(code_of)
+                delete.map(|()| missing.push(raft_group)).map_err(code_of)
             });
             let code = deleted.err().unwrap_or(ErrorCode::NONE);
             results.push(
@@ -175,7 +180,7 @@ impl<P: Page> Coordination<'_, P> {
         let Some(waiting) = self.state.waiting.get_mut(&caller) else { return };
         if missing.is_empty() {
             self.state.waiting.remove(&caller);
-            return self.connections.respond(ticket, &header, &response);
+            return self.connections.respond(request_id, &header, &response);
         }
         waiting.missing = missing;
         waiting.reply = Reply::DeleteGroups(response);

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::{Coordination, code_of, group_of, text};
 use crate::coordinator::{CommittedOffset, StoredGroup};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Asker;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -34,12 +34,12 @@ impl<P: Page> Coordination<'_, P> {
     /// Answers an OffsetFetch request from the recorded state.
     pub(super) fn answer_fetch(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &OffsetFetchRequest,
     ) {
         // The request may have waited, so the shard may be working for another client by now.
-        let own = self.rights.of(Asker { connection: ticket.connection, api: header.api_key });
+        let own = self.rights.of(Asker { connection: request_id.connection, api: header.api_key });
         let other = std::mem::replace(&mut self.rights, own);
         let by_id = header.api_version >= TOPIC_IDS_FROM;
         let response = if header.api_version >= MANY_GROUPS_FROM {
@@ -65,7 +65,7 @@ impl<P: Page> Coordination<'_, P> {
             self.fetch_of_one(header.api_version, request)
         };
         self.rights = other;
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     /// The response to older versions. They use other types for the same content.
@@ -107,8 +107,8 @@ impl<P: Page> Coordination<'_, P> {
         id: &str,
         (member, epoch): (Option<&str>, i32),
     ) -> Result<Option<&StoredGroup>, ErrorCode> {
-        let home = self.route(id)?;
-        let stored = group_of(self.groups, home).consumer_groups.group(id);
+        let raft_group = self.route(id)?;
+        let stored = group_of(self.groups, raft_group).consumer_groups.group(id);
         if let Some(state) = stored.and_then(StoredGroup::modern) {
             state.check_fetch(member, epoch).map_err(|error| code_of(error.into()))?;
         }

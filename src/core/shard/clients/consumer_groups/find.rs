@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Coordination, text};
 use crate::journal::page::Page;
 use crate::metadata::NO_TRANSACTIONS;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::ids::ListenerId;
@@ -21,11 +21,11 @@ impl<P: Page> Coordination<'_, P> {
     /// Answers a FindCoordinator request. Every shard can do that.
     pub fn find_coordinator(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &FindCoordinatorRequest,
     ) {
-        let listener = self.connections.listener(ticket.connection);
+        let listener = self.connections.listener(request_id.connection);
         let mut response = FindCoordinatorResponse::default();
         if header.api_version >= MANY_KEYS_FROM {
             let keys = request.coordinator_keys.iter();
@@ -39,7 +39,7 @@ impl<P: Page> Coordination<'_, P> {
             response.host = found.host;
             response.port = found.port;
         }
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     fn find(&self, key_type: i8, key: &StrBytes, listener: ListenerId) -> Coordinator {
@@ -74,7 +74,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     fn coordinator_of(&self, id: &str, listener: ListenerId) -> Option<(i32, &str, i32)> {
-        let leader = self.cluster.leader(self.catalog.home_of_consumer_group(id));
+        let leader = self.cluster.leader(self.catalog.coordinator_of(id));
         let endpoint = self.cluster.hint(leader, listener)?;
         Some((endpoint.node_id, endpoint.host, endpoint.port))
     }

@@ -23,22 +23,22 @@ use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings}
 use crate::coordinator::modern::{Assignor, Env, Settings};
 use crate::journal::page::Page;
 use crate::metadata::{Catalog, ConsumerGroupConfig};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::retention::RETENTION_INTERVAL;
-use crate::shard::replication::Group;
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes,
 };
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::acl::ResourceKind;
@@ -59,7 +59,7 @@ mod topics;
 pub struct ConsumerGroups {
     /// The coordinator of each Raft group. The key is the group's id and not its index in the
     /// shard, because that changes when groups come or go.
-    leading: BTreeMap<GroupId, Leading>,
+    leading: BTreeMap<RaftGroupId, Leading>,
     waiting: BTreeMap<Caller, Waiting>,
     next_caller: u64,
     /// When committed offsets are next checked for whether they are too old.
@@ -75,11 +75,11 @@ struct Leading {
 /// A request that waits for one or more coordinators.
 #[derive(Debug)]
 struct Waiting {
-    ticket: Ticket,
+    request_id: RequestId,
     header: RequestHeader,
     reply: Reply,
     /// The Raft groups that it waits for. A group is listed once for each missing answer.
-    missing: Vec<GroupId>,
+    missing: Vec<RaftGroupId>,
 }
 
 /// The response that is sent once nothing is missing.
@@ -106,7 +106,7 @@ pub struct Coordination<'a, P> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub groups: &'a mut Groups<P>,
+    pub groups: &'a mut RaftGroups<P>,
     pub connections: &'a mut Connections<P>,
     pub random: &'a mut Random,
     pub rights: Rights<'a>,
@@ -121,12 +121,12 @@ impl ConsumerGroups {
     }
 
     /// Passes the coordinators' decisions to the journals. Returns whether there were any.
-    pub fn append<P: Page>(&mut self, groups: &mut Groups<P>) -> bool {
+    pub fn append<P: Page>(&mut self, groups: &mut RaftGroups<P>) -> bool {
         let mut any = false;
         // Most turns have no decisions, so that is asked first.
         let decided = self.leading.iter_mut().filter(|(_, it)| it.coordinator.has_decided());
-        for (home, leading) in decided {
-            let Some(group) = groups.get_mut(*home) else { continue };
+        for (raft_group, leading) in decided {
+            let Some(group) = groups.get_mut(*raft_group) else { continue };
             if group.refuses_decisions() {
                 continue;
             }
@@ -140,12 +140,12 @@ impl ConsumerGroups {
     }
 
     /// The coordinators of this shard, each with the id of its Raft group.
-    pub fn coordinators(&self) -> impl Iterator<Item = (GroupId, &Coordinator)> {
-        self.leading.iter().map(|(home, leading)| (*home, &leading.coordinator))
+    pub fn coordinators(&self) -> impl Iterator<Item = (RaftGroupId, &Coordinator)> {
+        self.leading.iter().map(|(raft_group, leading)| (*raft_group, &leading.coordinator))
     }
 
-    fn coordinator(&self, home: GroupId) -> Option<&Coordinator> {
-        self.leading.get(&home).map(|leading| &leading.coordinator)
+    fn coordinator(&self, raft_group: RaftGroupId) -> Option<&Coordinator> {
+        self.leading.get(&raft_group).map(|leading| &leading.coordinator)
     }
 }
 
@@ -154,13 +154,14 @@ impl<P: Page> Coordination<'_, P> {
     /// no longer leads.
     pub fn follow_leadership(&mut self) {
         let groups = &*self.groups;
-        let led = |group: &Group<P>| group.is_serving().then(|| group.replica.term());
+        let led = |group: &RaftGroup<P>| group.is_serving().then(|| group.replica.term());
         let known = self.state.leading.iter();
-        let over =
-            known.filter(|(home, known)| groups.get(**home).and_then(led) != Some(known.term));
-        for home in over.map(|(home, _)| *home).collect::<Vec<GroupId>>() {
-            self.state.leading.remove(&home);
-            self.resign(home);
+        let over = known.filter(|(raft_group, known)| {
+            groups.get(**raft_group).and_then(led) != Some(known.term)
+        });
+        for raft_group in over.map(|(raft_group, _)| *raft_group).collect::<Vec<RaftGroupId>>() {
+            self.state.leading.remove(&raft_group);
+            self.resign(raft_group);
         }
         for group in self.groups.iter() {
             let Some(term) = led(group).filter(|_| !self.state.leading.contains_key(&group.id))
@@ -181,11 +182,11 @@ impl<P: Page> Coordination<'_, P> {
     /// Cleans up after this shard has stopped leading a group. Nobody here knows what will become
     /// of the pending requests, so their clients must ask the new leader. Decisions that aren't in
     /// the journal yet are dropped, because only the new leader decides now.
-    fn resign(&mut self, home: GroupId) {
-        if let Some(group) = self.groups.get_mut(home) {
+    fn resign(&mut self, raft_group: RaftGroupId) {
+        if let Some(group) = self.groups.get_mut(raft_group) {
             group.log.control.retain(|item| !matches!(item, ControlItem::Coordinator { .. }));
         }
-        let waits = |waiting: &Waiting| waiting.missing.contains(&home);
+        let waits = |waiting: &Waiting| waiting.missing.contains(&raft_group);
         let callers: Vec<Caller> = self
             .state
             .waiting
@@ -201,15 +202,15 @@ impl<P: Page> Coordination<'_, P> {
 
     /// The Raft group that stores a consumer group, if this shard coordinates it. Every request
     /// finds its group this way, so its right on the group is checked here.
-    fn route(&self, id: &str) -> Result<GroupId, ErrorCode> {
+    fn route(&self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         self.rights.group(id)?;
         if id.len() > CONSUMER_GROUP_NAME_BYTES_MAX {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
-        let home = self.catalog.home_of_consumer_group(id);
-        match self.state.coordinator(home) {
-            Some(_) => Ok(home),
-            None if self.groups.get(home).is_some_and(|group| self.is_loading(group)) => {
+        let raft_group = self.catalog.coordinator_of(id);
+        match self.state.coordinator(raft_group) {
+            Some(_) => Ok(raft_group),
+            None if self.groups.get(raft_group).is_some_and(|group| self.is_loading(group)) => {
                 Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             }
             None => Err(ErrorCode::NOT_COORDINATOR),
@@ -220,21 +221,21 @@ impl<P: Page> Coordination<'_, P> {
     /// the remaining space is kept for entries that free space. Kafka does the same if it can't
     /// write: the error makes clients look for another coordinator, and another node may soon be
     /// one.
-    fn route_recorded(&self, id: &str) -> Result<GroupId, ErrorCode> {
-        let home = self.route(id)?;
-        match group_of(self.groups, home).refuses_records(0) {
+    fn route_recorded(&self, id: &str) -> Result<RaftGroupId, ErrorCode> {
+        let raft_group = self.route(id)?;
+        match group_of(self.groups, raft_group).refuses_records(0) {
             true => Err(ErrorCode::NOT_COORDINATOR),
-            false => Ok(home),
+            false => Ok(raft_group),
         }
     }
 
     /// Whether this shard leads the group but hasn't created its coordinator yet.
-    fn is_loading(&self, group: &Group<P>) -> bool {
+    fn is_loading(&self, group: &RaftGroup<P>) -> bool {
         self.state.coordinator(group.id).is_none() && group.replica.is_leader()
     }
 
     /// Like `route`, for requests that need a group id. All requests of members do.
-    fn route_named(&self, id: &str) -> Result<GroupId, ErrorCode> {
+    fn route_named(&self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         if id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { self.route(id) }
     }
 
@@ -246,16 +247,16 @@ impl<P: Page> Coordination<'_, P> {
     /// Lets a coordinator decide something, and sends the responses that result from it.
     fn with<T>(
         &mut self,
-        home: GroupId,
+        raft_group: RaftGroupId,
         decide: impl FnOnce(&mut Coordinator, Context<'_>) -> T,
     ) -> T {
-        self.with_env(home, |coordinator, context, _| decide(coordinator, context))
+        self.with_env(raft_group, |coordinator, context, _| decide(coordinator, context))
     }
 
     /// Like `with`, for decisions that depend on topics.
     fn with_env<T>(
         &mut self,
-        home: GroupId,
+        raft_group: RaftGroupId,
         decide: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T,
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
@@ -263,14 +264,14 @@ impl<P: Page> Coordination<'_, P> {
         let modern = modern_settings(config);
         let topics = &Known(self.catalog, self.rights);
         let env = Env { now: self.now.time, topics, settings: &modern };
-        let store = &group_of(self.groups, home).consumer_groups;
-        let leading = self.state.leading.get_mut(&home).expect("route has found it");
+        let store = &group_of(self.groups, raft_group).consumer_groups;
+        let leading = self.state.leading.get_mut(&raft_group).expect("route has found it");
         let held_bytes = leading.coordinator.held_bytes();
         let context = Context { now: self.now, settings: &settings, store, held_bytes };
         let decided = decide(&mut leading.coordinator, context, &env);
         let answers = leading.coordinator.take_answers();
         for (caller, answer) in answers {
-            self.answered(home, caller, answer);
+            self.answered(raft_group, caller, answer);
         }
         decided
     }
@@ -278,21 +279,21 @@ impl<P: Page> Coordination<'_, P> {
     /// Lets a request wait for the coordinators of these groups.
     fn wait(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         reply: Reply,
-        missing: Vec<GroupId>,
+        missing: Vec<RaftGroupId>,
     ) -> Caller {
         let caller = Caller(self.state.next_caller);
         self.state.next_caller += 1;
-        self.state.waiting.insert(caller, Waiting { ticket, header, reply, missing });
+        self.state.waiting.insert(caller, Waiting { request_id, header, reply, missing });
         caller
     }
 
     /// Notes that a batch of a coordinator's records has been applied.
-    pub fn applied(&mut self, home: GroupId, batch: u64) {
-        if self.state.coordinator(home).is_some() {
-            self.with(home, |coordinator, context| coordinator.applied(context, batch));
+    pub fn applied(&mut self, raft_group: RaftGroupId, batch: u64) {
+        if self.state.coordinator(raft_group).is_some() {
+            self.with(raft_group, |coordinator, context| coordinator.applied(context, batch));
         }
     }
 
@@ -300,101 +301,103 @@ impl<P: Page> Coordination<'_, P> {
     pub fn expire(&mut self) {
         let is_due = |at: Option<Time>| at.is_some_and(|at| at <= self.now.time);
         let due = self.state.coordinators().filter(|(_, known)| is_due(known.next_deadline()));
-        for home in due.map(|(home, _)| home).collect::<Vec<GroupId>>() {
-            self.with_env(home, Coordinator::expire);
+        for raft_group in due.map(|(raft_group, _)| raft_group).collect::<Vec<RaftGroupId>>() {
+            self.with_env(raft_group, Coordinator::expire);
         }
     }
 
-    fn answered(&mut self, home: GroupId, caller: Caller, answer: Answer) {
+    fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: Answer) {
         let Some(waiting) = self.state.waiting.get_mut(&caller) else { return };
-        if let Some(at) = waiting.missing.iter().position(|missing| *missing == home) {
+        if let Some(at) = waiting.missing.iter().position(|missing| *missing == raft_group) {
             waiting.missing.swap_remove(at);
         }
         if !waiting.missing.is_empty() {
             return;
         }
         let Some(waiting) = self.state.waiting.remove(&caller) else { return };
-        let Waiting { ticket, header, reply, .. } = waiting;
+        let Waiting { request_id, header, reply, .. } = waiting;
         match (reply, answer) {
             (Reply::Join, Answer::Join(joined)) => {
                 let response = classic::join_response(header.api_version, joined);
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             (Reply::Sync, Answer::Sync(synced)) => {
-                self.connections.respond(ticket, &header, &classic::sync_response(synced));
+                self.connections.respond(request_id, &header, &classic::sync_response(synced));
             }
             (Reply::Heartbeat, Answer::Heartbeat(beaten)) => {
-                self.connections.respond(ticket, &header, &consumer::response(beaten));
+                self.connections.respond(request_id, &header, &consumer::response(beaten));
             }
             (Reply::Leave(response), Answer::Left(left)) => {
                 let response = classic::left_response(header.api_version, response, &left);
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             (Reply::Commit(response), Answer::Done) => {
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             (Reply::Stage(response), Answer::Done) => {
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             (Reply::DeleteGroups(response), Answer::Done) => {
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             (Reply::DeleteOffsets(response), Answer::Done) => {
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
-            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(ticket, header, &request),
+            (Reply::Fetch(request), Answer::Done) => {
+                self.answer_fetch(request_id, header, &request)
+            }
             (reply, answer) => panic!("{answer:?} is no answer for {reply:?}"),
         }
     }
 
     /// Answers a request whose coordinator no longer exists.
     fn refuse(&mut self, waiting: Waiting, code: ErrorCode) {
-        let Waiting { ticket, header, reply, .. } = waiting;
+        let Waiting { request_id, header, reply, .. } = waiting;
         match reply {
             Reply::Join => {
                 let response = classic::join_refused(header.api_version, code, StrBytes::default());
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::Sync => {
-                self.connections.respond(ticket, &header, &classic::sync_refused(code));
+                self.connections.respond(request_id, &header, &classic::sync_refused(code));
             }
             Reply::Heartbeat => {
-                self.connections.respond(ticket, &header, &consumer::refused(code, None));
+                self.connections.respond(request_id, &header, &consumer::refused(code, None));
             }
             Reply::Leave(_) => {
                 let response = LeaveGroupResponse::default().with_error_code(code.code());
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::Commit(mut response) => {
                 for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions)
                 {
                     partition.error_code = code.code();
                 }
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::Stage(response) => {
                 let response = staging::refused(header.api_version, response, code);
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::DeleteGroups(mut response) => {
                 for result in response.results.iter_mut().filter(|result| result.error_code == 0) {
                     result.error_code = code.code();
                 }
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::DeleteOffsets(_) => {
                 let response = OffsetDeleteResponse::default().with_error_code(code.code());
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             // The response has the groups that this shard still coordinates, and an error for the
             // others.
-            Reply::Fetch(request) => self.answer_fetch(ticket, header, &request),
+            Reply::Fetch(request) => self.answer_fetch(request_id, header, &request),
         }
     }
 }
 
-fn group_of<P: Page>(groups: &Groups<P>, home: GroupId) -> &Group<P> {
-    groups.get(home).expect("coordinators go with their groups")
+fn group_of<P: Page>(groups: &RaftGroups<P>, raft_group: RaftGroupId) -> &RaftGroup<P> {
+    groups.get(raft_group).expect("coordinators go with their groups")
 }
 
 fn group_settings(

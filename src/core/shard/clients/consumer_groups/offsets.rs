@@ -25,14 +25,14 @@ use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
 use crate::journal::page::Page;
 use crate::metadata::Topic;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
 use hutong_protocol::limits::{
     COMMIT_METADATA_BYTES_MAX, COORDINATOR_UNAPPLIED_BYTES_MAX, OFFSET_METADATA_CHARS_MAX,
 };
-use hutong_protocol::model::ids::{GroupId, PartitionKey, TopicId};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 
 /// `Ok`, or one error for all partitions of a request.
 type Refused = Result<(), ErrorCode>;
@@ -41,7 +41,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Handles an OffsetCommit request.
     pub fn commit_offsets(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &OffsetCommitRequest,
     ) {
@@ -79,44 +79,47 @@ impl<P: Page> Coordination<'_, P> {
             Ok(_) if metadata_bytes > COMMIT_METADATA_BYTES_MAX => {
                 Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
             }
-            Ok(home) => return self.commit(ticket, header, request, home, offsets, response),
+            Ok(raft_group) => {
+                return self.commit(request_id, header, request, raft_group, offsets, response);
+            }
             Err(code) => Err(code),
         };
         refuse_commit(&mut response, refused);
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     fn may_commit(
         &mut self,
         version: i16,
         request: &OffsetCommitRequest,
-    ) -> Result<GroupId, ErrorCode> {
+    ) -> Result<RaftGroupId, ErrorCode> {
         // An empty id is accepted, too, because old simple consumers have no other.
-        let home = self.route_recorded(&request.group_id)?;
+        let raft_group = self.route_recorded(&request.group_id)?;
         let member = MemberRef {
             group: request.group_id.to_string(),
             generation: request.generation_id_or_member_epoch,
             member_id: request.member_id.to_string(),
             instance_id: request.group_instance_id.as_deref().map(str::to_owned),
         };
-        let may = self
-            .with(home, |coordinator, context| coordinator.may_commit(context, &member, version));
+        let may = self.with(raft_group, |coordinator, context| {
+            coordinator.may_commit(context, &member, version)
+        });
         may.map_err(code_of)?;
-        Ok(home)
+        Ok(raft_group)
     }
 
     fn commit(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &OffsetCommitRequest,
-        home: GroupId,
+        raft_group: RaftGroupId,
         offsets: Vec<(PartitionKey, CommittedOffset)>,
         response: OffsetCommitResponse,
     ) {
-        let caller = self.wait(ticket, header, Reply::Commit(response), vec![home]);
+        let caller = self.wait(request_id, header, Reply::Commit(response), vec![raft_group]);
         let group = request.group_id.to_string();
-        self.record_offsets(ticket, home, caller, |coordinator, context| {
+        self.record_offsets(request_id, raft_group, caller, |coordinator, context| {
             coordinator.commit(context, caller, group, offsets)
         });
     }
@@ -124,19 +127,21 @@ impl<P: Page> Coordination<'_, P> {
     /// Lets a coordinator record the offsets of a waiting request, or refuse them.
     pub(super) fn record_offsets(
         &mut self,
-        ticket: Ticket,
-        home: GroupId,
+        request_id: RequestId,
+        raft_group: RaftGroupId,
         caller: Caller,
         record: impl FnOnce(&mut Coordinator, Context<'_>) -> Result<(), Fault>,
     ) {
-        let (result, unapplied) = self.with(home, |coordinator, context| {
+        let (result, unapplied) = self.with(raft_group, |coordinator, context| {
             let result = record(coordinator, context);
             (result, coordinator.unapplied_bytes())
         });
         match result {
             // Many commits of one connection can be in progress at the same time, but not without
             // limit.
-            Ok(()) if unapplied > COORDINATOR_UNAPPLIED_BYTES_MAX => self.connections.hold(ticket),
+            Ok(()) if unapplied > COORDINATOR_UNAPPLIED_BYTES_MAX => {
+                self.connections.hold(request_id)
+            }
             Ok(()) => {}
             Err(fault) => {
                 if let Some(waiting) = self.state.waiting.remove(&caller) {
@@ -178,7 +183,7 @@ impl<P: Page> Coordination<'_, P> {
     /// recorded. So it includes everything that was committed before, on any connection.
     pub fn fetch_offsets(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: OffsetFetchRequest,
     ) {
@@ -187,40 +192,42 @@ impl<P: Page> Coordination<'_, P> {
         if header.api_version < super::fetch::MANY_GROUPS_FROM {
             groups.insert(&request.group_id);
         }
-        let homes: BTreeSet<GroupId> =
+        let raft_groups: BTreeSet<RaftGroupId> =
             groups.into_iter().filter_map(|group| self.route(group).ok()).collect();
-        let settled = |home: &GroupId| {
-            let is_settled = self.state.coordinator(*home).is_none_or(|it| it.is_settled());
+        let drained = |raft_group: &RaftGroupId| {
+            let is_drained = self.state.coordinator(*raft_group).is_none_or(|it| it.is_drained());
             // Decisions that wait for room on a full disk haven't been acknowledged to anybody, so
             // they can be ignored.
-            is_settled || group_of(self.groups, *home).refuses_decisions()
+            is_drained || group_of(self.groups, *raft_group).refuses_decisions()
         };
-        let missing: Vec<GroupId> = homes.into_iter().filter(|home| !settled(home)).collect();
+        let missing: Vec<RaftGroupId> =
+            raft_groups.into_iter().filter(|raft_group| !drained(raft_group)).collect();
         if missing.is_empty() {
-            return self.answer_fetch(ticket, header, &request);
+            return self.answer_fetch(request_id, header, &request);
         }
-        self.connections.hold(ticket);
-        let caller = self.wait(ticket, header, Reply::Fetch(request), missing.clone());
-        for home in missing {
-            self.with(home, |coordinator, _| coordinator.answer_when_settled(caller));
+        self.connections.hold(request_id);
+        let caller = self.wait(request_id, header, Reply::Fetch(request), missing.clone());
+        for raft_group in missing {
+            self.with(raft_group, |coordinator, _| coordinator.answer_when_drained(caller));
         }
     }
 
     /// Handles an OffsetDelete request.
     pub fn delete_offsets(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &OffsetDeleteRequest,
     ) {
         let named = self.route_named(&request.group_id);
         let routed = named.and_then(|_| self.route_recorded(&request.group_id));
-        let subscribed = routed.and_then(|home| self.subscribed(home, &request.group_id));
-        let (home, subscribed) = match (routed, subscribed) {
-            (Ok(home), Ok(subscribed)) => (home, subscribed),
+        let subscribed =
+            routed.and_then(|raft_group| self.subscribed(raft_group, &request.group_id));
+        let (raft_group, subscribed) = match (routed, subscribed) {
+            (Ok(raft_group), Ok(subscribed)) => (raft_group, subscribed),
             (Err(code), _) | (_, Err(code)) => {
                 let response = OffsetDeleteResponse::default().with_error_code(code.code());
-                return self.connections.respond(ticket, &header, &response);
+                return self.connections.respond(request_id, &header, &response);
             }
         };
         let mut keys = Vec::new();
@@ -247,17 +254,18 @@ impl<P: Page> Coordination<'_, P> {
         });
         let response = OffsetDeleteResponse::default().with_topics(topics.collect());
         if keys.is_empty() {
-            return self.connections.respond(ticket, &header, &response);
+            return self.connections.respond(request_id, &header, &response);
         }
-        self.connections.hold(ticket);
-        let caller = self.wait(ticket, header, Reply::DeleteOffsets(response), vec![home]);
+        self.connections.hold(request_id);
+        let caller =
+            self.wait(request_id, header, Reply::DeleteOffsets(response), vec![raft_group]);
         let group = request.group_id.to_string();
-        self.with(home, |coordinator, _| coordinator.delete_offsets(caller, group, keys));
+        self.with(raft_group, |coordinator, _| coordinator.delete_offsets(caller, group, keys));
     }
 
     /// The topics that a group's members subscribe to.
-    fn subscribed(&self, home: GroupId, id: &str) -> Result<Subscribed<'_>, ErrorCode> {
-        let coordinator = self.state.coordinator(home).ok_or(ErrorCode::NOT_COORDINATOR)?;
+    fn subscribed(&self, raft_group: RaftGroupId, id: &str) -> Result<Subscribed<'_>, ErrorCode> {
+        let coordinator = self.state.coordinator(raft_group).ok_or(ErrorCode::NOT_COORDINATOR)?;
         match coordinator.group(id) {
             Some(LiveGroup::Modern(group)) => Ok(Subscribed::As(group.state())),
             Some(LiveGroup::Classic(group)) if group.state != State::Empty => {
@@ -268,7 +276,7 @@ impl<P: Page> Coordination<'_, P> {
                 }
             }
             Some(_) => Ok(Subscribed::To(BTreeSet::new())),
-            None if group_of(self.groups, home).consumer_groups.group(id).is_some() => {
+            None if group_of(self.groups, raft_group).consumer_groups.group(id).is_some() => {
                 Ok(Subscribed::To(BTreeSet::new()))
             }
             None => Err(ErrorCode::GROUP_ID_NOT_FOUND),

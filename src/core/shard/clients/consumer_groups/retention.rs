@@ -16,14 +16,14 @@ use crate::coordinator::classic::State;
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
 use crate::journal::page::Page;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
 /// The same as the default of Kafka's `offsets.retention.check.interval.ms`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 impl ConsumerGroups {
-    /// Whether it is time for `retire_offsets`.
+    /// Whether it is time for `apply_offset_retention`.
     pub fn is_retention_due(&self, now: Time) -> bool {
         now >= self.next_retention
     }
@@ -32,27 +32,28 @@ impl ConsumerGroups {
 impl<P: Page> Coordination<'_, P> {
     /// Records that old offsets have expired. Nothing expires while this node's clock is far from
     /// the others' (`is_astray`).
-    pub fn retire_offsets(&mut self, is_astray: bool) {
+    pub fn apply_offset_retention(&mut self, is_astray: bool) {
         self.state.next_retention = self.now.time + CHECK_INTERVAL;
         if is_astray {
             return;
         }
         // If the disk is full, the next check will do it.
-        let has_room = |home: &GroupId| !group_of(self.groups, *home).refuses_records(0);
-        let coordinators = self.state.coordinators().filter(|(home, _)| has_room(home));
-        let records = coordinators.map(|(home, coordinator)| {
-            let stored = group_of(self.groups, home).consumer_groups.groups();
-            let retire = |(id, stored)| self.retire_group(coordinator, id, stored);
-            (home, stored.filter_map(retire).collect())
+        let has_room =
+            |raft_group: &RaftGroupId| !group_of(self.groups, *raft_group).refuses_records(0);
+        let coordinators = self.state.coordinators().filter(|(raft_group, _)| has_room(raft_group));
+        let records = coordinators.map(|(raft_group, coordinator)| {
+            let stored = group_of(self.groups, raft_group).consumer_groups.groups();
+            let expired = |(id, stored)| self.expired_of_group(coordinator, id, stored);
+            (raft_group, stored.filter_map(expired).collect())
         });
-        for (home, records) in records.collect::<Vec<(GroupId, Vec<Record>)>>() {
-            self.with(home, |coordinator, _| {
+        for (raft_group, records) in records.collect::<Vec<(RaftGroupId, Vec<Record>)>>() {
+            self.with(raft_group, |coordinator, _| {
                 records.into_iter().for_each(|record| coordinator.expire_offsets(record));
             });
         }
     }
 
-    fn retire_group(
+    fn expired_of_group(
         &self,
         coordinator: &Coordinator,
         id: &str,

@@ -14,12 +14,12 @@ use crate::coordinator::classic::MemberRef;
 use crate::coordinator::modern::TopicPartition;
 use crate::coordinator::{CommittedOffset, Record};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Asker;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::COMMIT_METADATA_BYTES_MAX;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// The first version whose clients all try again while a coordinator loads.
 const LOADING_FROM: i16 = 2;
@@ -35,9 +35,10 @@ impl<P: Page> Coordination<'_, P> {
         &mut self,
         version: i16,
         request: &TxnOffsetCommitRequest,
-    ) -> Result<GroupId, ErrorCode> {
+    ) -> Result<RaftGroupId, ErrorCode> {
         self.rights.transactional_id(&request.transactional_id)?;
-        let home = self.route_recorded(&request.group_id).map_err(|it| in_version(it, version))?;
+        let raft_group =
+            self.route_recorded(&request.group_id).map_err(|it| in_version(it, version))?;
         let catalog = self.catalog;
         if !catalog.offers_transactions() {
             // A producer that has come this far knows more than this node's catalog.
@@ -54,41 +55,44 @@ impl<P: Page> Coordination<'_, P> {
             let numbers = asked.partitions.iter().map(|it| it.partition_index);
             Some(numbers.map(move |partition| TopicPartition { topic, partition }))
         });
-        let may = self.with(home, |it, context| it.may_stage(context, &member, topics.flatten()));
-        may.map(|()| home).map_err(code_of)
+        let may =
+            self.with(raft_group, |it, context| it.may_stage(context, &member, topics.flatten()));
+        may.map(|()| raft_group).map_err(code_of)
     }
 
     /// Answers a TxnOffsetCommit request, at once or when its offsets are recorded. `admitted` has
     /// the Raft group and the number of the producer's open transaction, or the request's error.
     pub fn stage_offsets(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &TxnOffsetCommitRequest,
-        admitted: Result<(GroupId, u64), ErrorCode>,
+        admitted: Result<(RaftGroupId, u64), ErrorCode>,
     ) {
         // The request may have waited. By now the shard may be working for another client, and the
         // member's partitions may have a new owner that has already fetched their offsets.
-        let own = self.rights.of(Asker { connection: ticket.connection, api: header.api_key });
+        let own = self.rights.of(Asker { connection: request_id.connection, api: header.api_key });
         let other = std::mem::replace(&mut self.rights, own);
         let admitted =
             admitted.and_then(|it| self.may_stage(header.api_version, request).and(Ok(it)));
         let allowed = admitted.map(drop).map_err(|code| in_version(code, header.api_version));
         let (response, offsets) = self.offsets_to_stage(request, allowed);
         self.rights = other;
-        let Some((home, number)) = admitted.ok().filter(|_| !offsets.is_empty()) else {
-            return self.connections.respond(ticket, &header, &response);
+        let Some((raft_group, number)) = admitted.ok().filter(|_| !offsets.is_empty()) else {
+            return self.connections.respond(request_id, &header, &response);
         };
         let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
         if metadata_bytes > COMMIT_METADATA_BYTES_MAX {
             let code = ErrorCode::INVALID_COMMIT_OFFSET_SIZE;
             let response = refused(header.api_version, response, code);
-            return self.connections.respond(ticket, &header, &response);
+            return self.connections.respond(request_id, &header, &response);
         }
         let (group, producer_id) = (request.group_id.to_string(), request.producer_id.0);
         let record = Record::OffsetsStaged { group, producer_id, number, offsets };
-        let caller = self.wait(ticket, header, Reply::Stage(response), vec![home]);
-        self.record_offsets(ticket, home, caller, |it, context| it.stage(context, caller, record));
+        let caller = self.wait(request_id, header, Reply::Stage(response), vec![raft_group]);
+        self.record_offsets(request_id, raft_group, caller, |it, context| {
+            it.stage(context, caller, record)
+        });
     }
 
     /// The response with each partition's error, and the offsets of the partitions without one.

@@ -9,11 +9,11 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 
 /// A group, the position in its journal where a part continues, and the part's index.
-type Place = (GroupId, Position, usize);
+type Place = (RaftGroupId, Position, usize);
 
 /// The parts of a fetch that are behind the cache.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub struct Behind {
     /// Parts whose next chunk must be read first.
     waiting: Vec<Place>,
     /// The chunk that is being read.
-    reading: Option<(GroupId, Position)>,
+    reading: Option<(RaftGroupId, Position)>,
     chunks_read: u32,
     /// Whether a part has all the bytes that it may have, although there are more records.
     is_full: bool,
@@ -37,7 +37,7 @@ impl Behind {
 
     /// Adds a part that needs the chunk at a position. `in_memory` says whether that chunk may be
     /// in memory.
-    pub fn put(&mut self, part: usize, group: GroupId, position: Position, in_memory: bool) {
+    pub fn put(&mut self, part: usize, group: RaftGroupId, position: Position, in_memory: bool) {
         let place = (group, position, part);
         match in_memory {
             true => self.moving.push(Reverse(place)),
@@ -63,7 +63,7 @@ impl Behind {
     }
 
     /// The chunk to read next for the waiting parts. `None` if no part waits.
-    pub fn next_read(&mut self) -> Option<(GroupId, Position)> {
+    pub fn next_read(&mut self) -> Option<(RaftGroupId, Position)> {
         // The first chunk is for the first part of the request. Clients put the partitions first
         // from which they got nothing last time. Such a partition must not wait until the others
         // have caught up with it.
@@ -77,7 +77,7 @@ impl Behind {
     }
 
     /// The chunk that is being read. Afterwards, all parts check again what they need.
-    pub fn reading(&self) -> Option<(GroupId, Position)> {
+    pub fn reading(&self) -> Option<(RaftGroupId, Position)> {
         self.reading
     }
 
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
     use hutong_protocol::limits::FETCH_CHUNKS_MAX;
 
-    const GROUP: GroupId = GroupId(0);
+    const GROUP: RaftGroupId = RaftGroupId(0);
 
     #[test]
     fn the_furthest_behind_goes_first_and_the_first_read_is_for_the_first_asked() {

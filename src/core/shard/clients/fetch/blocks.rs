@@ -8,17 +8,17 @@ use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::sweeps::Sweeps;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
-use hutong_protocol::model::ids::{DenseId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// A block of a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockOf {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub key: PartitionKey,
     pub block: Block,
 }
 
-type Place = (GroupId, (DenseId, u64));
+type Place = (RaftGroupId, (DenseId, u64));
 
 /// A job, and the index of its part.
 pub type Waiter = (usize, usize);

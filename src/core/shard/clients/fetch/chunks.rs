@@ -19,13 +19,13 @@ use crate::shard::boundary::output::Output;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, READ_AHEAD_CHUNKS, READ_CHUNK_BYTES, READ_CHUNKS_KEPT,
 };
-use hutong_protocol::model::ids::{GroupId, ReadFor, ReadId};
+use hutong_protocol::model::ids::{RaftGroupId, ReadFor, ReadId};
 use hutong_protocol::model::position::Position;
 
 /// Journal entries in memory, from `start` on.
 #[derive(Clone, Debug)]
 pub struct Chunk<P> {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub start: Position,
     pub page: P,
     /// Where the last complete entry ends.
@@ -66,7 +66,7 @@ pub struct Chunks<P> {
     /// The least recently used chunk comes first.
     kept: VecDeque<Chunk<P>>,
     kept_max: usize,
-    reads: FxHashMap<(GroupId, ReadId), Reading>,
+    reads: FxHashMap<(RaftGroupId, ReadId), Reading>,
     next_read: u64,
     /// Chunks that should be read ahead.
     wanted: Vec<Ahead>,
@@ -75,7 +75,7 @@ pub struct Chunks<P> {
 /// A chunk that no reader needs yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Ahead {
-    pub group: GroupId,
+    pub group: RaftGroupId,
     pub position: Position,
     /// How far it is ahead of a chunk that is in use, counted in chunks.
     ahead: u32,
@@ -109,7 +109,7 @@ impl<P> Default for Chunks<P> {
 impl<P: Page> Chunks<P> {
     /// The chunk that has a complete entry at `position`. It may also be the chunk that ends there,
     /// if the reason isn't that more must be read.
-    pub fn find(&mut self, group: GroupId, position: Position) -> Option<&Chunk<P>> {
+    pub fn find(&mut self, group: RaftGroupId, position: Position) -> Option<&Chunk<P>> {
         let at = self.kept.iter().position(|chunk| {
             let within = chunk.start <= position && position < chunk.end;
             let ends = position == chunk.end && !matches!(chunk.then, Then::More { .. });
@@ -145,7 +145,7 @@ impl<P: Page> Chunks<P> {
 
     /// How many bytes a chunk at `position` must have to hold a complete entry, as far as that is
     /// known.
-    pub fn bytes_needed(&self, group: GroupId, position: Position) -> usize {
+    pub fn bytes_needed(&self, group: RaftGroupId, position: Position) -> usize {
         let before = |chunk: &&Chunk<P>| chunk.group == group && chunk.end == position;
         match self.kept.iter().rev().find(before).map(|chunk| chunk.then) {
             Some(Then::More { bytes }) => bytes,
@@ -158,7 +158,7 @@ impl<P: Page> Chunks<P> {
     pub fn read(
         &mut self,
         journal: &Journal<P>,
-        group: GroupId,
+        group: RaftGroupId,
         position: Position,
         bytes_min: usize,
         wanted_by: For,
@@ -209,7 +209,7 @@ impl<P: Page> Chunks<P> {
     /// returns where the read began and the system's error.
     pub fn on_read(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         read: ReadId,
         result: Result<P, IoFailure>,
     ) -> (Vec<JobId>, Result<(), (Position, IoFailure)>) {
@@ -239,7 +239,7 @@ impl<P: Page> Chunks<P> {
 
     /// Drops chunks with bytes after the cut when a group's journal is cut off, because these
     /// entries no longer exist.
-    pub fn truncate(&mut self, group: GroupId, cut: Position) {
+    pub fn truncate(&mut self, group: RaftGroupId, cut: Position) {
         self.kept.retain(|chunk| {
             let read_to = chunk.start.0 + chunk.page.bytes().len() as u64;
             chunk.group != group || read_to <= cut.0
@@ -250,14 +250,20 @@ impl<P: Page> Chunks<P> {
         self.wanted.retain(|ahead| ahead.group != group);
     }
 
-    fn holds(&self, group: GroupId, start: Position) -> bool {
+    fn holds(&self, group: RaftGroupId, start: Position) -> bool {
         self.kept.iter().any(|chunk| chunk.group == group && chunk.start == start)
     }
 }
 
 impl<P: Page> Chunk<P> {
     /// Checks the entries of a page that was read from `start`. None of them ends after `until`.
-    fn check(group: GroupId, start: Position, until: Position, ahead: u32, page: P) -> Chunk<P> {
+    fn check(
+        group: RaftGroupId,
+        start: Position,
+        until: Position,
+        ahead: u32,
+        page: P,
+    ) -> Chunk<P> {
         let (end, behind) = scan(page.bytes(), start, until, |_| true);
         let then = match behind {
             Behind::More(bytes) => Then::More { bytes },

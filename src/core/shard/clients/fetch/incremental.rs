@@ -8,17 +8,17 @@ use kafka_protocol::messages::FetchRequest;
 
 use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
 use crate::shard::clients::fetch::session::FetchSession;
-use crate::shard::clients::fetch::{Fetches, Parts};
+use crate::shard::clients::fetch::{FetchContext, Fetches};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{
     FETCH_TOPIC_IDS_FROM, FIRST_SESSION_EPOCH, NO_SESSION, NO_SESSION_EPOCH, next_session_epoch,
 };
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TOPIC_NAME_BYTES_MAX;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
 /// The ways in which a request is answered.
@@ -37,18 +37,18 @@ impl<P: Page> Fetches<P> {
     pub(super) fn route(
         &mut self,
         now: Time,
-        (ticket, header): (Ticket, &RequestHeader),
+        (request_id, header): (RequestId, &RequestHeader),
         request: &FetchRequest,
         is_throttled: bool,
-        parts: &Parts<'_, P>,
+        context: &FetchContext<'_, P>,
     ) -> Route {
         let (id, epoch) = (request.session_id, request.session_epoch);
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
             return Route::Alone;
         }
-        let owner = parts.sessions.client(ticket.connection).map_or("", |it| &it.principal);
+        let owner = context.sessions.client(request_id.connection).map_or("", |it| &it.principal);
         let by_id = header.api_version >= FETCH_TOPIC_IDS_FROM;
-        let slots = parts.catalog.broker_config().fetch_session_slots();
+        let slots = context.catalog.broker_config().fetch_session_slots();
         // No topic has a longer name, and a session would have to keep it.
         let has_names = request.topics.iter().all(|it| it.topic.len() <= TOPIC_NAME_BYTES_MAX);
         let cache = &mut self.session_cache;
@@ -92,7 +92,7 @@ impl<P: Page> Fetches<P> {
             return Route::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         session.epoch = next_session_epoch(epoch);
-        session.check_again(ticket.connection, request, parts, &mut cache.sleepers);
+        session.check_again(request_id.connection, request, context, &mut cache.sleepers);
         let id = session.id;
         cache.put(session, now);
         Route::Session(id)
@@ -115,7 +115,7 @@ impl<P: Page> Fetches<P> {
         id: usize,
         session_id: i32,
         request: &FetchRequest,
-        parts: &Parts<'_, P>,
+        context: &FetchContext<'_, P>,
     ) {
         let (session, _) = self.session_cache.get_mut(session_id).expect("it was just put");
         session.job = Some(id);
@@ -124,7 +124,7 @@ impl<P: Page> Fetches<P> {
         for of_topic in awake.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
             let ((named, _), _) = of_topic[0];
             let partitions = of_topic.iter().map(|((_, partition), wanted)| (*partition, *wanted));
-            job.add_topic(named.clone(), partitions, request, parts);
+            job.add_topic(named.clone(), partitions, request, context);
         }
         if let Purpose::Fetch(fetch) = &mut job.purpose {
             fetch.session_id = session_id;
@@ -160,7 +160,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Wakes all partitions of a group.
-    pub(super) fn rouse_group(&mut self, group: GroupId) {
+    pub(super) fn rouse_group(&mut self, group: RaftGroupId) {
         let sleepers = self.session_cache.sleepers.iter().filter(|(_, (_, of))| *of == group);
         let keys: Vec<PartitionKey> = sleepers.map(|((key, _), _)| *key).collect();
         keys.into_iter().for_each(|key| self.rouse(key));
@@ -174,7 +174,7 @@ impl<P: Page> Fetches<P> {
         &mut self,
         id: usize,
         job: &mut Job<P>,
-        parts: &Parts<'_, P>,
+        context: &FetchContext<'_, P>,
     ) -> Result<(), ErrorCode> {
         let Purpose::Fetch(fetch) = &mut job.purpose else { return Ok(()) };
         if fetch.session_id == NO_SESSION {
@@ -183,7 +183,7 @@ impl<P: Page> Fetches<P> {
         match self.session_cache.get_mut(fetch.session_id) {
             Some((session, sleepers)) if session.job == Some(id) => {
                 session.job = None;
-                session.keep_news(&mut fetch.topics, &mut job.parts, parts, sleepers);
+                session.keep_news(&mut fetch.topics, &mut job.parts, context, sleepers);
             }
             Some(_) => return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH),
             // The first job has all partitions, so it can do without the session.

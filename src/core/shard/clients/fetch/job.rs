@@ -3,34 +3,33 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::FetchPartition;
+use kafka_protocol::messages::{FetchRequest, fetch_request};
 
 use crate::journal::page::Page;
 use crate::metadata::{PartitionPlacement, Topic};
 use crate::partition::Partition;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::fetch::behind::Behind;
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::reader::{Goal, PartitionReader};
 use crate::shard::clients::fetch::settled::Reads;
-use crate::shard::clients::fetch::{Cursors, Parts, check_leader, place};
-use crate::shard::replication::groups::Groups;
+use crate::shard::clients::fetch::{Cursors, FetchContext, check_leader, place};
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX};
-use hutong_protocol::model::ids::{GroupId, PartitionKey, TopicId};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
 /// A request that reads partitions.
 #[derive(Debug)]
 pub struct Job<P> {
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     pub header: RequestHeader,
     pub purpose: Purpose,
-    pub parts: Vec<JobPart<P>>,
+    pub parts: Vec<FetchPartition<P>>,
     /// The first part that hasn't begun yet.
     pub at: usize,
     /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
@@ -88,16 +87,16 @@ impl Named {
     fn find<'a, P>(
         &self,
         request: &FetchRequest,
-        parts: &Parts<'a, P>,
+        context: &FetchContext<'a, P>,
     ) -> Result<&'a Topic, ErrorCode> {
-        let rights = parts.sessions.rights(parts.catalog);
+        let rights = context.sessions.rights(context.catalog);
         let (topic, name, missing) = match self {
             Named::Name(name) => {
-                let topic = parts.catalog.topic(name.as_bytes());
+                let topic = context.catalog.topic(name.as_bytes());
                 (topic, Some(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
             }
             Named::Id(id) => {
-                let topic = parts.catalog.topic_by_id(id);
+                let topic = context.catalog.topic_by_id(id);
                 (topic, topic.map(|topic| &topic.name), ErrorCode::UNKNOWN_TOPIC_ID)
             }
         };
@@ -133,7 +132,7 @@ pub struct Wanted {
 
 impl Wanted {
     /// Copies them from a request.
-    pub fn of(partition: &FetchPartition) -> Wanted {
+    pub fn of(partition: &fetch_request::FetchPartition) -> Wanted {
         Wanted {
             offset: Offset(partition.fetch_offset),
             bytes_max: partition.partition_max_bytes,
@@ -149,9 +148,9 @@ impl Wanted {
 
 /// One partition of a request.
 #[derive(Debug)]
-pub struct JobPart<P> {
+pub struct FetchPartition<P> {
     pub partition: i32,
-    pub group: Option<GroupId>,
+    pub group: Option<RaftGroupId>,
     pub error: ErrorCode,
     /// The reader is only created when there is something to read. A long poll may name 100,000
     /// partitions, and needs none.
@@ -167,16 +166,16 @@ pub struct JobPart<P> {
     pub asked: Asked,
 }
 
-impl<P: Page> JobPart<P> {
+impl<P: Page> FetchPartition<P> {
     /// A partition of a fetch. `error` says what is wrong with it, if anything is.
     pub(super) fn of_fetch(
         partition: i32,
         placement: Option<PartitionPlacement>,
         error: ErrorCode,
         asked: Asked,
-    ) -> JobPart<P> {
+    ) -> FetchPartition<P> {
         let group = placement.map(|placement| placement.group);
-        JobPart {
+        FetchPartition {
             partition,
             group,
             error,
@@ -195,15 +194,19 @@ impl<P: Page> JobPart<P> {
         placement: PartitionPlacement,
         wanted: Wanted,
         committed_only: bool,
-    ) -> JobPart<P> {
+    ) -> FetchPartition<P> {
         let asked = wanted.asked(placement.key, committed_only);
-        JobPart::of_fetch(partition, Some(placement), ErrorCode::NONE, asked)
+        FetchPartition::of_fetch(partition, Some(placement), ErrorCode::NONE, asked)
     }
 
     /// A partition of a ListOffsets request, where records are searched from `offset` on.
-    pub fn of_lookup(placement: PartitionPlacement, goal: Goal, offset: Offset) -> JobPart<P> {
+    pub fn of_lookup(
+        placement: PartitionPlacement,
+        goal: Goal,
+        offset: Offset,
+    ) -> FetchPartition<P> {
         let key = placement.key;
-        JobPart {
+        FetchPartition {
             partition: 0,
             group: Some(placement.group),
             error: ErrorCode::NONE,
@@ -217,7 +220,7 @@ impl<P: Page> JobPart<P> {
     }
 
     /// Its partition, if this shard has that.
-    pub fn partition_in<'a>(&self, groups: &'a Groups<P>) -> Option<&'a Partition> {
+    pub fn partition_in<'a>(&self, groups: &'a RaftGroups<P>) -> Option<&'a Partition> {
         groups.get(self.group?)?.partitions.by_key(self.asked.key)
     }
 
@@ -268,14 +271,14 @@ pub struct Asked {
 impl<P> Job<P> {
     /// A job that reads these parts.
     pub fn new(
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         purpose: Purpose,
-        parts: Vec<JobPart<P>>,
+        parts: Vec<FetchPartition<P>>,
     ) -> Job<P> {
         let behind = Behind::default();
         Job {
-            ticket,
+            request_id,
             header,
             purpose,
             parts,
@@ -308,18 +311,18 @@ impl<P: Page> Job<P> {
     /// The job of a Fetch request, still without partitions.
     pub fn of_fetch(
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &FetchRequest,
-        parts: &Parts<'_, P>,
+        context: &FetchContext<'_, P>,
     ) -> Job<P> {
         // Clients that don't read their responses still take up memory. So when the unread
         // responses of all clients are large, new responses become smaller. That limits the memory,
         // however many clients there are.
-        let crowded = parts.connections.unsent_bytes() > parts.memory.unsent;
+        let crowded = context.connections.unsent_bytes() > context.memory.unsent;
         let allowed =
-            if crowded { FETCH_RESPONSE_BYTES_SHORT } else { parts.memory.fetch_response };
-        let allowed = allowed.min(parts.quotas.fetch_bytes_max(ticket.connection));
+            if crowded { FETCH_RESPONSE_BYTES_SHORT } else { context.memory.fetch_response };
+        let allowed = allowed.min(context.quotas.fetch_bytes_max(request_id.connection));
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(allowed);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
         let purpose = Purpose::Fetch(Fetch {
@@ -333,16 +336,16 @@ impl<P: Page> Job<P> {
             deadline: now + Duration::from_millis(wait_ms),
             missing: 0,
         });
-        Job::new(ticket, header, purpose, Vec::new())
+        Job::new(request_id, header, purpose, Vec::new())
     }
 
     /// Adds the partitions that its request names.
-    pub fn add_request(&mut self, request: &FetchRequest, parts: &Parts<'_, P>) {
+    pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_, P>) {
         let by_id = self.header.api_version >= FETCH_TOPIC_IDS_FROM;
         for topic in &request.topics {
             let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
             let partitions = topic.partitions.iter().map(|it| (it.partition, Wanted::of(it)));
-            self.add_topic(named, partitions, request, parts);
+            self.add_topic(named, partitions, request, context);
         }
     }
 
@@ -352,21 +355,21 @@ impl<P: Page> Job<P> {
         named: Named,
         partitions: impl ExactSizeIterator<Item = (i32, Wanted)>,
         request: &FetchRequest,
-        parts: &Parts<'_, P>,
+        context: &FetchContext<'_, P>,
     ) {
         let Purpose::Fetch(fetch) = &mut self.purpose else { return };
-        let topic = named.find(request, parts);
+        let topic = named.find(request, context);
         let missing = topic.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let committed_only = request.isolation_level == READ_COMMITTED;
         fetch.topics.push((named, partitions.len()));
         self.parts.extend(partitions.map(|(partition, wanted)| {
             let placement = topic.ok().and_then(|topic| place(topic, partition));
             let error = match placement {
-                Some(placement) => check_leader(placement, wanted.leader_epoch, parts),
+                Some(placement) => check_leader(placement, wanted.leader_epoch, context),
                 None => missing,
             };
             let key = placement.map_or(PartitionKey(0), |placement| placement.key);
-            JobPart::of_fetch(partition, placement, error, wanted.asked(key, committed_only))
+            FetchPartition::of_fetch(partition, placement, error, wanted.asked(key, committed_only))
         }));
     }
 }

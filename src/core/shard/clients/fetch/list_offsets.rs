@@ -17,15 +17,15 @@ use kafka_protocol::messages::{
     OffsetForLeaderEpochResponse,
 };
 
-use crate::dense::Shelf;
+use crate::dense::Manifest;
 use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::job::readable_end;
 use crate::shard::clients::fetch::reader::Goal;
-use crate::shard::clients::fetch::{Fetches, JobPart, Parts, check_leader, place};
+use crate::shard::clients::fetch::{FetchContext, FetchPartition, Fetches, check_leader, place};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::READ_COMMITTED;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -80,24 +80,24 @@ enum Found {
 /// Answers a ListOffsets request, either at once or after reading batches.
 pub fn on_list_offsets<P: Page>(
     now: Time,
-    ticket: Ticket,
+    request_id: RequestId,
     header: RequestHeader,
     request: &ListOffsetsRequest,
     fetches: &mut Fetches<P>,
-    parts: &mut Parts<'_, P>,
+    context: &mut FetchContext<'_, P>,
 ) {
     let committed_only = request.isolation_level == READ_COMMITTED;
     let mut lookups = Vec::new();
     let mut places = Vec::new();
     let mut topics = Vec::new();
     for (topic_at, asked) in request.topics.iter().enumerate() {
-        let allowed = parts.sessions.rights(parts.catalog).topic(&asked.name);
+        let allowed = context.sessions.rights(context.catalog).topic(&asked.name);
         let mut partitions = Vec::new();
         for (partition_at, wanted) in asked.partitions.iter().enumerate() {
-            let topic = parts.catalog.topic(asked.name.as_bytes());
+            let topic = context.catalog.topic(asked.name.as_bytes());
             let placement = topic.and_then(|topic| place(topic, wanted.partition_index));
             let found = match allowed {
-                Ok(()) => find(placement, wanted, committed_only, parts),
+                Ok(()) => find(placement, wanted, committed_only, context),
                 Err(code) => Found::Error(code),
             };
             let mut answer = ListOffsetsPartitionResponse::default()
@@ -126,9 +126,9 @@ pub fn on_list_offsets<P: Page>(
     let response = ListOffsetsResponse::default().with_topics(topics);
     let list = ListOffsets { response, lookups };
     if places.is_empty() {
-        list.answer::<P>(ticket, &header, &[], parts.connections);
+        list.answer::<P>(request_id, &header, &[], context.connections);
     } else {
-        fetches.on_list_offsets(now, ticket, header, list, places, parts);
+        fetches.on_list_offsets(now, request_id, header, list, places, context);
     }
 }
 
@@ -144,18 +144,18 @@ fn find<P: Page>(
     placement: Option<PartitionPlacement>,
     wanted: &ListOffsetsPartition,
     committed_only: bool,
-    parts: &Parts<'_, P>,
+    context: &FetchContext<'_, P>,
 ) -> Found {
     let Some(placement) = placement else {
         return Found::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     };
-    let error = check_leader(placement, wanted.current_leader_epoch, parts);
-    let group = parts.groups.get(placement.group);
+    let error = check_leader(placement, wanted.current_leader_epoch, context);
+    let group = context.groups.get(placement.group);
     let found = group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
     match found {
         Some((group, partition)) if error.is_none() => {
             let end = readable_end(partition, committed_only);
-            find_in(partition, &group.settled.shelf, group.replica.term(), wanted.timestamp, end)
+            find_in(partition, &group.settled.manifest, group.replica.term(), wanted.timestamp, end)
         }
         _ => Found::Error(error),
     }
@@ -164,7 +164,7 @@ fn find<P: Page>(
 /// Looks for an offset up to `end` in a partition. `current` is the epoch of its leader.
 fn find_in(
     partition: &Partition,
-    shelf: &Shelf,
+    manifest: &Manifest,
     current: Term,
     timestamp: i64,
     end: Offset,
@@ -180,12 +180,12 @@ fn find_in(
             // The last record mostly has the largest timestamp, so it is a good guess if nothing is
             // known.
             let last = Offset(partition.high_watermark().0 - 1);
-            let (largest, offset) = largest_known(partition, shelf).unwrap_or((i64::MIN, last));
+            let (largest, offset) = largest_known(partition, manifest).unwrap_or((i64::MIN, last));
             let from = offset.max(partition.log_start());
             Found::Lookup(Wanted::Largest, Goal::Timestamp(largest), from..end)
         }
         timestamp if timestamp < 0 => Found::Error(ErrorCode::INVALID_REQUEST),
-        timestamp => match search_from(partition, shelf, timestamp) {
+        timestamp => match search_from(partition, manifest, timestamp) {
             Some(offset) => {
                 let from = offset.max(partition.log_start());
                 Found::Lookup(Wanted::From(timestamp), Goal::Timestamp(timestamp), from..end)
@@ -196,9 +196,9 @@ fn find_in(
 }
 
 /// The offset from which to search for the first record with this timestamp or a later one.
-fn search_from(partition: &Partition, shelf: &Shelf, timestamp: i64) -> Option<Offset> {
+fn search_from(partition: &Partition, manifest: &Manifest, timestamp: i64) -> Option<Offset> {
     let mut next = partition.log_start();
-    for block in shelf.blocks_from(partition.key, next) {
+    for block in manifest.blocks_from(partition.key, next) {
         // The record may be among missing ones. Then the search ends with an error.
         if block.first > next || block.max_timestamp >= timestamp {
             return Some(next);
@@ -212,14 +212,14 @@ fn search_from(partition: &Partition, shelf: &Shelf, timestamp: i64) -> Option<O
 }
 
 /// The largest timestamp, and the offset from which to search for its record.
-fn largest_known(partition: &Partition, shelf: &Shelf) -> Option<(i64, Offset)> {
+fn largest_known(partition: &Partition, manifest: &Manifest) -> Option<(i64, Offset)> {
     let (key, start) = (partition.key, partition.log_start());
     let (largest, offset) = partition.largest_timestamp()?;
-    if shelf.cleaned(key).is_none() || shelf.find(key, offset).is_none() {
+    if manifest.cleaned(key).is_none() || manifest.find(key, offset).is_none() {
         return Some((largest, offset));
     }
     // Compaction may have dropped that record.
-    let blocks = shelf.blocks_from(key, start);
+    let blocks = manifest.blocks_from(key, start);
     let journal_from = blocks.last()?.next;
     let recent = partition.index.largest_recent_timestamp(journal_from, partition.high_watermark());
     let all = blocks.iter().map(|block| (block.max_timestamp, block.first)).chain(recent);
@@ -230,9 +230,9 @@ impl ListOffsets {
     /// Fills in the results of the lookups, and sends the response.
     pub fn answer<P: Page>(
         mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: &RequestHeader,
-        found: &[JobPart<P>],
+        found: &[FetchPartition<P>],
         connections: &mut Connections<P>,
     ) {
         let mut bytes_left = LOOKUP_BYTES_MAX;
@@ -250,7 +250,7 @@ impl ListOffsets {
                 name_epoch(answer, header, epoch);
             }
         }
-        connections.respond(ticket, header, &self.response);
+        connections.respond(request_id, header, &self.response);
     }
 }
 
@@ -258,7 +258,7 @@ impl ListOffsets {
 /// its leader epoch.
 fn look<P: Page>(
     lookup: &Lookup,
-    part: &JobPart<P>,
+    part: &FetchPartition<P>,
     bytes_left: &mut u64,
 ) -> Option<(i64, i64, i32)> {
     let pieces = &part.reader.as_ref()?.pieces;
@@ -314,15 +314,15 @@ fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64,
 
 /// Answers an OffsetForLeaderEpoch request.
 pub fn on_leader_epoch<P: Page>(
-    ticket: Ticket,
+    request_id: RequestId,
     header: RequestHeader,
     request: &OffsetForLeaderEpochRequest,
-    parts: &mut Parts<'_, P>,
+    context: &mut FetchContext<'_, P>,
 ) {
     let mut topics = Vec::new();
     for asked in &request.topics {
-        let allowed = parts.sessions.rights(parts.catalog).topic(&asked.topic);
-        let topic = parts.catalog.topic(asked.topic.as_bytes());
+        let allowed = context.sessions.rights(context.catalog).topic(&asked.topic);
+        let topic = context.catalog.topic(asked.topic.as_bytes());
         let partitions = asked.partitions.iter().map(|wanted| {
             let answer = EpochEndOffset::default().with_partition(wanted.partition);
             if let Err(code) = allowed {
@@ -332,8 +332,8 @@ pub fn on_leader_epoch<P: Page>(
             let Some(placement) = placement else {
                 return answer.with_error_code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code());
             };
-            let error = check_leader(placement, wanted.current_leader_epoch, parts);
-            let group = parts.groups.get(placement.group);
+            let error = check_leader(placement, wanted.current_leader_epoch, context);
+            let group = context.groups.get(placement.group);
             let found =
                 group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
             let (Some((group, partition)), true) = (found, error.is_none()) else {
@@ -354,5 +354,5 @@ pub fn on_leader_epoch<P: Page>(
         );
     }
     let response = OffsetForLeaderEpochResponse::default().with_topics(topics);
-    parts.connections.respond(ticket, &header, &response);
+    context.connections.respond(request_id, &header, &response);
 }

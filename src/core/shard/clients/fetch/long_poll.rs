@@ -5,11 +5,11 @@
 //! wakes its fetch only if the stable offset has moved as well.
 
 use crate::journal::page::Page;
-use crate::shard::clients::fetch::job::{JobPart, Purpose};
-use crate::shard::clients::fetch::{Fetches, Parts};
+use crate::shard::clients::fetch::job::{FetchPartition, Purpose};
+use crate::shard::clients::fetch::{FetchContext, Fetches};
 use hutong_protocol::kafka::control_batch::MARKER_BYTES;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::ids::{ConnectionId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
 /// A job that waits for a partition, and its first part that names the partition.
@@ -30,14 +30,18 @@ impl Waiter {
 
 /// How many bytes must be committed before a fetch can have `wanted` more. The bytes behind a
 /// stable offset are committed already, and one marker may release them all.
-pub fn missing<P: Page>(wanted: usize, of: &[JobPart<P>], parts: &Parts<'_, P>) -> i64 {
+pub fn missing<P: Page>(
+    wanted: usize,
+    of: &[FetchPartition<P>],
+    context: &FetchContext<'_, P>,
+) -> i64 {
     let mut missing = wanted as u64;
     for part in of {
         if missing <= MARKER_BYTES as u64 {
             break;
         }
         if let Some(stable) = part.held_at
-            && let Some(partition) = part.partition_in(parts.groups)
+            && let Some(partition) = part.partition_in(context.groups)
         {
             missing -= partition.index.bytes_at_most(stable, missing);
         }
@@ -59,7 +63,7 @@ impl<P: Page> Fetches<P> {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.insert((fetch.deadline, id));
-            self.parked_of.insert(job.ticket.connection, id);
+            self.parked_of.insert(job.request_id.connection, id);
         }
         if self.parked_parts > self.parked_parts_max {
             self.end_largest(now);
@@ -116,7 +120,7 @@ impl<P: Page> Fetches<P> {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.remove(&(fetch.deadline, id));
-            self.parked_of.remove(&job.ticket.connection);
+            self.parked_of.remove(&job.request_id.connection);
         }
     }
 
@@ -149,11 +153,11 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Whether the stable offset of a waiting part has moved, or the log start has passed the part.
-    fn has_moved(&self, waiter: Waiter, parts: &Parts<'_, P>) -> bool {
+    fn has_moved(&self, waiter: Waiter, context: &FetchContext<'_, P>) -> bool {
         // The job may have been answered, and its number may belong to another job now.
         let job = self.jobs.get(waiter.job).filter(|job| job.parked);
         let Some(part) = job.and_then(|job| job.parts.get(waiter.part)) else { return false };
-        part.partition_in(parts.groups).is_some_and(|partition| {
+        part.partition_in(context.groups).is_some_and(|partition| {
             part.from() < partition.log_start()
                 || part.held_at.is_some_and(|held| held < partition.stable_offset())
         })
@@ -167,26 +171,26 @@ impl<P: Page> Fetches<P> {
 
     /// Notes that another node leads a group. The clients that wait here for its records are sent
     /// to that node.
-    pub fn on_led_elsewhere(&mut self, group: GroupId) {
+    pub fn on_led_elsewhere(&mut self, group: RaftGroupId) {
         let moved = self.refuse(group);
         self.ready.extend(moved);
     }
 
     /// Notes that this node no longer leads a group, but doesn't know who does. The clients that
     /// wait for its records get an answer as soon as that is known, and at `by` at the latest.
-    pub fn on_resigned(&mut self, group: GroupId, by: Time) {
+    pub fn on_resigned(&mut self, group: RaftGroupId, by: Time) {
         for id in self.refuse(group) {
             self.end_by(id, by);
         }
     }
 
     /// Sets an error for a group's partitions in all long polls. Returns these long polls.
-    fn refuse(&mut self, group: GroupId) -> Vec<usize> {
+    fn refuse(&mut self, group: RaftGroupId) -> Vec<usize> {
         self.rouse_group(group);
         let mut refused = Vec::new();
         for (_, id) in &self.deadlines {
-            let parts = self.jobs[*id].parts.iter_mut();
-            let mut moved = parts.filter(|part| part.group == Some(group)).peekable();
+            let context = self.jobs[*id].parts.iter_mut();
+            let mut moved = context.filter(|part| part.group == Some(group)).peekable();
             if moved.peek().is_some() {
                 refused.push(*id);
             }
@@ -197,25 +201,25 @@ impl<P: Page> Fetches<P> {
 
     /// Continues the long polls that may have enough records now, and those whose deadline has
     /// passed.
-    pub fn advance(&mut self, now: Time, parts: &mut Parts<'_, P>) {
+    pub fn advance(&mut self, now: Time, context: &mut FetchContext<'_, P>) {
         let mut ready = std::mem::take(&mut self.ready);
         while let Some((deadline, id)) = self.deadlines.first().copied()
             && deadline <= now
         {
             self.unpark(id);
-            self.run(id, now, parts);
+            self.run(id, now, context);
         }
         for id in ready.drain(..) {
             if self.jobs.get(id).is_some_and(|job| job.parked) {
                 self.unpark(id);
-                self.run(id, now, parts);
+                self.run(id, now, context);
             }
         }
         self.ready = ready;
         while let Some(waiter) = self.stirred.pop() {
-            if self.has_moved(waiter, parts) {
+            if self.has_moved(waiter, context) {
                 self.unpark(waiter.job);
-                self.run(waiter.job, now, parts);
+                self.run(waiter.job, now, context);
             }
         }
     }
@@ -239,7 +243,7 @@ impl<P: Page> Fetches<P> {
 mod tests {
     use super::*;
     use crate::journal::page::MemoryPage;
-    use crate::shard::boundary::tickets::Ticket;
+    use crate::shard::boundary::request_ids::RequestId;
     use crate::shard::clients::fetch::job::{Asked, Fetch, Job};
     use hutong_protocol::kafka::header::RequestHeader;
     use hutong_protocol::limits::{LONG_POLL_PARTITIONS_MAX, MemorySizes};
@@ -249,16 +253,16 @@ mod tests {
     fn wait(fetches: &mut Fetches<MemoryPage>, count: usize, deadline: Time) {
         let asked =
             Asked { key: PartitionKey(7), offset: Offset(0), bytes_max: 1, committed_only: false };
-        let part = |_| JobPart::of_fetch(0, None, ErrorCode::NONE, asked);
+        let part = |_| FetchPartition::of_fetch(0, None, ErrorCode::NONE, asked);
         let (topics, bytes_max, bytes_min, missing) = (Vec::new(), 1, 1, 1);
         let (session_id, opens_session) = (0, false);
         let fetch =
             Fetch { topics, session_id, opens_session, bytes_max, bytes_min, deadline, missing };
-        let ticket = Ticket { connection: ConnectionId(1), sequence: 0 };
+        let request_id = RequestId { connection: ConnectionId(1), sequence: 0 };
         let header =
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
-        let parts = (0..count).map(part).collect();
-        let id = fetches.jobs.insert(Job::new(ticket, header, Purpose::Fetch(fetch), parts));
+        let context = (0..count).map(part).collect();
+        let id = fetches.jobs.insert(Job::new(request_id, header, Purpose::Fetch(fetch), context));
         fetches.park(id, Time(0));
     }
 

@@ -19,14 +19,14 @@ use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::partition::Partition;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::blocks::Blocks;
 use crate::shard::clients::fetch::chunks::{Chunks, For};
 use crate::shard::clients::fetch::incremental::Route;
-use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
+use crate::shard::clients::fetch::job::{FetchPartition, Job, Purpose};
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
 use crate::shard::clients::fetch::long_poll::Waiter;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader, Step};
@@ -35,14 +35,14 @@ use crate::shard::clients::fetch::session_cache::SessionCache;
 use crate::shard::cluster::Cluster;
 use crate::shard::counters::FetchMetrics;
 use crate::shard::repair::{FoundBy, Repairs};
-use crate::shard::replication::Group;
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::NO_SESSION;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, FETCH_CHUNKS_MAX, MemorySizes};
-use hutong_protocol::model::ids::{ConnectionId, GroupId, PartitionKey, ReadId};
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, ReadId};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
@@ -83,7 +83,7 @@ pub struct Fetches<P> {
     /// Where readers that lag behind continue, so that the next fetch needn't search the journal.
     cursors: Cursors,
     /// The parts of jobs that wait until a damaged entry is repaired, by the entry's place.
-    lacking: BTreeMap<(GroupId, Position), Vec<(usize, usize)>>,
+    lacking: BTreeMap<(RaftGroupId, Position), Vec<(usize, usize)>>,
     session_cache: SessionCache,
     metrics: FetchMetrics,
 }
@@ -95,11 +95,11 @@ type Cursors = FxHashMap<(PartitionKey, Offset), Cursor>;
 const CURSORS_MAX: usize = 4096;
 
 /// The parts of the shard that jobs need.
-pub struct Parts<'a, P> {
+pub struct FetchContext<'a, P> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub groups: &'a Groups<P>,
+    pub groups: &'a RaftGroups<P>,
     pub connections: &'a mut Connections<P>,
     pub sessions: &'a Sessions,
     pub quotas: &'a mut Quotas,
@@ -134,52 +134,55 @@ impl<P: Page> Fetches<P> {
     pub fn on_fetch(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &FetchRequest,
-        parts: &mut Parts<'_, P>,
+        context: &mut FetchContext<'_, P>,
     ) {
-        parts.connections.hold(ticket);
-        let is_throttled = parts.quotas.must_wait_to_fetch(ticket.connection, now);
+        context.connections.hold(request_id);
+        let is_throttled = context.quotas.must_wait_to_fetch(request_id.connection, now);
         if is_throttled {
             let key = QuotaKey::FetchedBytes;
-            parts.quotas.throttle(ticket.connection, key, now, parts.connections);
+            context.quotas.throttle(request_id.connection, key, now, context.connections);
         }
-        let route = self.route(now, (ticket, &header), request, is_throttled, parts);
+        let route = self.route(now, (request_id, &header), request, is_throttled, context);
         self.end_detached(now);
         let session_id = match route {
             Route::Alone => NO_SESSION,
             Route::Session(id) => id,
-            Route::Empty(code) => return answer_empty(ticket, &header, code, NO_SESSION, parts),
+            Route::Empty(code) => {
+                return answer_empty(request_id, &header, code, NO_SESSION, context);
+            }
         };
         if is_throttled {
-            return answer_empty(ticket, &header, ErrorCode::NONE, session_id, parts);
+            return answer_empty(request_id, &header, ErrorCode::NONE, session_id, context);
         }
-        let id = self.jobs.insert(Job::of_fetch(now, ticket, header, request, parts));
+        let id = self.jobs.insert(Job::of_fetch(now, request_id, header, request, context));
         match session_id {
-            NO_SESSION => self.jobs[id].add_request(request, parts),
-            _ => self.attach(id, session_id, request, parts),
+            NO_SESSION => self.jobs[id].add_request(request, context),
+            _ => self.attach(id, session_id, request, context),
         }
-        self.run(id, now, parts);
+        self.run(id, now, context);
     }
 
     /// Begins a ListOffsets request that must read batches.
     pub fn on_list_offsets(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: ListOffsets,
         lookups: Vec<(PartitionPlacement, Goal, Offset)>,
-        parts: &mut Parts<'_, P>,
+        context: &mut FetchContext<'_, P>,
     ) {
-        parts.connections.hold(ticket);
-        let of_lookup = |(placement, goal, offset)| JobPart::of_lookup(placement, goal, offset);
+        context.connections.hold(request_id);
+        let of_lookup =
+            |(placement, goal, offset)| FetchPartition::of_lookup(placement, goal, offset);
         let job_parts = lookups.into_iter().map(of_lookup).collect();
         let purpose = Purpose::ListOffsets(request);
-        let job = Job::new(ticket, header, purpose, job_parts);
+        let job = Job::new(request_id, header, purpose, job_parts);
         let id = self.jobs.insert(job);
-        self.run(id, now, parts);
+        self.run(id, now, context);
     }
 
     /// Whether memory is short, and the jobs that wait for the disk could fill it. A job holds its
@@ -190,8 +193,8 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Continues a job until it is answered, or waits for more records or for the disk.
-    fn run(&mut self, id: usize, now: Time, parts: &mut Parts<'_, P>) {
-        if self.is_crowded(parts.memory)
+    fn run(&mut self, id: usize, now: Time, context: &mut FetchContext<'_, P>) {
+        if self.is_crowded(context.memory)
             && let Job { at: 0, purpose: Purpose::Fetch(fetch), .. } = &mut self.jobs[id]
         {
             fetch.bytes_max = fetch.bytes_max.min(DENSE_BLOCK_BYTES);
@@ -200,23 +203,23 @@ impl<P: Page> Fetches<P> {
         while self.jobs[id].at < self.jobs[id].parts.len() {
             let at = self.jobs[id].at;
             self.jobs[id].at += 1;
-            self.step_part(id, at, false, parts);
+            self.step_part(id, at, false, context);
         }
-        if self.catch_up(id, parts) {
-            self.finish(id, now, parts);
+        if self.catch_up(id, context) {
+            self.finish(id, now, context);
         }
-        self.read_ahead(parts);
+        self.read_ahead(context);
     }
 
     /// Takes the parts that lag behind through the chunks in memory, always the one that is
     /// furthest behind. Then requests the next chunk. Returns false if the job must wait for it.
-    fn catch_up(&mut self, id: usize, parts: &mut Parts<'_, P>) -> bool {
+    fn catch_up(&mut self, id: usize, context: &mut FetchContext<'_, P>) -> bool {
         while self.jobs[id].reads.waiting == 0
             && let Some(part) = self.jobs[id].behind.furthest()
         {
-            self.step_part(id, part, true, parts);
+            self.step_part(id, part, true, context);
         }
-        let chunks_max = if self.is_crowded(parts.memory) { 1 } else { FETCH_CHUNKS_MAX };
+        let chunks_max = if self.is_crowded(context.memory) { 1 } else { FETCH_CHUNKS_MAX };
         let job = &mut self.jobs[id];
         if job.reads.waiting > 0 {
             return false;
@@ -236,23 +239,29 @@ impl<P: Page> Fetches<P> {
             return job.lacking == 0 || (matches!(job.purpose, Purpose::Fetch(_)) && job.taken > 0);
         };
         let bytes = self.chunks.bytes_needed(group, position);
-        if let Some(group) = parts.groups.get(group) {
+        if let Some(group) = context.groups.get(group) {
             let journal = &group.journal;
             let reader = For::Job(id);
-            self.chunks.read(journal, group.id, position, bytes, reader, parts.outputs);
+            self.chunks.read(journal, group.id, position, bytes, reader, context.outputs);
         }
         false
     }
 
     /// Lets a part take the records that it can have now. They come from one chunk if chunks are
     /// `allowed`, and otherwise only from the cache.
-    fn step_part(&mut self, id: usize, at: usize, allowed: bool, parts: &mut Parts<'_, P>) {
+    fn step_part(
+        &mut self,
+        id: usize,
+        at: usize,
+        allowed: bool,
+        context: &mut FetchContext<'_, P>,
+    ) {
         let job = &mut self.jobs[id];
         let part = &mut job.parts[at];
         if !part.error.is_none() {
             return;
         }
-        let Some(group) = part.group.and_then(|group| parts.groups.get(group)) else {
+        let Some(group) = part.group.and_then(|group| context.groups.get(group)) else {
             // This node had the group when the request came.
             part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             return;
@@ -288,8 +297,8 @@ impl<P: Page> Fetches<P> {
         }
         reader.end = end;
         let sift_from = part.asked.committed_only.then_some(reader.next_offset());
-        if self.take_settled((id, at), group, partition, parts) {
-            self.take_journal((id, at), allowed, group, partition, parts);
+        if self.take_settled((id, at), group, partition, context) {
+            self.take_journal((id, at), allowed, group, partition, context);
         }
         let job = &mut self.jobs[id];
         if is_overtaken && job.taken > others + had {
@@ -306,9 +315,9 @@ impl<P: Page> Fetches<P> {
         &mut self,
         (id, at): (usize, usize),
         allowed: bool,
-        group: &Group<P>,
+        group: &RaftGroup<P>,
         partition: &Partition,
-        parts: &mut Parts<'_, P>,
+        context: &mut FetchContext<'_, P>,
     ) {
         let job = &mut self.jobs[id];
         let part = &mut job.parts[at];
@@ -328,7 +337,7 @@ impl<P: Page> Fetches<P> {
             Step::Damaged(Cursor { position, previous_crc }) => {
                 let offset = reader.next_offset();
                 let by = FoundBy::Consumer { offset, key: part.asked.key };
-                let (repairs, outputs) = (&mut *parts.repairs, &mut *parts.outputs);
+                let (repairs, outputs) = (&mut *context.repairs, &mut *context.outputs);
                 let comes = repairs.damaged(group, position, previous_crc, by, outputs);
                 // If the entry is still damaged after a repair, it isn't repaired again, because
                 // that could go on forever.
@@ -345,7 +354,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Notes that a group's journal was cut off.
-    pub fn on_truncated(&mut self, group: GroupId, cut: Position) {
+    pub fn on_truncated(&mut self, group: RaftGroupId, cut: Position) {
         self.chunks.truncate(group, cut);
         self.blocks.forget();
         self.cursors.clear();
@@ -366,12 +375,12 @@ impl<P: Page> Fetches<P> {
     pub fn on_repair(
         &mut self,
         now: Time,
-        group: GroupId,
+        group: RaftGroupId,
         at: Position,
-        mended: bool,
-        parts: &mut Parts<'_, P>,
+        repaired: bool,
+        context: &mut FetchContext<'_, P>,
     ) {
-        if mended {
+        if repaired {
             self.chunks.truncate(group, at);
         }
         let mut woken = Vec::new();
@@ -385,7 +394,7 @@ impl<P: Page> Fetches<P> {
             };
             job.lacking -= 1;
             let reads = job.behind.reading().is_some();
-            match mended {
+            match repaired {
                 true => job.behind.put(at_part, group, position, !reads),
                 false => part.error = ErrorCode::KAFKA_STORAGE_ERROR,
             }
@@ -394,7 +403,7 @@ impl<P: Page> Fetches<P> {
             }
         }
         for id in woken {
-            self.run(id, now, parts);
+            self.run(id, now, context);
         }
     }
 
@@ -402,23 +411,23 @@ impl<P: Page> Fetches<P> {
     pub fn on_read(
         &mut self,
         now: Time,
-        group: GroupId,
+        group: RaftGroupId,
         read: ReadId,
         result: Result<P, IoFailure>,
-        parts: &mut Parts<'_, P>,
+        context: &mut FetchContext<'_, P>,
     ) {
         let (readers, done) = self.chunks.on_read(group, read, result);
         // If the position was deleted meanwhile, nobody needs it any more. Its readers continue
         // after it.
         if let Err((position, failure)) = done
-            && parts.groups.get(group).is_some_and(|own| own.journal.start() <= position)
+            && context.groups.get(group).is_some_and(|own| own.journal.start() <= position)
         {
             let line = format!("group {group}: a journal read failed: {failure:?}");
-            parts.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+            context.outputs.push_back(Output::Log { level: LogLevel::Error, line });
             for id in &readers {
                 if let Some(job) = self.jobs.get_mut(*id) {
                     if let Some((group, position)) = job.behind.reading() {
-                        parts.repairs.unreadable(group, position);
+                        context.repairs.unreadable(group, position);
                     }
                     for part in job.behind.failed() {
                         job.parts[part].error = ErrorCode::KAFKA_STORAGE_ERROR;
@@ -429,17 +438,18 @@ impl<P: Page> Fetches<P> {
         for id in readers {
             if let Some(job) = self.jobs.get_mut(id) {
                 job.behind.go_on();
-                self.run(id, now, parts);
+                self.run(id, now, context);
             }
         }
-        self.read_ahead(parts);
+        self.read_ahead(context);
     }
 
     /// Requests the chunks that will be needed soon.
-    fn read_ahead(&mut self, parts: &mut Parts<'_, P>) {
+    fn read_ahead(&mut self, context: &mut FetchContext<'_, P>) {
         while let Some(ahead) = self.chunks.next_ahead() {
             // In a crowd, the chunk would be evicted before it is used.
-            let group = parts.groups.get(ahead.group).filter(|_| !self.is_crowded(parts.memory));
+            let group =
+                context.groups.get(ahead.group).filter(|_| !self.is_crowded(context.memory));
             let Some(group) = group else { continue };
             let journal = &group.journal;
             let position = journal.entry_start(ahead.position);
@@ -448,47 +458,47 @@ impl<P: Page> Fetches<P> {
             if position < journal.cache_start() && position < journal.flush_position() {
                 let bytes = self.chunks.bytes_needed(group.id, position);
                 let later = For::Later(ahead);
-                self.chunks.read(journal, group.id, position, bytes, later, parts.outputs);
+                self.chunks.read(journal, group.id, position, bytes, later, context.outputs);
             }
         }
     }
 
     /// Answers a job whose parts have all been read, or lets it wait for more records.
-    fn finish(&mut self, id: usize, now: Time, parts: &mut Parts<'_, P>) {
+    fn finish(&mut self, id: usize, now: Time, context: &mut FetchContext<'_, P>) {
         let job = &mut self.jobs[id];
         if let Purpose::Fetch(fetch) = &mut job.purpose {
             let bytes = job.taken;
             let failed = job.parts.iter().any(|part| !part.error.is_none());
             // If the client has disconnected during the read, nothing would ever end its long poll.
-            let open = parts.connections.is_open(job.ticket.connection);
+            let open = context.connections.is_open(job.request_id.connection);
             if bytes < fetch.bytes_min && !failed && open && now < fetch.deadline {
-                fetch.missing = long_poll::missing(fetch.bytes_min - bytes, &job.parts, parts);
+                fetch.missing = long_poll::missing(fetch.bytes_min - bytes, &job.parts, context);
                 return self.park(id, now);
             }
         }
         let mut job = self.jobs.remove(id);
-        if let Err(code) = self.keep_news(id, &mut job, parts) {
-            return answer_empty(job.ticket, &job.header, code, NO_SESSION, parts);
+        if let Err(code) = self.keep_news(id, &mut job, context) {
+            return answer_empty(job.request_id, &job.header, code, NO_SESSION, context);
         }
         match job.purpose {
             Purpose::Fetch(ref fetch) => {
-                self.count(&job, parts);
-                let (connection, key) = (job.ticket.connection, QuotaKey::FetchedBytes);
-                if parts.quotas.spend(connection, key, job.taken, now) {
-                    parts.quotas.throttle(connection, key, now, parts.connections);
+                self.count(&job, context);
+                let (connection, key) = (job.request_id.connection, QuotaKey::FetchedBytes);
+                if context.quotas.spend(connection, key, job.taken, now) {
+                    context.quotas.throttle(connection, key, now, context.connections);
                 }
-                let response = fetch_response(&job, fetch, parts);
-                parts.connections.answer_parts(job.ticket, response);
+                let response = fetch_response(&job, fetch, context);
+                context.connections.answer_parts(job.request_id, response);
             }
             Purpose::ListOffsets(request) => {
-                request.answer(job.ticket, &job.header, &job.parts, parts.connections);
+                request.answer(job.request_id, &job.header, &job.parts, context.connections);
             }
         }
     }
 
-    fn count(&mut self, job: &Job<P>, parts: &mut Parts<'_, P>) {
+    fn count(&mut self, job: &Job<P>, context: &mut FetchContext<'_, P>) {
         for part in &job.parts {
-            parts.connections.traffic.error(FETCH_INDEX, part.error);
+            context.connections.traffic.error(FETCH_INDEX, part.error);
             let Some(reader) = &part.reader else { continue };
             if !part.error.is_none() || reader.bytes == 0 {
                 continue;
@@ -526,9 +536,9 @@ pub fn place(topic: &Topic, partition: i32) -> Option<PartitionPlacement> {
 pub fn check_leader<P: Page>(
     placement: PartitionPlacement,
     epoch: i32,
-    parts: &Parts<'_, P>,
+    context: &FetchContext<'_, P>,
 ) -> ErrorCode {
-    let Some(group) = parts.groups.get(placement.group) else {
+    let Some(group) = context.groups.get(placement.group) else {
         return ErrorCode::NOT_LEADER_OR_FOLLOWER;
     };
     if !group.is_serving() {

@@ -11,7 +11,7 @@ use crate::partition::Partition;
 use crate::partition::index::Place;
 use crate::shard::clients::fetch::chunks::{Chunks, Then};
 use crate::shard::clients::fetch::sieve::Sieve;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
@@ -177,7 +177,7 @@ impl<P: Page> PartitionReader<P> {
     /// Skips the place `scan`, where no entry can be read. If the partition's index says that its
     /// next records come later, the reader continues there. Otherwise it continues after the
     /// damaged entry, or in the next segment.
-    fn pass(&mut self, group: &Group<P>, partition: &Partition, scan: Position, then: Then) {
+    fn pass(&mut self, group: &RaftGroup<P>, partition: &Partition, scan: Position, then: Then) {
         let mut next = group.journal.next_segment_start(scan);
         self.passed.get_or_insert(Cursor { position: scan, previous_crc: self.previous_crc });
         if let Then::Damaged(entry) = then
@@ -219,7 +219,7 @@ impl<P: Page> PartitionReader<P> {
     /// them from one chunk.
     pub fn step(
         &mut self,
-        group: &Group<P>,
+        group: &RaftGroup<P>,
         partition: &Partition,
         mut chunks: Option<&mut Chunks<P>>,
     ) -> Step {
@@ -297,7 +297,7 @@ impl<P: Page> PartitionReader<P> {
     /// Moves the reader to the journal's start if its place has been deleted. That happens when an
     /// index entry or a cursor is from before the log start. The wanted records all come later.
     /// Returns whether the place had been deleted.
-    fn leave_what_is_gone(&mut self, group: &Group<P>, scan: Position) -> bool {
+    fn leave_what_is_gone(&mut self, group: &RaftGroup<P>, scan: Position) -> bool {
         let start = group.journal.start();
         if scan < start {
             (self.scan, self.previous_crc) = (Some(start), None);
@@ -356,7 +356,7 @@ impl<P: Page> PartitionReader<P> {
         }
     }
 
-    fn take_recent(&mut self, group: &Group<P>, partition: &Partition, at: usize) -> Step {
+    fn take_recent(&mut self, group: &RaftGroup<P>, partition: &Partition, at: usize) -> Step {
         self.scan = None;
         self.previous_crc = None;
         for run in partition.index.recent_from(at) {

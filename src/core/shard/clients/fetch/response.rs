@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use crate::journal::page::Page;
-use crate::shard::boundary::output::Part;
-use crate::shard::boundary::tickets::Ticket;
-use crate::shard::clients::fetch::Parts;
-use crate::shard::clients::fetch::job::{Fetch, Job, JobPart, Named};
+use crate::shard::boundary::output::ResponseSlice;
+use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::clients::fetch::FetchContext;
+use crate::shard::clients::fetch::job::{Fetch, FetchPartition, Job, Named};
 use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -16,30 +16,36 @@ use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 
 /// Answers a fetch without any partition.
 pub fn answer_empty<P>(
-    ticket: Ticket,
+    request_id: RequestId,
     header: &RequestHeader,
     code: ErrorCode,
     session_id: i32,
-    parts: &mut Parts<'_, P>,
+    context: &mut FetchContext<'_, P>,
 ) {
     let (version, correlation_id) = (header.api_version, header.correlation_id);
-    let throttle_ms = parts.connections.throttle_ms(ticket.connection);
+    let throttle_ms = context.connections.throttle_ms(request_id.connection);
     let encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, 0);
-    parts.connections.traffic.error(FETCH_INDEX, code);
-    parts.connections.answer_parts(ticket, vec![Part::Bytes(encoder.finish(&[]).bytes.into())]);
+    context.connections.traffic.error(FETCH_INDEX, code);
+    context
+        .connections
+        .answer_parts(request_id, vec![ResponseSlice::Bytes(encoder.finish(&[]).bytes.into())]);
 }
 
 /// The response to a finished job.
-pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>) -> Vec<Part<P>> {
+pub fn fetch_response<P: Page>(
+    job: &Job<P>,
+    fetch: &Fetch,
+    context: &FetchContext<'_, P>,
+) -> Vec<ResponseSlice<P>> {
     let (version, correlation_id) = (job.header.api_version, job.header.correlation_id);
     let topics = fetch.topics.len();
     let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
-    let throttle_ms = parts.connections.throttle_ms(job.ticket.connection);
+    let throttle_ms = context.connections.throttle_ms(job.request_id.connection);
     let mut encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);
     let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
-    let listener = parts.connections.listener(job.ticket.connection);
+    let listener = context.connections.listener(job.request_id.connection);
     let mut rest = job.parts.iter();
     for (named, count) in &fetch.topics {
         match named {
@@ -47,8 +53,8 @@ pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>
             Named::Id(id) => encoder.topic("", id.0, *count),
         }
         for part in rest.by_ref().take(*count) {
-            let header = partition_header(part, parts);
-            hints.extend(parts.cluster.hint(header.current_leader, listener));
+            let header = partition_header(part, context);
+            hints.extend(context.cluster.hint(header.current_leader, listener));
             let reader = part.reader.as_ref().filter(|_| part.error.is_none());
             match reader.and_then(|reader| reader.sieve.as_ref()) {
                 Some(sieve) => encoder.partition_with(&header, Some(&sieve.list())),
@@ -74,9 +80,12 @@ pub fn fetch_response<P: Page>(job: &Job<P>, fetch: &Fetch, parts: &Parts<'_, P>
 }
 
 /// The fields of a part in the response.
-pub fn partition_header<P: Page>(part: &JobPart<P>, parts: &Parts<'_, P>) -> FetchPartitionHeader {
+pub fn partition_header<P: Page>(
+    part: &FetchPartition<P>,
+    context: &FetchContext<'_, P>,
+) -> FetchPartitionHeader {
     let mut header = FetchPartitionHeader::failed(part.partition, part.error);
-    if let Some(partition) = part.partition_in(parts.groups) {
+    if let Some(partition) = part.partition_in(context.groups) {
         header.high_watermark = partition.high_watermark().0;
         header.last_stable_offset = partition.stable_offset().0;
         header.log_start_offset = partition.log_start().0;
@@ -86,10 +95,11 @@ pub fn partition_header<P: Page>(part: &JobPart<P>, parts: &Parts<'_, P>) -> Fet
             header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
         }
         ErrorCode::NOT_LEADER_OR_FOLLOWER => {
-            header.current_leader = part.group.and_then(|group| parts.cluster.other_leader(group));
+            header.current_leader =
+                part.group.and_then(|group| context.cluster.other_leader(group));
         }
         ErrorCode::FENCED_LEADER_EPOCH => {
-            header.current_leader = part.group.and_then(|group| parts.cluster.leader(group));
+            header.current_leader = part.group.and_then(|group| context.cluster.leader(group));
         }
         _ => {}
     }
@@ -99,7 +109,7 @@ pub fn partition_header<P: Page>(part: &JobPart<P>, parts: &Parts<'_, P>) -> Fet
 /// A response that is being built. Large pieces of pages are sent without a copy. Small ones are
 /// copied, because that is cheaper than to send them one by one.
 struct Response<P> {
-    parts: Vec<Part<P>>,
+    parts: Vec<ResponseSlice<P>>,
     tail: Vec<u8>,
 }
 
@@ -125,22 +135,22 @@ impl<P: Page> Response<P> {
         if piece.end - piece.start < COPY_BELOW_BYTES {
             return self.bytes(piece.bytes());
         }
-        self.settle();
-        self.parts.push(Part::Page {
+        self.flush_tail();
+        self.parts.push(ResponseSlice::Page {
             page: piece.page.clone(),
             start: piece.start,
             end: piece.end,
         });
     }
 
-    fn settle(&mut self) {
+    fn flush_tail(&mut self) {
         if !self.tail.is_empty() {
-            self.parts.push(Part::Bytes(std::mem::take(&mut self.tail).into()));
+            self.parts.push(ResponseSlice::Bytes(std::mem::take(&mut self.tail).into()));
         }
     }
 
-    fn finish(mut self) -> Vec<Part<P>> {
-        self.settle();
+    fn finish(mut self) -> Vec<ResponseSlice<P>> {
+        self.flush_tail();
         self.parts
     }
 }

@@ -11,11 +11,13 @@ use kafka_protocol::messages::FetchRequest;
 
 use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
-use crate::shard::clients::fetch::Parts;
-use crate::shard::clients::fetch::job::{JobPart, Named, Wanted, is_follower, push_partition};
+use crate::shard::clients::fetch::FetchContext;
+use crate::shard::clients::fetch::job::{
+    FetchPartition, Named, Wanted, is_follower, push_partition,
+};
 use crate::shard::clients::fetch::response::partition_header;
 use hutong_protocol::kafka::fetch::{FIRST_SESSION_EPOCH, READ_COMMITTED};
-use hutong_protocol::model::ids::{ConnectionId, GroupId, PartitionKey};
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
@@ -23,7 +25,7 @@ use hutong_protocol::model::time::Time;
 pub type Name = (Named, i32);
 
 /// The sleeping partitions of all sessions with their groups, by partition and session id.
-pub type Sleepers = BTreeMap<(PartitionKey, i32), (Name, GroupId)>;
+pub type Sleepers = BTreeMap<(PartitionKey, i32), (Name, RaftGroupId)>;
 
 /// A session. Its maps are trees, because a client chooses their keys.
 #[derive(Debug)]
@@ -62,7 +64,7 @@ struct Cached {
 #[derive(Debug, PartialEq, Eq)]
 struct Checked {
     catalog_version: u64,
-    led: Vec<(GroupId, Term)>,
+    led: Vec<(RaftGroupId, Term)>,
     /// Another connection may come from a host with other rights.
     connection: ConnectionId,
     is_follower: bool,
@@ -127,12 +129,12 @@ impl FetchSession {
         &mut self,
         connection: ConnectionId,
         request: &FetchRequest,
-        parts: &Parts<'_, P>,
+        context: &FetchContext<'_, P>,
         sleepers: &mut Sleepers,
     ) {
-        let led = parts.groups.iter().filter(|group| group.is_serving());
+        let led = context.groups.iter().filter(|group| group.is_serving());
         let checked = Some(Checked {
-            catalog_version: parts.catalog.version,
+            catalog_version: context.catalog.version,
             led: led.map(|group| (group.id, group.replica.term())).collect(),
             connection,
             is_follower: is_follower(request),
@@ -155,10 +157,10 @@ impl FetchSession {
         name: &Name,
         placement: PartitionPlacement,
         sleepers: &mut Sleepers,
-    ) -> JobPart<P> {
+    ) -> FetchPartition<P> {
         let wanted = self.wake(name, sleepers).expect("a sleeper is in its session").wanted;
         let committed_only = self.checked.as_ref().is_some_and(|it| it.committed_only);
-        JobPart::of_checked(name.1, placement, wanted, committed_only)
+        FetchPartition::of_checked(name.1, placement, wanted, committed_only)
     }
 
     /// Wakes all partitions, so that `sleepers` has nothing of this session.
@@ -184,15 +186,15 @@ impl FetchSession {
     pub fn keep_news<P: Page>(
         &mut self,
         topics: &mut Vec<(Named, usize)>,
-        job_parts: &mut Vec<JobPart<P>>,
-        parts: &Parts<'_, P>,
+        job_parts: &mut Vec<FetchPartition<P>>,
+        context: &FetchContext<'_, P>,
         sleepers: &mut Sleepers,
     ) {
         let all = std::mem::take(topics);
         let mut names = all.iter().flat_map(|(named, count)| repeat_n(named, *count));
         job_parts.retain(|part| {
             let named = names.next().expect("each part has a topic");
-            let has_news = self.tell((named.clone(), part.partition), part, parts, sleepers);
+            let has_news = self.tell((named.clone(), part.partition), part, context, sleepers);
             if has_news {
                 push_partition(topics, named);
             }
@@ -204,11 +206,11 @@ impl FetchSession {
     fn tell<P: Page>(
         &mut self,
         name: Name,
-        part: &JobPart<P>,
-        parts: &Parts<'_, P>,
+        part: &FetchPartition<P>,
+        context: &FetchContext<'_, P>,
         sleepers: &mut Sleepers,
     ) -> bool {
-        let header = partition_header(part, parts);
+        let header = partition_header(part, context);
         let cached = self.partitions.get_mut(&name).expect("a new request detaches the job");
         let offsets = [header.high_watermark, header.last_stable_offset, header.log_start_offset];
         // An error is told each time, and so is its end.

@@ -2,14 +2,14 @@
 //! before the job turns to the journal.
 
 use crate::dense::Block;
-use crate::dense::shelf::Flaw;
+use crate::dense::manifest::Flaw;
 use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::blocks::BlockOf;
-use crate::shard::clients::fetch::job::{Job, JobPart, Purpose};
+use crate::shard::clients::fetch::job::{FetchPartition, Job, Purpose};
 use crate::shard::clients::fetch::reader::PartitionReader;
-use crate::shard::clients::fetch::{Fetches, Parts};
-use crate::shard::replication::Group;
+use crate::shard::clients::fetch::{FetchContext, Fetches};
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, READ_AHEAD_CHUNKS};
 use hutong_protocol::model::time::Time;
@@ -28,9 +28,9 @@ impl<P: Page> Fetches<P> {
     pub(super) fn take_settled(
         &mut self,
         (id, at): (usize, usize),
-        group: &Group<P>,
+        group: &RaftGroup<P>,
         partition: &Partition,
-        parts: &mut Parts<'_, P>,
+        context: &mut FetchContext<'_, P>,
     ) -> bool {
         let Job { purpose, parts: job_parts, taken, reads, .. } = &mut self.jobs[id];
         let is_only_part = job_parts.len() == 1;
@@ -38,12 +38,12 @@ impl<P: Page> Fetches<P> {
         // A lost file may have hidden older blocks, whose values were deleted long ago.
         if group.settled.has_gap_behind(partition, part.from())
             && !group.replica.is_alone()
-            && parts.catalog.partition(key).is_some_and(|(it, _)| it.config.compaction.is_some())
+            && context.catalog.partition(key).is_some_and(|(it, _)| it.config.compaction.is_some())
         {
             part.lacks_block();
             return false;
         }
-        let (group, shelf) = (group.id, &group.settled.shelf);
+        let (group, manifest) = (group.id, &group.settled.manifest);
         let mut is_counted = std::mem::take(&mut part.needs_block);
         loop {
             let reader = part.reader.as_mut().expect("it has begun");
@@ -51,8 +51,8 @@ impl<P: Page> Fetches<P> {
             if reader.is_satisfied() || next >= reader.end {
                 return true;
             }
-            let block = match shelf.find(key, next) {
-                Some(block) if shelf.flaw(block) != Some(Flaw::Stale) => *block,
+            let block = match manifest.find(key, next) {
+                Some(block) if manifest.flaw(block) != Some(Flaw::Stale) => *block,
                 None if next >= partition.journal_from() => return true,
                 _ => {
                     part.lacks_block();
@@ -63,7 +63,8 @@ impl<P: Page> Fetches<P> {
                 continue;
             }
             if !std::mem::take(&mut is_counted) {
-                if has_enough(purpose, *taken, reads, reader, &block, parts.memory.fetch_response) {
+                if has_enough(purpose, *taken, reads, reader, &block, context.memory.fetch_response)
+                {
                     return false;
                 }
                 reads.bytes += block.read_bytes();
@@ -72,7 +73,7 @@ impl<P: Page> Fetches<P> {
             let Some(page) = self.blocks.get(&of) else {
                 part.needs_block = true;
                 reads.waiting += 1;
-                self.blocks.read(of, Some((id, at)), parts.outputs);
+                self.blocks.read(of, Some((id, at)), context.outputs);
                 return false;
             };
             let before = reader.bytes;
@@ -84,10 +85,10 @@ impl<P: Page> Fetches<P> {
             // A fetch of many blocks keeps the disk busy by itself.
             if reads.waiting == 0 && reads.bytes <= 4 * DENSE_BLOCK_BYTES {
                 // Scattered blocks wait for those of the other parts, with which they share reads.
-                let ahead = shelf.blocks_from(key, block.next).iter();
+                let ahead = manifest.blocks_from(key, block.next).iter();
                 let ahead = ahead.take_while(|it| is_only_part || !it.is_scattered());
                 for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
-                    self.blocks.read(BlockOf { group, key, block }, None, parts.outputs);
+                    self.blocks.read(BlockOf { group, key, block }, None, context.outputs);
                 }
             }
         }
@@ -99,25 +100,26 @@ impl<P: Page> Fetches<P> {
         now: Time,
         read: u64,
         page: Option<P>,
-        parts: &mut Parts<'_, P>,
+        context: &mut FetchContext<'_, P>,
     ) -> Vec<BlockOf> {
         let mut damaged = Vec::new();
-        for (of, page) in self.blocks.on_read(read, page, parts.outputs) {
+        for (of, page) in self.blocks.on_read(read, page, context.outputs) {
             let has_failed = page.is_none();
-            let shelf = parts.groups.get(of.group).map(|group| &group.settled.shelf);
+            let manifest = context.groups.get(of.group).map(|group| &group.settled.manifest);
             for (id, at) in self.blocks.arrive(&of, page) {
                 let job = &mut self.jobs[id];
                 job.reads.waiting -= 1;
                 let next = job.parts[at].reader.as_ref().map(|reader| reader.next_offset());
-                let counts = shelf.zip(next).and_then(|(shelf, next)| shelf.find(of.key, next));
+                let counts =
+                    manifest.zip(next).and_then(|(manifest, next)| manifest.find(of.key, next));
                 // If a merge has replaced the block meanwhile, the part reads the new one.
                 match has_failed && counts.is_some_and(|it| it.place() == of.block.place()) {
                     true => job.parts[at].lacks_block(),
-                    false => self.step_part(id, at, false, parts),
+                    false => self.step_part(id, at, false, context),
                 }
-                self.run(id, now, parts);
+                self.run(id, now, context);
             }
-            if shelf.is_none() {
+            if manifest.is_none() {
                 self.blocks.forget();
             }
             damaged.extend(has_failed.then_some(of));
@@ -144,7 +146,7 @@ fn has_enough<P: Page>(
         || (is_served && reader.bytes > 0 && block.bytes as usize > reader.room())
 }
 
-impl<P> JobPart<P> {
+impl<P> FetchPartition<P> {
     /// The next records are missing or damaged. Those before them are delivered first.
     fn lacks_block(&mut self) {
         self.needs_block = false;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use crate::dense::gather::{Gather, Read};
 use crate::journal::page::Page;
 use crate::shard::clients::fetch::blocks::BlockOf;
-use hutong_protocol::model::ids::{DenseId, GroupId};
+use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
-type Name = (GroupId, DenseId);
+type Name = (RaftGroupId, DenseId);
 
 /// The sweeps of a shard, and the blocks that wait for one.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use slab::Slab;
 use crate::journal::page::Page;
 use crate::metadata::{Catalog, Topic, TopicConfig};
 use crate::partition::Partition;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::answers::{
@@ -23,7 +23,7 @@ use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::groups::RaftGroups;
 use crate::transactions::Pass;
 use hutong_protocol::kafka::api::PRODUCE_INDEX;
 use hutong_protocol::kafka::decode_error::DecodeError;
@@ -35,8 +35,8 @@ use hutong_protocol::kafka::produce::{
 };
 use hutong_protocol::kafka::record_batch::{self, BatchError, BatchHeader, CODEC_NONE, Timestamps};
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
+use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::qos::Qos;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 pub mod answers;
@@ -47,7 +47,7 @@ mod transactional;
 pub struct Produce<'a, P> {
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub groups: &'a mut Groups<P>,
+    pub groups: &'a mut RaftGroups<P>,
     pub connections: &'a mut Connections<P>,
     pub sessions: &'a mut Sessions,
     pub requests: &'a mut Slab<MultiProduce>,
@@ -72,7 +72,7 @@ pub enum Taken {
 /// A request with several batches. It is kept until each has its outcome.
 #[derive(Debug)]
 pub struct MultiProduce {
-    ticket: Ticket,
+    request_id: RequestId,
     pub(crate) header: RequestHeader,
     /// The request's frame, which still has the topics' names or ids.
     pub(crate) frame: Bytes,
@@ -93,7 +93,7 @@ struct Checked {
     group: usize,
     partition: PartitionSlot,
     key: PartitionKey,
-    qos: Qos,
+    ack_level: AckLevel,
     append_time: bool,
     /// The largest timestamp of its records, if the header has a different one.
     max_timestamp: Option<i64>,
@@ -116,7 +116,7 @@ impl<'a, P: Page> Produce<'a, P> {
     pub fn on_request(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         read: &Bytes,
         frame_at: Range<usize>,
@@ -124,9 +124,9 @@ impl<'a, P: Page> Produce<'a, P> {
         // The decoder has to compare the version anyway. For these versions, the compiler removes
         // that comparison, and those for ids.
         if (PRODUCE_VERSION_MIN..PRODUCE_TOPIC_IDS_FROM).contains(&header.api_version) {
-            self.begin::<false>(now, ticket, header, read, frame_at)
+            self.begin::<false>(now, request_id, header, read, frame_at)
         } else {
-            self.begin_by_id(now, ticket, header, read, frame_at)
+            self.begin_by_id(now, request_id, header, read, frame_at)
         }
     }
 
@@ -135,19 +135,19 @@ impl<'a, P: Page> Produce<'a, P> {
     fn begin_by_id(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         read: &Bytes,
         frame_at: Range<usize>,
     ) -> Result<Taken, DecodeError> {
-        self.begin::<true>(now, ticket, header, read, frame_at)
+        self.begin::<true>(now, request_id, header, read, frame_at)
     }
 
     #[inline(always)]
     fn begin<const BY_ID: bool>(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         read: &Bytes,
         frame_at: Range<usize>,
@@ -156,7 +156,7 @@ impl<'a, P: Page> Produce<'a, P> {
         if request.transactional {
             return Ok(Taken::Transactional);
         }
-        self.take::<false, BY_ID>(now, ticket, header, &request, read, frame_at)?;
+        self.take::<false, BY_ID>(now, request_id, header, &request, read, frame_at)?;
         Ok(Taken::Done)
     }
 
@@ -166,7 +166,7 @@ impl<'a, P: Page> Produce<'a, P> {
     fn take<const TRANSACTIONAL: bool, const BY_ID: bool>(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &ProduceRequest<'_>,
         read: &Bytes,
@@ -179,7 +179,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let (Some(Ok(only)), None) = (first, second) else {
             return self.multi::<TRANSACTIONAL, BY_ID>(
                 now,
-                ticket,
+                request_id,
                 header,
                 request,
                 &read.slice(frame_at),
@@ -200,20 +200,25 @@ impl<'a, P: Page> Produce<'a, P> {
         match checked {
             Ok((topic, checked)) => {
                 let (partition, records) = (only.partition, only.records.unwrap_or_default());
-                let answer =
-                    self.single_answer::<BY_ID>(ticket, &header, topic, partition, checked.qos);
+                let answer = self.single_answer::<BY_ID>(
+                    request_id,
+                    &header,
+                    topic,
+                    partition,
+                    checked.ack_level,
+                );
                 let records = frame_at.start + records.start..frame_at.start + records.end;
                 self.enqueue(now.time, wanted, read, records, checked, answer);
             }
             Err(outcome) if wanted.acks == 0 => {
                 self.count_failure(&outcome);
-                return self.refuse_silent(ticket);
+                return self.refuse_silent(request_id);
             }
             Err(outcome) => {
                 self.count_failure(&outcome);
                 let cluster = self.cluster;
-                let listener = self.connections.listener(ticket.connection);
-                self.connections.answer(ticket, |out| {
+                let listener = self.connections.listener(request_id.connection);
+                self.connections.answer(request_id, |out| {
                     encode_refusal(out, cluster, &header, &only, outcome, listener);
                 });
             }
@@ -226,18 +231,18 @@ impl<'a, P: Page> Produce<'a, P> {
     #[inline(always)]
     fn single_answer<const BY_ID: bool>(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: &RequestHeader,
         topic: &Topic,
         partition: i32,
-        qos: Qos,
+        ack_level: AckLevel,
     ) -> ProduceAnswer {
-        if qos == Qos::OneWay {
-            self.connections.answer_parts(ticket, Vec::new());
+        if ack_level == AckLevel::OneWay {
+            self.connections.answer_parts(request_id, Vec::new());
             return ProduceAnswer::None;
         }
         ProduceAnswer::Single(SingleProduce {
-            ticket,
+            request_id,
             correlation_id: header.correlation_id,
             version: header.api_version,
             topic: if BY_ID { topic.id_bytes.clone() } else { Rc::from(topic.name.clone()) },
@@ -249,7 +254,7 @@ impl<'a, P: Page> Produce<'a, P> {
     fn multi<const TRANSACTIONAL: bool, const BY_ID: bool>(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &ProduceRequest<'_>,
         frame: &Bytes,
@@ -259,7 +264,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let silent = request.acks == 0;
         let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
         let slot = self.requests.insert(MultiProduce {
-            ticket,
+            request_id,
             header,
             frame: frame.clone(),
             outcomes: vec![pending; count],
@@ -294,7 +299,7 @@ impl<'a, P: Page> Produce<'a, P> {
                 Err(outcome) => {
                     failed = true;
                     self.count_failure(&outcome);
-                    self.settle(slot, part, outcome);
+                    self.complete_part(slot, part, outcome);
                 }
             }
         }
@@ -302,19 +307,19 @@ impl<'a, P: Page> Produce<'a, P> {
         if silent {
             self.requests.remove(slot);
             if failed {
-                return self.refuse_silent(ticket);
+                return self.refuse_silent(request_id);
             }
-            self.connections.answer_parts(ticket, Vec::new());
+            self.connections.answer_parts(request_id, Vec::new());
             return Ok(());
         }
-        self.settle_one(slot);
+        self.count_part(slot);
         Ok(())
     }
 
     /// Refuses a batch that was sent with `acks=0`. There is no response that could have the error.
     /// So the connection is closed, as Kafka does, and the client notices.
-    fn refuse_silent(&mut self, ticket: Ticket) -> Result<(), DecodeError> {
-        self.connections.answer_parts(ticket, Vec::new());
+    fn refuse_silent(&mut self, request_id: RequestId) -> Result<(), DecodeError> {
+        self.connections.answer_parts(request_id, Vec::new());
         Err(DecodeError::Malformed("a batch sent with acks=0 was refused"))
     }
 
@@ -354,9 +359,9 @@ impl<'a, P: Page> Produce<'a, P> {
         let slot = self.groups.at(group).partitions.slot(placement.key);
         let slot = slot.filter(|_| leads).ok_or(elsewhere)?;
         let config = &topic.config;
-        let qos = Qos::from_acks(request.acks, config.acks_one, config.acks_all);
-        let qos =
-            qos.ok_or_else(|| refused(ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1 to 5"))?;
+        let ack_level = AckLevel::from_acks(request.acks, config.acks_one, config.acks_all);
+        let ack_level = ack_level
+            .ok_or_else(|| refused(ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1 to 5"))?;
         let records = partition.records.clone().ok_or_else(|| {
             refused(ErrorCode::INVALID_RECORD, "a partition came without records")
         })?;
@@ -367,11 +372,13 @@ impl<'a, P: Page> Produce<'a, P> {
         let max_timestamp = look_inside(config, clock, &batch, records, bytes_left)
             .map_err(ProduceOutcome::BadBatch)?;
         let (key, append_time) = (placement.key, config.append_time);
-        let (qos, pass) = match TRANSACTIONAL {
+        let (ack_level, pass) = match TRANSACTIONAL {
             // A commit must never stand for records that can still be lost.
-            true => (Qos::Durable, Some(self.pass_for(header, request, &batch, (group, key))?)),
+            true => {
+                (AckLevel::Durable, Some(self.pass_for(header, request, &batch, (group, key))?))
+            }
             false if batch.is_transactional() => return Err(transactional::MISMATCH),
-            false => (qos, None),
+            false => (ack_level, None),
         };
         let partition = slot;
         let goes_on = batch.base_sequence > 0
@@ -380,7 +387,7 @@ impl<'a, P: Page> Produce<'a, P> {
             && self.deleted_topics.has(&topic.name);
         Ok((
             topic,
-            Checked { group, partition, key, qos, append_time, max_timestamp, goes_on, pass },
+            Checked { group, partition, key, ack_level, append_time, max_timestamp, goes_on, pass },
         ))
     }
 
@@ -394,9 +401,9 @@ impl<'a, P: Page> Produce<'a, P> {
         checked: Checked,
         answer: ProduceAnswer,
     ) {
-        let deadline = match checked.qos {
+        let deadline = match checked.ack_level {
             // No response could tell the producer of a timeout.
-            Qos::OneWay => Time::NEVER,
+            AckLevel::OneWay => Time::NEVER,
             _ => now.after_ms(u32::try_from(wanted.timeout_ms).unwrap_or(0)),
         };
         let queue = &mut self.groups.at_mut(checked.group).log.queue;
@@ -418,7 +425,7 @@ impl<'a, P: Page> Produce<'a, P> {
             append_time: checked.append_time,
             goes_on: checked.goes_on,
             pass: checked.pass,
-            qos: checked.qos,
+            ack_level: checked.ack_level,
             queued_at: now,
             deadline,
             answer,
@@ -431,8 +438,8 @@ impl<'a, P: Page> Produce<'a, P> {
         let ProduceAnswer::Single(single) = answer else {
             return self.answer(answer, ProduceOutcome::Appended(appended));
         };
-        let throttle_ms = self.connections.throttle_ms(single.ticket.connection);
-        self.connections.answer(single.ticket, |out| {
+        let throttle_ms = self.connections.throttle_ms(single.request_id.connection);
+        self.connections.answer(single.request_id, |out| {
             encode_appended(out, self.template, &single, appended);
             if throttle_ms > 0 {
                 set_throttle_time(out, single.version, throttle_ms);
@@ -448,12 +455,12 @@ impl<'a, P: Page> Produce<'a, P> {
         match answer {
             ProduceAnswer::None => {}
             ProduceAnswer::Single(single) => {
-                let listener = self.connections.listener(single.ticket.connection);
-                self.connections.answer(single.ticket, |out| {
+                let listener = self.connections.listener(single.request_id.connection);
+                self.connections.answer(single.request_id, |out| {
                     encode_outcome(out, self.cluster, &single, outcome, listener);
                 });
             }
-            ProduceAnswer::Multi { request, part } => self.settle(request, part, outcome),
+            ProduceAnswer::Multi { request, part } => self.complete_part(request, part, outcome),
         }
     }
 
@@ -461,13 +468,13 @@ impl<'a, P: Page> Produce<'a, P> {
         self.connections.traffic.error(PRODUCE_INDEX, error_of(outcome));
     }
 
-    fn settle(&mut self, request: usize, part: usize, outcome: ProduceOutcome) {
+    fn complete_part(&mut self, request: usize, part: usize, outcome: ProduceOutcome) {
         let Some(multi) = self.requests.get_mut(request) else { return };
         multi.outcomes[part] = outcome;
-        self.settle_one(request);
+        self.count_part(request);
     }
 
-    fn settle_one(&mut self, request: usize) {
+    fn count_part(&mut self, request: usize) {
         let multi = &mut self.requests[request];
         multi.missing -= 1;
         if multi.missing > 0 {
@@ -478,10 +485,10 @@ impl<'a, P: Page> Produce<'a, P> {
             return;
         }
         let cluster = self.cluster;
-        let listener = self.connections.listener(multi.ticket.connection);
-        let throttle_ms = self.connections.throttle_ms(multi.ticket.connection);
+        let listener = self.connections.listener(multi.request_id.connection);
+        let throttle_ms = self.connections.throttle_ms(multi.request_id.connection);
         let names_leader = |it: &ProduceOutcome| matches!(it, ProduceOutcome::Elsewhere(_));
-        self.connections.answer(multi.ticket, |out| {
+        self.connections.answer(multi.request_id, |out| {
             encode_multi(out, cluster, &multi, listener);
             if throttle_ms > 0 && !multi.outcomes.iter().any(names_leader) {
                 set_throttle_time(out, multi.header.api_version, throttle_ms);

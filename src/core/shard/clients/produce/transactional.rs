@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Produce;
 use crate::journal::page::Page;
 use crate::metadata::NO_TRANSACTIONS;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::transactions::codes::{code_of, protocol_of, sentence_of};
 use crate::shard::log::outcome::ProduceOutcome::{self, NoSpace, Refused};
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
@@ -31,14 +31,18 @@ impl<P: Page> Produce<'_, P> {
     pub fn on_enrolled(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         frame: &Bytes,
     ) -> Result<(), DecodeError> {
         let request = ProduceRequest::decode(&header, frame)?;
         match request.by_id {
-            true => self.take::<true, true>(now, ticket, header, &request, frame, 0..frame.len()),
-            false => self.take::<true, false>(now, ticket, header, &request, frame, 0..frame.len()),
+            true => {
+                self.take::<true, true>(now, request_id, header, &request, frame, 0..frame.len())
+            }
+            false => {
+                self.take::<true, false>(now, request_id, header, &request, frame, 0..frame.len())
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers, with which an operator aborts a transaction that is open in a partition.
 //!
-//! Kafka writes a marker into that partition alone, which can tear the transaction. Here its home
-//! aborts all of it.
+//! Kafka writes a marker into that partition alone, which can tear the transaction. Here its
+//! coordinator aborts all of it.
 
 use std::collections::BTreeMap;
 
@@ -14,25 +14,25 @@ use super::Transacting;
 use super::codes::code_of;
 use super::waiting::{Reply, Waiting};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::transactions::Producer;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// A response that waits for aborts.
 #[derive(Debug, Default)]
 pub(super) struct Aborting {
     response: WriteTxnMarkersResponse,
     /// For each partition of the response: its group and the producer id, or why it is refused.
-    asked: Vec<Result<(GroupId, i64), ErrorCode>>,
+    asked: Vec<Result<(RaftGroupId, i64), ErrorCode>>,
     /// Whether each of these aborts is durable.
-    is_done: BTreeMap<(GroupId, i64), bool>,
+    is_done: BTreeMap<(RaftGroupId, i64), bool>,
 }
 
 impl Aborting {
-    pub(super) fn done(&mut self, group: GroupId, producer_id: i64) {
+    pub(super) fn done(&mut self, group: RaftGroupId, producer_id: i64) {
         self.is_done.insert((group, producer_id), true);
     }
 
@@ -54,7 +54,7 @@ impl<P: Page> Transacting<'_, P> {
     /// Handles a WriteTxnMarkers request.
     pub fn abort(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &WriteTxnMarkersRequest,
     ) {
@@ -81,7 +81,7 @@ impl<P: Page> Transacting<'_, P> {
         aborting.is_done = aborting.asked.iter().flatten().map(|abort| (*abort, false)).collect();
         let missing = aborting.is_done.keys().map(|(group, _)| *group).collect();
         let (reply, until) = (Reply::Abort(aborting), self.now.time.after_ms(TRANSACTION_WAIT_MS));
-        self.wait_or_respond(Waiting { ticket, header, reply, missing, until });
+        self.wait_or_respond(Waiting { request_id, header, reply, missing, until });
     }
 
     fn abort_in(
@@ -89,7 +89,7 @@ impl<P: Page> Transacting<'_, P> {
         (topic, number): (&str, i32),
         producer: Producer,
         header: &RequestHeader,
-    ) -> Result<GroupId, ErrorCode> {
+    ) -> Result<RaftGroupId, ErrorCode> {
         let (group, _) = self.placement(topic, number)?;
         let (caller, now) = (self.state.next_caller(), self.now.time);
         let leader = self.leader(group).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;

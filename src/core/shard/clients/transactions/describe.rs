@@ -18,7 +18,7 @@ use crate::coordinator::modern::pattern::Pattern;
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::partition::producers::NO_MARKER;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::{Asker, Rights};
 use crate::transactions::{Part, Phase, StoredId};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -72,10 +72,10 @@ impl Describing {
         mut self,
         catalog: &Catalog,
         rights: Rights<'_>,
-        ticket: Ticket,
+        request_id: RequestId,
         header: &RequestHeader,
     ) -> DescribeTransactionsResponse {
-        let rights = rights.of(Asker { connection: ticket.connection, api: header.api_key });
+        let rights = rights.of(Asker { connection: request_id.connection, api: header.api_key });
         for state in self.states.iter_mut().filter(|state| state.error_code == 0) {
             let keys = self.partitions.remove(&state.producer_id.0).unwrap_or_default();
             let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -93,10 +93,10 @@ impl Describing {
 }
 
 impl<P: Page> Transacting<'_, P> {
-    /// Answers a ListTransactions request, for the homes that this shard leads.
+    /// Answers a ListTransactions request, for the coordinators that this shard leads.
     pub fn list(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &ListTransactionsRequest,
     ) {
@@ -107,7 +107,7 @@ impl<P: Page> Transacting<'_, P> {
             Ok(listed) => response.transaction_states = listed,
             Err(code) => response.error_code = code.code(),
         }
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     fn listed(&self, request: &ListTransactionsRequest) -> Result<Vec<Listed>, ErrorCode> {
@@ -141,21 +141,21 @@ impl<P: Page> Transacting<'_, P> {
     /// Handles a DescribeTransactions request. An id that is named twice is described once.
     pub fn describe(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeTransactionsRequest,
     ) {
         let (mut describing, mut missing) = (Describing::default(), Vec::new());
         let (caller, mut seen) = (self.state.next_caller(), BTreeSet::new());
         for id in request.transactional_ids.iter().filter(|id| seen.insert(id.as_str())) {
-            let described = self.route(id).and_then(|home| {
-                let group = self.groups.get_mut(home).expect("it has a leader here");
+            let described = self.route(id).and_then(|coordinator| {
+                let group = self.groups.get_mut(coordinator).expect("it has a leader here");
                 let transactions = &mut group.log.transactions;
                 let stored = transactions.store.id(id);
                 let stored = stored.ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)?;
                 let is_open = stored.state.phase == Phase::Ongoing;
                 if let Some(leader) = transactions.leader.as_mut().filter(|_| is_open) {
-                    missing.extend(std::iter::repeat_n(home, leader.describe(caller, id)));
+                    missing.extend(std::iter::repeat_n(coordinator, leader.describe(caller, id)));
                 }
                 Ok(describing.describe(stored))
             });
@@ -166,13 +166,13 @@ impl<P: Page> Transacting<'_, P> {
         }
         let (reply, until) =
             (Reply::Describe(describing), self.now.time.after_ms(DESCRIBE_WAIT_MS));
-        self.wait_or_respond(Waiting { ticket, header, reply, missing, until });
+        self.wait_or_respond(Waiting { request_id, header, reply, missing, until });
     }
 
     /// Answers a DescribeProducers request. A partition that is named twice is described once.
     pub fn describe_producers(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &DescribeProducersRequest,
     ) {
@@ -192,7 +192,7 @@ impl<P: Page> Transacting<'_, P> {
             response.with_partitions(partitions.collect())
         });
         let response = DescribeProducersResponse::default().with_topics(topics.collect());
-        self.connections.respond(ticket, &header, &response);
+        self.connections.respond(request_id, &header, &response);
     }
 
     fn producers_of(&self, topic: &str, number: i32) -> Result<Vec<ProducerState>, ErrorCode> {

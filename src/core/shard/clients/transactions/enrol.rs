@@ -1,4 +1,5 @@
-//! Makes sure that a transaction's home knows of a group before records or offsets are accepted.
+//! Makes sure that a transaction's coordinator knows of a group before records or offsets are
+//! accepted.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use super::codes::{code_of, protocol_of};
 use super::waiting::{Reply, Waiting};
 use super::{Transacting, Transactions};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Asker;
 use crate::shard::clients::produce::find_topic;
 use crate::shard::log::Log;
@@ -21,12 +22,12 @@ use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::{
     TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS, TRANSACTIONAL_ID_BYTES_MAX,
 };
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The parts that a request writes to, by group.
-type Parts = BTreeMap<GroupId, Vec<Part>>;
+type Parts = BTreeMap<RaftGroupId, Vec<Part>>;
 
 impl Transactions {
     /// The number and the pass of the open transaction that may write to these parts of a log.
@@ -54,9 +55,15 @@ impl Transactions {
 impl<P: Page> Transacting<'_, P> {
     /// Enrols the groups of a Produce request that names a transactional id. Returns whether it may
     /// go on. If not, it is parked. Whatever is wrong with the request is left to its handler.
-    pub fn enrol_records(&mut self, ticket: Ticket, header: RequestHeader, frame: &Bytes) -> bool {
+    pub fn enrol_records(
+        &mut self,
+        request_id: RequestId,
+        header: RequestHeader,
+        frame: &Bytes,
+    ) -> bool {
         let Ok(request) = ProduceRequest::decode(&header, frame) else { return true };
-        let rights = self.rights.of(Asker { connection: ticket.connection, api: header.api_key });
+        let rights =
+            self.rights.of(Asker { connection: request_id.connection, api: header.api_key });
         let id = request.transactional_id.and_then(|id| str::from_utf8(id).ok());
         let Some(id) = id.filter(|id| rights.has(ResourceKind::TransactionalId, id)) else {
             return true;
@@ -74,21 +81,21 @@ impl<P: Page> Transacting<'_, P> {
             parts.entry(placement.group).or_default().push(Part::Partition(placement.key));
         }
         let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
-        producer.is_none_or(|it| self.enrol((ticket, header, frame), (id, it), &parts, wait_ms))
+        producer.is_none_or(|it| self.enrol((request_id, header, frame), (id, it), &parts, wait_ms))
     }
 
     /// Enrols the group that stores the offsets of a TxnOffsetCommit request. Returns the number
     /// of the transaction, or `None` if the request is parked.
     pub fn enrol_offsets(
         &mut self,
-        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
         request: &TxnOffsetCommitRequest,
-        group: GroupId,
+        group: RaftGroupId,
     ) -> Option<Result<u64, ErrorCode>> {
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let (id, parts) = (request.transactional_id.as_str(), &[Part::Offsets(group)]);
         let all = Parts::from([(group, parts.to_vec())]);
-        if !self.enrol((ticket, header, frame), (id, producer), &all, TRANSACTION_WAIT_MS) {
+        if !self.enrol((request_id, header, frame), (id, producer), &all, TRANSACTION_WAIT_MS) {
             return None;
         }
         let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
@@ -99,7 +106,7 @@ impl<P: Page> Transacting<'_, P> {
 
     fn enrol(
         &mut self,
-        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
         (id, producer): (&str, Producer),
         parts: &Parts,
         wait_ms: u32,
@@ -108,7 +115,7 @@ impl<P: Page> Transacting<'_, P> {
         if !is_valid || self.state.resumed.is_some() {
             return true;
         }
-        let (now, home) = (self.now, self.catalog.home_of_consumer_group(id));
+        let (now, coordinator) = (self.now, self.catalog.coordinator_of(id));
         let (caller, until) = (self.state.next_caller(), now.time.after_ms(wait_ms));
         let mut missing = Vec::new();
         for (group, parts) in parts {
@@ -118,7 +125,7 @@ impl<P: Page> Transacting<'_, P> {
             });
             if let Some(leader) = self.leader(*group).filter(|_| has_room)
                 && leader.admitted(&enrolment).is_none()
-                && !leader.enrol((caller, until), home, &enrolment, now)
+                && !leader.enrol((caller, until), coordinator, &enrolment, now)
             {
                 missing.push(*group);
             }
@@ -127,7 +134,7 @@ impl<P: Page> Transacting<'_, P> {
             return true;
         }
         let reply = Reply::Resume(frame.clone(), Vec::new());
-        self.state.wait(Waiting { ticket, header, reply, missing, until }, self.connections);
+        self.state.wait(Waiting { request_id, header, reply, missing, until }, self.connections);
         false
     }
 }

@@ -15,18 +15,18 @@ use crate::shard::clients::producer_ids::ProducerIds;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::peers::Peers;
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::groups::RaftGroups;
 use crate::transactions::{Context, Leader};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Now;
 
 mod abort;
 pub mod codes;
+mod coordinator;
 mod describe;
 mod enrol;
-mod home;
 mod post;
 mod waiting;
 
@@ -38,7 +38,7 @@ pub struct Transacting<'a, P> {
     pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub groups: &'a mut Groups<P>,
+    pub groups: &'a mut RaftGroups<P>,
     pub connections: &'a mut Connections<P>,
     pub peers: &'a mut Peers<P>,
     pub producer_ids: &'a mut ProducerIds,
@@ -48,9 +48,9 @@ pub struct Transacting<'a, P> {
 }
 
 impl<P: Page> Transacting<'_, P> {
-    /// The home of a transactional id, if this shard leads it. The request's right on the id is
-    /// checked here.
-    fn route(&mut self, id: &str) -> Result<GroupId, ErrorCode> {
+    /// The coordinator of a transactional id, if this shard leads it. The request's right on the id
+    /// is checked here.
+    fn route(&mut self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         self.rights.transactional_id(id)?;
         if !self.catalog.offers_transactions() {
             // FindCoordinator has the same error, with the reason. After most others, clients
@@ -60,23 +60,25 @@ impl<P: Page> Transacting<'_, P> {
         if id.is_empty() || id.len() > TRANSACTIONAL_ID_BYTES_MAX {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        let home = self.catalog.home_of_consumer_group(id);
-        match self.leader(home).is_some() {
-            true => Ok(home),
-            false if self.groups.get(home).is_some_and(|group| group.replica.is_leader()) => {
+        let coordinator = self.catalog.coordinator_of(id);
+        match self.leader(coordinator).is_some() {
+            true => Ok(coordinator),
+            false
+                if self.groups.get(coordinator).is_some_and(|group| group.replica.is_leader()) =>
+            {
                 Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             }
             false => Err(ErrorCode::NOT_COORDINATOR),
         }
     }
 
-    fn leader(&mut self, group: GroupId) -> Option<&mut Leader> {
+    fn leader(&mut self, group: RaftGroupId) -> Option<&mut Leader> {
         let log = &mut self.groups.get_mut(group)?.log;
         self.state.leader(log, self.cluster, self.connections, self.now)
     }
 
     /// Lets a group's leader decide something, if this shard has it and the disk has room.
-    fn with(&mut self, group: GroupId, decide: impl FnOnce(&mut Leader, &mut Context<'_>)) {
+    fn with(&mut self, group: RaftGroupId, decide: impl FnOnce(&mut Leader, &mut Context<'_>)) {
         let Some(group) = self.groups.get_mut(group).filter(|it| !it.refuses_decisions()) else {
             return;
         };

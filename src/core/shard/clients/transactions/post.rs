@@ -14,17 +14,17 @@ use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::transactions::Envelope;
 use hutong_protocol::limits::SMALL_FRAME_BYTES_MAX;
-use hutong_protocol::model::ids::{GroupId, shard_of_group};
+use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
 
 impl Transactions {
     /// Takes messages for a group from another shard of this node.
-    pub fn on_shard_messages(&mut self, group: GroupId, messages: Bytes) {
+    pub fn on_shard_messages(&mut self, group: RaftGroupId, messages: Bytes) {
         self.is_used = true;
         self.inbox.push((group, messages, Hop::ThisNode));
     }
 
     /// Takes messages for a group from another node.
-    pub fn on_node_messages(&mut self, group: GroupId, messages: Bytes) {
+    pub fn on_node_messages(&mut self, group: RaftGroupId, messages: Bytes) {
         self.is_used = true;
         self.inbox.push((group, messages, Hop::OtherNode));
     }
@@ -55,7 +55,7 @@ impl<P: Page> Transacting<'_, P> {
 
     /// Sends the leaders' messages, in one piece for each group unless they are large.
     fn collect(&mut self) {
-        let mut by_group: BTreeMap<GroupId, Vec<u8>> = BTreeMap::new();
+        let mut by_group: BTreeMap<RaftGroupId, Vec<u8>> = BTreeMap::new();
         for index in 0..self.groups.len() {
             let leader = self.groups.at_mut(index).log.transactions.leader.as_mut();
             for (to, envelope) in leader.map(|it| it.take_messages()).unwrap_or_default() {
@@ -69,7 +69,7 @@ impl<P: Page> Transacting<'_, P> {
         by_group.into_iter().for_each(|(to, messages)| self.send(to, messages.into()));
     }
 
-    fn send(&mut self, group: GroupId, messages: Bytes) {
+    fn send(&mut self, group: RaftGroupId, messages: Bytes) {
         let to = shard_of_group(group, self.config.shards);
         if to == self.config.shard {
             return self.state.on_shard_messages(group, messages);

@@ -13,16 +13,16 @@ use super::abort::Aborting;
 use super::codes::code_of;
 use super::describe::Describing;
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::Log;
-use crate::shard::replication::groups::Groups;
+use crate::shard::replication::groups::RaftGroups;
 use crate::transactions::{Answer, Caller, Fault, Leader, Producer};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_REQUESTS_UNHELD_MAX;
-use hutong_protocol::model::ids::GroupId;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -32,21 +32,21 @@ pub struct Transactions {
     /// Whether the shard has had to do with transactions. Before that, a turn skips their phases.
     pub is_used: bool,
     /// Encoded messages for groups that run on this shard, here or on another node.
-    pub(super) inbox: Vec<(GroupId, Bytes, Hop)>,
+    pub(super) inbox: Vec<(RaftGroupId, Bytes, Hop)>,
     waiting: BTreeMap<Caller, Waiting>,
     next_caller: u64,
     /// No request has an earlier deadline.
     next_look: Option<Time>,
     /// The term of each leader for which requests may wait.
-    terms: BTreeMap<GroupId, Term>,
+    terms: BTreeMap<RaftGroupId, Term>,
     /// The groups whose leaders have gone since the last look.
-    deposed: Vec<(GroupId, Caller)>,
+    deposed: Vec<(RaftGroupId, Caller)>,
     /// The requests that wait for a block of producer ids.
     pub(super) without_id: Vec<Caller>,
     /// The parked requests that may go on.
     pub resumable: Vec<Parked>,
     /// While one of them is handled again: the groups that have refused it.
-    pub resumed: Option<Vec<(GroupId, Fault)>>,
+    pub resumed: Option<Vec<(RaftGroupId, Fault)>>,
 }
 
 /// Where messages come from. Those of another node aren't passed on, so that none goes round.
@@ -59,19 +59,19 @@ pub(super) enum Hop {
 /// A request that is handled again from its start.
 #[derive(Debug)]
 pub struct Parked {
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     pub header: RequestHeader,
     pub frame: Bytes,
-    pub refusals: Vec<(GroupId, Fault)>,
+    pub refusals: Vec<(RaftGroupId, Fault)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Waiting {
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     pub header: RequestHeader,
     pub reply: Reply,
     /// The groups that it waits for. A group is listed once for each missing answer.
-    pub missing: Vec<GroupId>,
+    pub missing: Vec<RaftGroupId>,
     pub until: Time,
 }
 
@@ -85,7 +85,7 @@ pub(super) enum Reply {
     Watch(Bytes),
     Abort(Aborting),
     Describe(Describing),
-    Resume(Bytes, Vec<(GroupId, Fault)>),
+    Resume(Bytes, Vec<(RaftGroupId, Fault)>),
 }
 
 impl Transactions {
@@ -109,7 +109,7 @@ impl Transactions {
     }
 
     /// The requests that wait for a group now will get no answer from it.
-    pub fn on_group_lost(&mut self, group: GroupId) {
+    pub fn on_group_lost(&mut self, group: RaftGroupId) {
         if self.terms.remove(&group).is_some() {
             self.deposed.push((group, Caller(self.next_caller)));
         }
@@ -131,7 +131,7 @@ impl Transactions {
             Reply::Abort(_) | Reply::Describe(_) | Reply::Resume(..) => false,
         };
         if !is_small || self.waiting.len() >= TRANSACTION_REQUESTS_UNHELD_MAX {
-            connections.hold(waiting.ticket);
+            connections.hold(waiting.request_id);
         }
         self.next_look = Some(self.next_look.map_or(waiting.until, |at| at.min(waiting.until)));
         let caller = self.next_caller();
@@ -141,7 +141,7 @@ impl Transactions {
     }
 
     /// When a request's time is up, or a leader has something to do.
-    pub fn next_deadline<P: Page>(&self, groups: &Groups<P>, is_serving: bool) -> Option<Time> {
+    pub fn next_deadline<P: Page>(&self, groups: &RaftGroups<P>, is_serving: bool) -> Option<Time> {
         let deciding = groups.iter().filter(|group| is_serving && !group.refuses_decisions());
         let leaders = deciding.filter_map(|group| group.transactions.leader.as_ref());
         leaders.filter_map(|leader| leader.next_deadline()).chain(self.next_look).min()
@@ -150,7 +150,7 @@ impl Transactions {
 
 impl<P: Page> Transacting<'_, P> {
     /// Takes the answer of a group's leader, and responds if it was the last one.
-    pub(super) fn answered(&mut self, group: GroupId, caller: Caller, answer: Answer) {
+    pub(super) fn answered(&mut self, group: RaftGroupId, caller: Caller, answer: Answer) {
         let Some(waiting) = self.state.waiting.get_mut(&caller) else { return };
         let Some(at) = waiting.missing.iter().position(|it| *it == group) else { return };
         waiting.missing.swap_remove(at);
@@ -196,16 +196,17 @@ impl<P: Page> Transacting<'_, P> {
     }
 
     fn finish(&mut self, caller: Caller, result: Result<Producer, ErrorCode>) {
-        if let Some(Waiting { ticket, header, reply, .. }) = self.state.waiting.remove(&caller) {
-            self.respond(ticket, header, reply, result);
+        if let Some(Waiting { request_id, header, reply, .. }) = self.state.waiting.remove(&caller)
+        {
+            self.respond(request_id, header, reply, result);
         }
     }
 
     /// Waits for the missing answers, or responds at once if there are none.
     pub(super) fn wait_or_respond(&mut self, waiting: Waiting) {
         if waiting.missing.is_empty() {
-            let Waiting { ticket, header, reply, .. } = waiting;
-            return self.respond(ticket, header, reply, Err(code_of(Fault::Busy, &header)));
+            let Waiting { request_id, header, reply, .. } = waiting;
+            return self.respond(request_id, header, reply, Err(code_of(Fault::Busy, &header)));
         }
         self.state.wait(waiting, self.connections);
     }
@@ -213,7 +214,7 @@ impl<P: Page> Transacting<'_, P> {
     /// Sends a response. `result` is for all parts of it that have no result of their own.
     pub(super) fn respond(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         reply: Reply,
         result: Result<Producer, ErrorCode>,
@@ -224,19 +225,24 @@ impl<P: Page> Transacting<'_, P> {
             Reply::Init => {
                 let response = InitProducerIdResponse::default().with_error_code(code);
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::Watch(frame) if result != Err(ErrorCode::NOT_COORDINATOR) => {
-                self.state.resumable.push(Parked { ticket, header, frame, refusals: Vec::new() });
+                self.state.resumable.push(Parked {
+                    request_id,
+                    header,
+                    frame,
+                    refusals: Vec::new(),
+                });
             }
             Reply::End | Reply::Watch(_) => {
                 let response = EndTxnResponse::default().with_error_code(code);
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::AddOffsets => {
                 let response = AddOffsetsToTxnResponse::default().with_error_code(code);
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::AddPartitions(mut response) => {
                 let topics = response.results_by_topic_v3_and_below.iter_mut();
@@ -244,15 +250,15 @@ impl<P: Page> Transacting<'_, P> {
                 for partition in partitions.filter(|it| it.partition_error_code == 0) {
                     partition.partition_error_code = code;
                 }
-                self.connections.respond(ticket, &header, &response);
+                self.connections.respond(request_id, &header, &response);
             }
-            Reply::Abort(it) => self.connections.respond(ticket, &header, &it.response(code)),
+            Reply::Abort(it) => self.connections.respond(request_id, &header, &it.response(code)),
             Reply::Describe(it) => {
-                let response = it.response(self.catalog, self.rights, ticket, &header);
-                self.connections.respond(ticket, &header, &response);
+                let response = it.response(self.catalog, self.rights, request_id, &header);
+                self.connections.respond(request_id, &header, &response);
             }
             Reply::Resume(frame, refusals) => {
-                self.state.resumable.push(Parked { ticket, header, frame, refusals });
+                self.state.resumable.push(Parked { request_id, header, frame, refusals });
             }
         }
     }

@@ -79,9 +79,9 @@ pub fn append<P: Page>(
 ) {
     log.waits_for_room = false;
     loop {
-        // Offsets, commands and the ends of transactions never wait for the brake, nor for
+        // Offsets, commands and the ends of transactions never wait for the write throttle, nor for
         // memory. They may be needed for the next commit.
-        let is_held = log.settled.brake.holds(now.time) || log.is_too_far_ahead();
+        let is_held = log.settled.write_throttle.holds(now.time) || log.is_too_far_ahead();
         if (is_held || log.queue.is_empty()) && log.control.is_empty() {
             return;
         }
@@ -110,7 +110,7 @@ pub fn append<P: Page>(
         }
         append_entry(log, workspace, EntryPlan { term, index, count, now }, &mut answered);
         if count > 0 {
-            log.settled.brake.charge(bytes, now.time);
+            log.settled.write_throttle.charge(bytes, now.time);
         }
     }
 }
@@ -166,7 +166,7 @@ fn append_entry<P: Page>(
     if !workspace.lines.is_empty() {
         write_entry(log, workspace, &plan, control, &commands);
     }
-    settle(log, workspace, plan.now, answered);
+    dequeue_decided(log, workspace, plan.now, answered);
 }
 
 /// Decides about the first `count` batches of the queue. Those that are appended get their offsets
@@ -378,7 +378,7 @@ fn grow_partitions<P: Page>(
 /// Removes the decided batches from the queue. Refused ones are answered at once, and the others
 /// when their acknowledgement level is reached. A duplicate waits as well, since its original may
 /// not have reached that level yet.
-fn settle<P: Page>(
+fn dequeue_decided<P: Page>(
     log: &mut Log<P>,
     workspace: &mut Workspace,
     now: Now,
@@ -402,7 +402,7 @@ fn settle<P: Page>(
         let log_start = log.partitions.get(batch.partition).map_or(-1, |p| p.log_start().0);
         let outcome = Appended { base_offset: base_offset.0, append_time, log_start };
         let pending = PendingProduce { answer: batch.answer, queued_at: batch.queued_at, outcome };
-        log.pending.push(batch.qos, end, batch.deadline, pending);
+        log.pending.push(batch.ack_level, end, batch.deadline, pending);
     }
     log.metrics.end_of_entry();
 }

@@ -53,7 +53,7 @@ fn place_ending(
     now: Now,
 ) {
     let Outcome { producer, commit, .. } = ending.outcome;
-    let (producer_id, coordinator_epoch) = (producer.id, ending.home_term.0 as i32);
+    let (producer_id, coordinator_epoch) = (producer.id, ending.coordinator_term.0 as i32);
     let marker = Marker { producer_id, epoch: producer.epoch, commit, coordinator_epoch };
     let mut bytes = marker.encode(now.wallclock.0);
     // A partition that was deleted needs no marker.

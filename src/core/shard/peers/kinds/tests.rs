@@ -6,11 +6,11 @@ use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::{Reach, Request};
-use hutong_protocol::model::ids::{GroupId, NodeId, PartitionKey};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
-const GROUP: GroupId = GroupId(6);
+const GROUP: RaftGroupId = RaftGroupId(6);
 const TERM: Term = Term(9);
 const PLACE: JournalPlace =
     JournalPlace { group: GROUP, at: Position(0x3000), previous_crc: Some(0xabcd) };
@@ -30,7 +30,7 @@ fn about_nodes() -> Vec<Example> {
         (Request::Refuse(Refusal { speaks: 8, ..refusal }), "06 0200 6e6f 01 0800"),
         (Request::Epoch { epoch: 1 << 40 }, "07 0000000000010000"),
         (Request::Layout, "08"),
-        (Request::Mark { level: Level(2) }, "0e 0200"),
+        (Request::Mark { level: FeatureLevel(2) }, "0e 0200"),
     ]
 }
 
@@ -140,7 +140,7 @@ fn a_disk_may_be_full_if_release_0_1_0_tells_of_it() {
 
 #[test]
 fn a_request_goes_only_to_nodes_that_know_it() {
-    let mark = Request::Mark { level: Level(2) };
+    let mark = Request::Mark { level: FeatureLevel(2) };
     assert!(!mark.is_known_in(7) && mark.is_known_in(8));
     assert!(Request::Layout.is_known_in(7));
 }

@@ -8,14 +8,14 @@ use crate::journal::segments::Segments;
 use crate::journal::source::SegmentSource;
 use crate::journal::{EntryStamp, JournalOutput, JournalTail};
 use crate::shard::peers::repair_wire::NotHeld;
-use crate::shard::repair::at_start::{Believed, DamageAtStart, Mended, OtherNode, held};
-use hutong_protocol::model::ids::{GroupId, NodeId, SegmentId, WriteFor};
+use crate::shard::repair::at_start::{Believed, DamageAtStart, OtherNode, Repaired, held};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteFor};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::time::Wallclock;
 
 /// Three entries of one block fit into a segment, and one of two blocks beside one of one.
 const SEGMENT_BYTES: u64 = 16 << 10;
-const GROUP: GroupId = GroupId(3);
+const GROUP: RaftGroupId = RaftGroupId(3);
 const BLOCK: u64 = ENTRY_ALIGN_BYTES as u64;
 
 /// A journal and its segment files.
@@ -217,7 +217,7 @@ fn a_segment_stays_while_an_entry_in_it_is_written_again() {
 impl SegmentSource for Rig {
     fn read(
         &mut self,
-        _: GroupId,
+        _: RaftGroupId,
         segment: SegmentId,
         at: u64,
         into: &mut [u8],
@@ -262,8 +262,8 @@ fn at_a_start_the_entry_that_follows_is_put_where_it_lay() {
             written.push((Position(segment.0 * SEGMENT_BYTES + at), bytes.len() as u64));
             Ok(())
         };
-        let mended = damage.mend(&mut rig, &mut other, &mut write);
-        assert_eq!(mended, Ok(Mended::Entries(1)), "entry {entry}");
+        let repaired = damage.repair(&mut rig, &mut other, &mut write);
+        assert_eq!(repaired, Ok(Repaired::Entries(1)), "entry {entry}");
         let (position, end, _) = rig.entries[entry];
         assert_eq!(written, [(position, end.0 - position.0)], "entry {entry}");
     }

@@ -10,11 +10,11 @@ use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::boundary::tickets::ReplyTo;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::checkpoint::{self, Checkpoint};
 use crate::shard::log::marker::{given_up, marker};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::feed::following;
 use crate::shard::replication::snapshot_transfer::helps;
 use hutong_protocol::limits::{PEER_QUEUE_BYTES_MAX, SNAPSHOT_CHECKPOINT_BYTES_MAX};
@@ -197,7 +197,7 @@ impl Filling {
     }
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// Whether the group is being filled. Meanwhile it has no Raft.
     pub fn is_filling(&self) -> bool {
         self.filling.is_some()

@@ -132,7 +132,7 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong_protocol::model::ids::{GroupId, ReadFor, ReadId, SegmentId};
+    use hutong_protocol::model::ids::{RaftGroupId, ReadFor, ReadId, SegmentId};
 
     const BYTES: usize = 1 << 20;
     const STEP: Duration = Duration::from_micros(100);
@@ -142,7 +142,7 @@ mod tests {
 
     fn add(reads: &mut Reads) {
         let (group, read, segment) =
-            (GroupId(0), ReadId { purpose: ReadFor::CatchUp, number: 0 }, SegmentId(0));
+            (RaftGroupId(0), ReadId { purpose: ReadFor::CatchUp, number: 0 }, SegmentId(0));
         reads.add(Output::ReadJournal { group, read, segment, at: 0, bytes: BYTES }, BYTES);
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::snapshot_wire::Standing;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::snapshot_transfer::helps;
 use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
@@ -79,7 +79,7 @@ impl Snapshots {
     }
 }
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// Prepares a snapshot if the member that reports this standing is stuck on a full disk, and
     /// may get on with it. Returns a line for the log then.
     pub(super) fn relieve(

@@ -1,11 +1,11 @@
 //! The leader's side of a snapshot transfer.
 
 use crate::journal::page::Page;
-use crate::shard::boundary::output::{LogLevel, Part};
+use crate::shard::boundary::output::{LogLevel, ResponseSlice};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::peers::snapshot_wire::{Filled, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::Reach;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
 use crate::shard::replication::snapshot_transfer::transfers::{
@@ -17,7 +17,7 @@ use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::time::Time;
 
-impl<P: Page> Group<P> {
+impl<P: Page> RaftGroup<P> {
     /// A member has answered a message. While it is being filled it has no Raft, so Raft would take
     /// it for dead. But it votes for no other candidate either. A leader that has a majority only
     /// with this member must go on leading until the member has its snapshot. Otherwise there may
@@ -37,7 +37,7 @@ impl<P: Page> Group<P> {
             _ => (sending.offer.start, sending.offer.until.end),
         };
         let journal = end.0.saturating_sub(start.0);
-        let settled = self.settled.shelf.file_bytes().max(sending.settled_bytes);
+        let settled = self.settled.manifest.file_bytes().max(sending.settled_bytes);
         let bytes = sending.has.0.saturating_sub(start.0).min(journal) + sending.settled_bytes;
         Some(SnapshotProgress { bytes, bytes_max: journal + settled })
     }
@@ -70,7 +70,7 @@ impl<P: Page> Group<P> {
             {
                 let Some(checkpoint) = &sending.checkpoint else { break };
                 let end = checkpoint.len().min(at as usize + READ_CHUNK_BYTES);
-                let part = Part::Bytes(checkpoint.slice(at as usize..end));
+                let part = ResponseSlice::Bytes(checkpoint.slice(at as usize..end));
                 metrics.sent_bytes += part.len() as u64;
                 sending.sent_bytes += part.len() as u64;
                 let (snapshot, of) = (sending.offer.until.index, PartOf::Checkpoint);
@@ -321,7 +321,7 @@ impl<P: Page> Group<P> {
                 self.snapshots.metrics.sent_bytes += bytes as u64;
                 let (snapshot, of) = (until.index, PartOf::Journal);
                 let head = PartHead { snapshot, of, at: last.end.0 - bytes as u64 };
-                let part = Part::Page { page, start: 0, end: bytes };
+                let part = ResponseSlice::Page { page, start: 0, end: bytes };
                 Some(CatchUpWork::Part { to: node, head, part })
             }
             Fed::Again => None,
@@ -349,7 +349,7 @@ impl<P: Page> Group<P> {
     }
 
     /// The damage was repaired, so the transfers that met it go on.
-    pub fn snapshots_mended(&mut self) {
+    pub fn snapshots_repaired(&mut self) {
         for sending in self.snapshots.members.values_mut() {
             if matches!(sending.stage, Stage::Damaged(_)) {
                 let at = next_place(&self.log.journal, sending);

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::checkers::transactions::Transactions;
 use crate::plan::MS;
@@ -21,7 +21,7 @@ pub struct Id {
     /// The requests that may end another producer's transaction, by correlation id. Each has its
     /// node, and the last time at which it can take effect.
     disturbances: BTreeMap<i32, (usize, u64)>,
-    /// Whoever has last heard from the home before this time is fenced.
+    /// Whoever has last heard from the coordinator before this time is fenced.
     fenced_before: u64,
     /// When that became known.
     fenced_at: u64,
@@ -64,7 +64,8 @@ impl Transactions {
         self.counts.late += u64::from(question.is_late && has_ended);
     }
 
-    /// Whether another request may have taken the id since the home has last answered a producer.
+    /// Whether another request may have taken the id since the coordinator has last answered a
+    /// producer.
     pub(super) fn is_disturbed(&self, by: &Sender) -> bool {
         let Some((id, grant)) = self.ids.get(&by.id).zip(by.grant) else { return false };
         let mut others = id.disturbances.iter().filter(|(it, _)| **it != grant.correlation);
@@ -79,8 +80,9 @@ impl World {
         let age = self.now - transaction.begun_at;
         // Only a new leader has to go by the wall clock.
         let consensus = &self.checks.consensus;
-        let home = consensus.home_of(&transaction.by.id);
-        let is_inherited = home.is_some_and(|it| consensus.elected_at(it) >= transaction.begun_at);
+        let coordinator = consensus.coordinator_for(&transaction.by.id);
+        let is_inherited =
+            coordinator.is_some_and(|it| consensus.elected_at(it) >= transaction.begun_at);
         let slack_ms = if is_inherited { self.clock_slack_ms() as u64 } else { 1 };
         age + age / 100 + slack_ms * MS >= transaction.by.timeout
     }
@@ -98,7 +100,7 @@ impl World {
         let checks = &mut self.checks.transactions;
         checks.handled(question);
         let id = checks.ids.entry(question.by.id.clone()).or_default();
-        // An operator's request may go on to the home after its answer.
+        // An operator's request may go on to the coordinator after its answer.
         let is_over = matches!(question.step, Step::Init) || answer.verdict == Verdict::Done;
         if let Some((_, until)) = id.disturbances.get_mut(&answer.correlation).filter(|_| is_over) {
             *until = self.now;
@@ -122,7 +124,7 @@ impl World {
     fn granted(&mut self, asked_at: u64, question: &Question, epoch: Epoch) -> Result<(), String> {
         let Question { step, by, .. } = question;
         let wrong = |why| Err(format!("transactions: {why}"));
-        if self.checks.consensus.level() == Level::FIRST {
+        if self.checks.consensus.level() == FeatureLevel::FIRST {
             return wrong("they are offered at the first level");
         }
         if let (Step::End { commit }, Some(number)) = (step, by.transaction) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use hutong_core::journal::format::checksum;
 use hutong_core::partition::Partition;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 use crate::checkers::ledger::History;
 use crate::host::Place;
@@ -15,9 +15,9 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub struct Replicas {
     /// The applied index at which each replica was last checked.
-    checked: BTreeMap<(usize, GroupId), u64>,
+    checked: BTreeMap<(usize, RaftGroupId), u64>,
     /// The checksum of each part after each entry, and the node that had it first.
-    states: BTreeMap<(GroupId, u64, Part), (u32, usize)>,
+    states: BTreeMap<(RaftGroupId, u64, Part), (u32, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,9 +12,9 @@ use crate::journal::format::Entry;
 use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::peers::repair_wire::JournalPlace;
-use crate::shard::replication::Group;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, REPAIRS_IN_FLIGHT_MAX};
-use hutong_protocol::model::ids::{GroupId, NodeId, ReadId, WriteId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ReadId, WriteId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -23,7 +23,7 @@ impl Repairs {
     /// succeed. Then readers should wait, and are told how it ends.
     pub fn damaged<P: Page>(
         &mut self,
-        group: &Group<P>,
+        group: &RaftGroup<P>,
         at: Position,
         previous_crc: Option<u32>,
         found_by: FoundBy,
@@ -58,24 +58,24 @@ impl Repairs {
             return false;
         }
         self.metrics.damaged += 1;
-        let is_mendable = self.has_others && at < limit(group);
+        let is_repairable = self.has_others && at < limit(group);
         outputs.push_back(Output::Log {
             level: LogLevel::Error,
-            line: told(group, at, found_by, is_mendable),
+            line: told(group, at, found_by, is_repairable),
         });
-        let state = match is_mendable {
+        let state = match is_repairable {
             true => State::New,
             false => State::Hopeless { until: Time::NEVER },
         };
         self.places.insert((group.id, at), Damage::new(previous_crc, state));
-        if is_mendable {
+        if is_repairable {
             self.due = Some(Time(0));
         }
-        is_mendable
+        is_repairable
     }
 
     /// The group's journal was given up, and its damage with it.
-    pub fn forget(&mut self, group: GroupId) {
+    pub fn forget(&mut self, group: RaftGroupId) {
         let gone: Vec<_> = self.places.keys().copied().filter(|(of, _)| *of == group).collect();
         self.unreadable.retain(|(of, _), _| *of != group);
         for (group, at) in gone {
@@ -84,13 +84,13 @@ impl Repairs {
         }
     }
 
-    pub(super) fn end(&mut self, group: GroupId, at: Position, mended: bool) {
-        self.outcomes.push(Outcome { group, at, mended });
+    pub(super) fn end(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
+        self.outcomes.push(Outcome { group, at, repaired });
         self.due = Some(Time(0));
     }
 
     /// No node has the entry now.
-    fn give_up(&mut self, group: GroupId, at: Position, now: Time) {
+    fn give_up(&mut self, group: RaftGroupId, at: Position, now: Time) {
         let Some(damage) = self.places.get_mut(&(group, at)) else { return };
         let pause = PAUSE_MIN.saturating_mul(1 << damage.rounds.min(10)).min(PAUSE_MAX);
         damage.rounds += 1;
@@ -100,7 +100,7 @@ impl Repairs {
     }
 
     /// How many repairs are under way in each group.
-    pub(super) fn under_way(&self) -> BTreeMap<GroupId, usize> {
+    pub(super) fn under_way(&self) -> BTreeMap<RaftGroupId, usize> {
         let mut counts = BTreeMap::new();
         for ((group, _), damage) in &self.places {
             if !matches!(damage.state, State::New | State::Whole { .. } | State::Hopeless { .. }) {
@@ -144,7 +144,12 @@ impl Damage {
 }
 
 /// The log line that reports new damage.
-fn told<P: Page>(group: &Group<P>, at: Position, found_by: FoundBy, is_mendable: bool) -> String {
+fn told<P: Page>(
+    group: &RaftGroup<P>,
+    at: Position,
+    found_by: FoundBy,
+    is_repairable: bool,
+) -> String {
     let (id, segment) = (group.id, group.journal.locate(at).0);
     let by = match found_by {
         FoundBy::Consumer { offset, key } => {
@@ -157,7 +162,7 @@ fn told<P: Page>(group: &Group<P>, at: Position, found_by: FoundBy, is_mendable:
         FoundBy::Disk => "the disk can't read it".to_string(),
     };
     let place = format!("group {id}: damaged entry in segment {segment} at position {at}");
-    match is_mendable {
+    match is_repairable {
         true => format!("{place}: consumers wait while other nodes are asked for it; {by}"),
         false => format!(
             "{place}: consumers that want what is in it, or can't be led around it, get \
@@ -169,7 +174,7 @@ fn told<P: Page>(group: &Group<P>, at: Position, found_by: FoundBy, is_mendable:
 
 /// Checks an entry that another node sent, and returns its position if it belongs behind `at`.
 pub(super) fn check<P: Page>(
-    group: &Group<P>,
+    group: &RaftGroup<P>,
     at: Position,
     previous_crc: Option<u32>,
     bytes: &[u8],
@@ -222,15 +227,15 @@ impl<P: Page> Repair<'_, P> {
 
     /// A repair has ended. The scrub and followers that waited for it go on.
     pub fn on_outcome(&mut self, outcome: &Outcome) {
-        let Outcome { group, at, mended } = *outcome;
-        self.repairs.scrub.on_outcome(group, at, mended);
-        if let Some(own) = self.groups.get_mut(group).filter(|_| mended) {
-            own.catch_ups_mended();
+        let Outcome { group, at, repaired } = *outcome;
+        self.repairs.scrub.on_outcome(group, at, repaired);
+        if let Some(own) = self.groups.get_mut(group).filter(|_| repaired) {
+            own.catch_ups_repaired();
         }
     }
 
     /// Asks the next node for an entry. Returns whether there was a node left to ask.
-    fn ask_next(&mut self, group: GroupId, at: Position, now: Time) -> bool {
+    fn ask_next(&mut self, group: RaftGroupId, at: Position, now: Time) -> bool {
         let Some(own) = self.groups.get(group) else { return false };
         if at < own.journal.start() {
             // It was trimmed, so nobody needs it.
@@ -267,7 +272,13 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// Another node answered. `None` means that it doesn't have the entry.
-    pub fn on_entry(&mut self, from: NodeId, group: GroupId, at: Position, bytes: Option<Bytes>) {
+    pub fn on_entry(
+        &mut self,
+        from: NodeId,
+        group: RaftGroupId,
+        at: Position,
+        bytes: Option<Bytes>,
+    ) {
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         if !matches!(damage.state, State::Asked { node, .. } if node == from) {
@@ -292,7 +303,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// Reads what the disk has in the place of an entry that another node sent.
-    pub(super) fn compare(&mut self, group: GroupId, at: Position, came: Came) {
+    pub(super) fn compare(&mut self, group: RaftGroupId, at: Position, came: Came) {
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let (segment, byte) = own.journal.locate(came.position);
@@ -303,7 +314,13 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// `there` is what the disk has in that place, or `None` if it can't be read.
-    pub(super) fn on_compared(&mut self, group: GroupId, at: Position, there: Option<P>, now: Now) {
+    pub(super) fn on_compared(
+        &mut self,
+        group: RaftGroupId,
+        at: Position,
+        there: Option<P>,
+        now: Now,
+    ) {
         let Some(index) = self.groups.index(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let State::Comparing { came } = &damage.state else { return };
@@ -336,7 +353,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// The write of a repaired entry is done.
-    pub fn on_repaired(&mut self, group: GroupId, write: WriteId) {
+    pub fn on_repaired(&mut self, group: RaftGroupId, write: WriteId) {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.log.journal.on_repaired(write);
         let found = self.repairs.places.iter().find_map(|((of, at), damage)| match damage.state {

@@ -1,5 +1,5 @@
-//! The requests for a transaction's home: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and
-//! EndTxn.
+//! The requests for a transaction's coordinator: InitProducerId, AddPartitionsToTxn,
+//! AddOffsetsToTxn and EndTxn.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,13 @@ use super::Transacting;
 use super::codes::protocol_of;
 use super::waiting::{Reply, Waiting};
 use crate::journal::page::Page;
-use crate::shard::boundary::tickets::Ticket;
+use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
 use crate::transactions::{Caller, Enrolment, Part, Producer, Protocol};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// The first version of EndTxn whose clients all send it again if they are asked to. After one
 /// refusal, a producer of kafkajs can neither commit, abort nor begin.
@@ -34,74 +34,81 @@ impl<P: Page> Transacting<'_, P> {
     /// Handles an InitProducerId request that names a transactional id.
     pub fn init(
         &mut self,
-        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
         id: &str,
         request: &InitProducerIdRequest,
     ) {
         let named = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let timeouts = 1..=self.catalog.broker_config().transactions.timeout_ms_max;
-        let routed = self.route_recorded(id, None).and_then(|home| {
+        let routed = self.route_recorded(id, None).and_then(|coordinator| {
             if (named.id == -1) != (named.epoch == -1) {
                 return Err(ErrorCode::INVALID_REQUEST);
             }
             let is_allowed = timeouts.contains(&request.transaction_timeout_ms.into());
-            is_allowed.then_some(home).ok_or(ErrorCode::INVALID_TRANSACTION_TIMEOUT)
+            is_allowed.then_some(coordinator).ok_or(ErrorCode::INVALID_TRANSACTION_TIMEOUT)
         });
-        let home = match routed {
-            Ok(home) => home,
-            Err(code) => return self.respond(ticket, header, Reply::Init, Err(code)),
+        let coordinator = match routed {
+            Ok(coordinator) => coordinator,
+            Err(code) => return self.respond(request_id, header, Reply::Init, Err(code)),
         };
-        let Some(caller) = self.wait_with_id((ticket, header, frame), Reply::Init, home, id) else {
+        let Some(caller) =
+            self.wait_with_id((request_id, header, frame), Reply::Init, coordinator, id)
+        else {
             return;
         };
         let named = (named.id != -1).then_some(named);
         let timeout_ms = request.transaction_timeout_ms as u32;
-        self.with(home, |leader, context| leader.init(caller, id, named, timeout_ms, context));
+        self.with(coordinator, |leader, context| {
+            leader.init(caller, id, named, timeout_ms, context)
+        });
     }
 
     /// Handles an EndTxn request.
     pub fn end(
         &mut self,
-        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
         request: &EndTxnRequest,
     ) {
         let (id, protocol) = (request.transactional_id.as_str(), protocol_of(&header));
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-        let home = match self.route_recorded(id, Some(producer)) {
-            Ok(home) => home,
-            Err(code) => return self.respond(ticket, header, Reply::End, Err(code)),
+        let coordinator = match self.route_recorded(id, Some(producer)) {
+            Ok(coordinator) => coordinator,
+            Err(code) => return self.respond(request_id, header, Reply::End, Err(code)),
         };
-        if protocol == Protocol::V1 && self.shuts_out(ticket, home, id, producer) {
+        if protocol == Protocol::V1 && self.shuts_out(request_id, coordinator, id, producer) {
             return;
         }
         if header.api_version < REPEATS_END_FROM
-            && self.watches((ticket, header, frame), home, (id, producer))
+            && self.watches((request_id, header, frame), coordinator, (id, producer))
         {
             return;
         }
-        let Some(caller) = self.wait_with_id((ticket, header, frame), Reply::End, home, id) else {
+        let Some(caller) =
+            self.wait_with_id((request_id, header, frame), Reply::End, coordinator, id)
+        else {
             return;
         };
-        let (from, how) = ((caller, ticket.connection), (request.committed, protocol));
-        self.with(home, |leader, context| leader.end(from, (id, producer), how, context));
+        let (from, how) = ((caller, request_id.connection), (request.committed, protocol));
+        self.with(coordinator, |leader, context| leader.end(from, (id, producer), how, context));
     }
 
     /// Handles an AddPartitionsToTxn request. If one partition is refused, none is added.
     pub fn add_partitions(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &AddPartitionsToTxnRequest,
     ) {
         let id = request.v3_and_below_transactional_id.as_str();
         let routed = self.route_recorded(id, None);
-        let (mut home, mut parts) = (routed, BTreeSet::new());
+        let (mut coordinator, mut parts) = (routed, BTreeSet::new());
         let topics = request.v3_and_below_topics.iter().map(|topic| {
             let allowed = routed.and_then(|_| self.rights.topic(&topic.name));
             let partitions = topic.partitions.iter().map(|number| {
                 let found = allowed.and_then(|()| self.placement(&topic.name, *number));
                 parts.extend(found.map(|(group, key)| (group, Part::Partition(key))));
-                home = found.map_or(Err(ErrorCode::OPERATION_NOT_ATTEMPTED), |_| home);
+                coordinator =
+                    found.map_or(Err(ErrorCode::OPERATION_NOT_ATTEMPTED), |_| coordinator);
                 AddPartitionsToTxnPartitionResult::default()
                     .with_partition_index(*number)
                     .with_partition_error_code(found.err().unwrap_or(ErrorCode::NONE).code())
@@ -114,42 +121,48 @@ impl<P: Page> Transacting<'_, P> {
         response.results_by_topic_v3_and_below = topics.collect();
         let epoch = request.v3_and_below_producer_epoch;
         let producer = Producer { id: request.v3_and_below_producer_id.0, epoch };
-        self.add((ticket, header, Reply::AddPartitions(response)), home, (id, producer), parts);
+        self.add(
+            (request_id, header, Reply::AddPartitions(response)),
+            coordinator,
+            (id, producer),
+            parts,
+        );
     }
 
     /// Handles an AddOffsetsToTxn request.
     pub fn add_offsets(
         &mut self,
-        ticket: Ticket,
+        request_id: RequestId,
         header: RequestHeader,
         request: &AddOffsetsToTxnRequest,
     ) {
         let id = request.transactional_id.as_str();
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-        let home = self.route_recorded(id, None);
-        let home = home.and_then(|home| self.rights.group(&request.group_id).map(|()| home));
-        let group = self.catalog.home_of_consumer_group(&request.group_id);
+        let coordinator = self.route_recorded(id, None);
+        let coordinator = coordinator
+            .and_then(|coordinator| self.rights.group(&request.group_id).map(|()| coordinator));
+        let group = self.catalog.coordinator_of(&request.group_id);
         let parts = BTreeSet::from([(group, Part::Offsets(group))]);
-        self.add((ticket, header, Reply::AddOffsets), home, (id, producer), parts);
+        self.add((request_id, header, Reply::AddOffsets), coordinator, (id, producer), parts);
     }
 
     fn add(
         &mut self,
-        (ticket, header, reply): (Ticket, RequestHeader, Reply),
-        home: Result<GroupId, ErrorCode>,
+        (request_id, header, reply): (RequestId, RequestHeader, Reply),
+        coordinator: Result<RaftGroupId, ErrorCode>,
         (id, producer): (&str, Producer),
-        parts: BTreeSet<(GroupId, Part)>,
+        parts: BTreeSet<(RaftGroupId, Part)>,
     ) {
-        let home = match home {
-            Ok(home) if self.shuts_out(ticket, home, id, producer) => return,
-            Ok(home) => home,
-            Err(code) => return self.respond(ticket, header, reply, Err(code)),
+        let coordinator = match coordinator {
+            Ok(coordinator) if self.shuts_out(request_id, coordinator, id, producer) => return,
+            Ok(coordinator) => coordinator,
+            Err(code) => return self.respond(request_id, header, reply, Err(code)),
         };
-        let (mut groups, parts): (Vec<GroupId>, Vec<Part>) = parts.into_iter().unzip();
+        let (mut groups, parts): (Vec<RaftGroupId>, Vec<Part>) = parts.into_iter().unzip();
         groups.dedup();
-        let from = (self.wait_for(home, ticket, header, reply), ticket.connection);
+        let from = (self.wait_for(coordinator, request_id, header, reply), request_id.connection);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
-        self.with(home, |leader, context| leader.add(from, &enrolment, groups, context.now));
+        self.with(coordinator, |leader, context| leader.add(from, &enrolment, groups, context.now));
     }
 
     /// The group and the key of a partition.
@@ -157,7 +170,7 @@ impl<P: Page> Transacting<'_, P> {
         &self,
         topic: &str,
         number: i32,
-    ) -> Result<(GroupId, PartitionKey), ErrorCode> {
+    ) -> Result<(RaftGroupId, PartitionKey), ErrorCode> {
         let topic = self.catalog.topic(topic.as_bytes());
         let found = topic.and_then(|it| it.partitions.get(usize::try_from(number).ok()?));
         found.map(|it| (it.group, it.key)).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
@@ -166,18 +179,30 @@ impl<P: Page> Transacting<'_, P> {
     /// Like `route`, for requests that must be recorded. On a full disk they are refused like those
     /// of consumer groups. A producer that `ends` an open transaction may use a part of the
     /// reserve, so that consumers can go on. Other ends could be repeated until it is used up.
-    fn route_recorded(&mut self, id: &str, ends: Option<Producer>) -> Result<GroupId, ErrorCode> {
-        let home = self.route(id)?;
-        let is_end = self.leader(home).zip(ends).is_some_and(|(it, ends)| it.is_open(id, ends));
-        let group = self.groups.get(home).expect("it has a leader here");
+    fn route_recorded(
+        &mut self,
+        id: &str,
+        ends: Option<Producer>,
+    ) -> Result<RaftGroupId, ErrorCode> {
+        let coordinator = self.route(id)?;
+        let is_end =
+            self.leader(coordinator).zip(ends).is_some_and(|(it, ends)| it.is_open(id, ends));
+        let group = self.groups.get(coordinator).expect("it has a leader here");
         let is_full = if is_end { group.refuses_decisions() } else { group.refuses_records(0) };
-        if is_full { Err(ErrorCode::NOT_COORDINATOR) } else { Ok(home) }
+        if is_full { Err(ErrorCode::NOT_COORDINATOR) } else { Ok(coordinator) }
     }
 
     /// Closes the connection of a late request. Returns whether it was late.
-    fn shuts_out(&mut self, ticket: Ticket, home: GroupId, id: &str, producer: Producer) -> bool {
-        let connection = ticket.connection;
-        let is_late = self.leader(home).is_some_and(|it| it.is_late(id, producer, connection));
+    fn shuts_out(
+        &mut self,
+        request_id: RequestId,
+        coordinator: RaftGroupId,
+        id: &str,
+        producer: Producer,
+    ) -> bool {
+        let connection = request_id.connection;
+        let is_late =
+            self.leader(coordinator).is_some_and(|it| it.is_late(id, producer, connection));
         if is_late {
             self.connections.close(connection);
         }
@@ -189,12 +214,13 @@ impl<P: Page> Transacting<'_, P> {
     /// whether the request waits.
     fn watches(
         &mut self,
-        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
-        home: GroupId,
+        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
+        coordinator: RaftGroupId,
         (id, producer): (&str, Producer),
     ) -> bool {
-        let (connection, has_waited) = (ticket.connection, self.state.resumed.is_some());
-        let Some(leader) = self.leader(home).filter(|it| it.doubts(id, producer, connection))
+        let (connection, has_waited) = (request_id.connection, self.state.resumed.is_some());
+        let Some(leader) =
+            self.leader(coordinator).filter(|it| it.doubts(id, producer, connection))
         else {
             return false;
         };
@@ -203,43 +229,44 @@ impl<P: Page> Transacting<'_, P> {
             return false;
         }
         let (reply, until) = (Reply::Watch(frame.clone()), self.now.time.after_ms(CLOSE_WAIT_MS));
-        let waiting = Waiting { ticket, header, reply, missing: vec![home], until };
+        let waiting = Waiting { request_id, header, reply, missing: vec![coordinator], until };
         self.state.wait(waiting, self.connections);
         true
     }
 
     fn wait_for(
         &mut self,
-        home: GroupId,
-        ticket: Ticket,
+        coordinator: RaftGroupId,
+        request_id: RequestId,
         header: RequestHeader,
         reply: Reply,
     ) -> Caller {
-        let (missing, until) = (vec![home], self.now.time.after_ms(TRANSACTION_WAIT_MS));
-        self.state.wait(Waiting { ticket, header, reply, missing, until }, self.connections)
+        let (missing, until) = (vec![coordinator], self.now.time.after_ms(TRANSACTION_WAIT_MS));
+        self.state.wait(Waiting { request_id, header, reply, missing, until }, self.connections)
     }
 
     /// Like `wait_for`, unless the request needs a new producer id and none is at hand. Then it is
     /// parked, and refused if that doesn't help.
     fn wait_with_id(
         &mut self,
-        (ticket, header, frame): (Ticket, RequestHeader, &Bytes),
+        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
         reply: Reply,
-        home: GroupId,
+        coordinator: RaftGroupId,
         id: &str,
     ) -> Option<Caller> {
         let is_init = matches!(reply, Reply::Init);
-        let needs_one = self.leader(home).is_some_and(|it| it.needs_producer_id(id, is_init));
+        let needs_one =
+            self.leader(coordinator).is_some_and(|it| it.needs_producer_id(id, is_init));
         if !needs_one || self.producer_ids.has_one() {
-            return Some(self.wait_for(home, ticket, header, reply));
+            return Some(self.wait_for(coordinator, request_id, header, reply));
         }
         self.producer_ids.want_block();
         if self.state.resumed.is_some() {
-            self.respond(ticket, header, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+            self.respond(request_id, header, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
         } else {
             let reply = Reply::Resume(frame.clone(), Vec::new());
             let (missing, until) = (Vec::new(), self.now.time + BLOCK_WAIT_MAX);
-            let waiting = Waiting { ticket, header, reply, missing, until };
+            let waiting = Waiting { request_id, header, reply, missing, until };
             let caller = self.state.wait(waiting, self.connections);
             self.state.without_id.push(caller);
         }

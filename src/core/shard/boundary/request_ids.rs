@@ -1,11 +1,11 @@
-//! Identifies who waits for an answer. Most code only passes these tickets on.
+//! Identifies who waits for an answer. Most code only passes these request ids on.
 
 use hutong_protocol::duplex::Serial;
 use hutong_protocol::model::ids::{ConnectionId, ShardId};
 
 /// A request that needs a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ticket {
+pub struct RequestId {
     pub connection: ConnectionId,
     /// The number of the request on its connection.
     pub sequence: u64,
@@ -22,7 +22,7 @@ pub struct ReplyTo {
 
 /// Who asked for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommandTicket {
+pub enum CommandId {
     /// A shard of this node, with its number for it.
     Shard { from: ShardId, request: u64 },
     /// Another node.

@@ -19,11 +19,11 @@ use crate::net::journal_client::JournalClient;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
-    DamageAtStart, Mended, OtherNode, RunningNode, give_held,
+    DamageAtStart, OtherNode, Repaired, RunningNode, give_held,
 };
 use hutong_core::shard::start::open::damage_at_start;
 use hutong_core::shard::{NodeAddress, ShardConfig};
-use hutong_protocol::model::ids::{GroupId, NodeId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_tls::NodeTls;
 
@@ -36,7 +36,7 @@ pub enum AtStart {
     /// There was no damage, or there are no other nodes.
     AsItWas,
     /// The groups must be opened again.
-    Mended,
+    Repaired,
     /// The node must stop.
     Stopping,
 }
@@ -44,7 +44,7 @@ pub enum AtStart {
 /// Repairs all damage that keeps groups from being opened, with the help of other nodes. Waits
 /// until one of them has the entries or can give a snapshot instead. Ends early when the sender of
 /// `running` is dropped. `sockets` are those on which the shard listens.
-pub fn mend_at_start(
+pub fn repair_at_start(
     config: &ShardConfig,
     tls: &NodeTls,
     groups: &mut [GroupFiles],
@@ -63,11 +63,11 @@ pub fn mend_at_start(
     }
     let mut source = DirSource::new(dir);
     let mut outcome = AtStart::AsItWas;
-    let ids: Vec<GroupId> = groups.iter().map(|files| files.group).collect();
+    let ids: Vec<RaftGroupId> = groups.iter().map(|files| files.group).collect();
     // Answers other nodes until this function returns.
     let mut answers = None;
     for files in groups.iter_mut() {
-        let (mut told, mut mended) = (None, None);
+        let (mut told, mut repaired) = (None, None);
         while !files.wants_snapshot
             && let Some(mut damage) = damage_at_start(config, files, &mut source)
         {
@@ -81,16 +81,16 @@ pub fn mend_at_start(
                 );
             }
             answers.get_or_insert_with(|| Answers::begin(config, tls, dir, sockets));
-            match mend(config, tls, &others, dir, &mut damage, &mut source, is_first) {
-                Mended::Entries(_) if mended.replace(position) != Some(position) => {
-                    outcome = AtStart::Mended;
+            match repair(config, tls, &others, dir, &mut damage, &mut source, is_first) {
+                Repaired::Entries(_) if repaired.replace(position) != Some(position) => {
+                    outcome = AtStart::Repaired;
                 }
-                Mended::Trimmed => {
+                Repaired::Trimmed => {
                     files.wants_snapshot = true;
-                    outcome = AtStart::Mended;
+                    outcome = AtStart::Repaired;
                 }
                 // The last repair of this place didn't help, so wait before the next attempt.
-                Mended::Entries(_) | Mended::Nothing => {
+                Repaired::Entries(_) | Repaired::Nothing => {
                     give(config, tls, &others, &ids, &mut source);
                     if running.recv_timeout(PAUSE) == Err(RecvTimeoutError::Disconnected) {
                         return AtStart::Stopping;
@@ -103,7 +103,7 @@ pub fn mend_at_start(
 }
 
 /// Asks the nodes in turn until one has the damaged entry.
-fn mend(
+fn repair(
     config: &ShardConfig,
     tls: &NodeTls,
     others: &[&NodeAddress],
@@ -111,14 +111,14 @@ fn mend(
     damage: &mut DamageAtStart,
     source: &mut DirSource,
     tells: bool,
-) -> Mended {
+) -> Repaired {
     let (group, position) = (damage.group, damage.position());
-    let mut outcome = Mended::Nothing;
+    let mut outcome = Repaired::Nothing;
     for address in others {
         let node = address.node;
         let client = connect(config, tls, address);
-        let mended = client.map_err(|error| format!("{error:#}")).and_then(|mut client| {
-            damage.mend(source, &mut client, &mut |segment, at, bytes| {
+        let repaired = client.map_err(|error| format!("{error:#}")).and_then(|mut client| {
+            damage.repair(source, &mut client, &mut |segment, at, bytes| {
                 let path = segment_path(dir, group, segment);
                 let file = File::options().write(true).open(&path);
                 let written = file.and_then(|file| {
@@ -128,23 +128,23 @@ fn mend(
                 written.map_err(|error| format!("can't write {}: {error}", path.display()))
             })
         });
-        match mended {
-            Ok(Mended::Nothing) if tells => {
+        match repaired {
+            Ok(Repaired::Nothing) if tells => {
                 tracing::warn!("group {group}: node {node} doesn't have it yet");
             }
-            Ok(Mended::Nothing) => {}
-            Ok(Mended::Trimmed) => {
+            Ok(Repaired::Nothing) => {}
+            Ok(Repaired::Trimmed) => {
                 tracing::warn!(
                     "group {group}: node {node}, which leads it, has let go of what is damaged"
                 );
-                outcome = Mended::Trimmed;
+                outcome = Repaired::Trimmed;
             }
-            Ok(Mended::Entries(entries)) => {
+            Ok(Repaired::Entries(entries)) => {
                 tracing::warn!(
                     "group {group}: {entries} damaged entries from position {position} on are \
                      whole again: node {node} had them"
                 );
-                return Mended::Entries(entries);
+                return Repaired::Entries(entries);
             }
             Err(why) if tells => tracing::warn!("group {group}: from node {node}: {why}"),
             Err(_) => {}
@@ -159,7 +159,7 @@ fn give(
     config: &ShardConfig,
     tls: &NodeTls,
     others: &[&NodeAddress],
-    groups: &[GroupId],
+    groups: &[RaftGroupId],
     source: &mut DirSource,
 ) {
     for address in others {
@@ -195,7 +195,7 @@ struct GivenTo {
 }
 
 impl RunningNode for GivenTo {
-    fn damaged(&mut self, group: GroupId) -> Result<Vec<JournalPlace>, String> {
+    fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String> {
         self.client.damaged(group).map_err(|error| format!("{error:#}"))
     }
 

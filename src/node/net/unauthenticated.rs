@@ -11,26 +11,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use hutong_protocol::limits::STRANGERS_MAX;
+use hutong_protocol::limits::UNAUTHENTICATED_MAX;
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
 
 /// How long each sign of progress in a burst keeps new connections waiting.
 const BURST_PATIENCE: Duration = Duration::from_millis(250);
 
-/// The strangers of one shard. An older connection has a lower id.
+/// The unauthenticated connections of one shard. An older connection has a lower id.
 #[derive(Debug, Default)]
-pub struct Strangers {
+pub struct Unauthenticated {
     by_origin: BTreeMap<IpAddr, BTreeSet<ConnectionId>>,
     count: usize,
     burst_until: Option<Time>,
 }
 
-impl Strangers {
+impl Unauthenticated {
     /// Adds a connection. If that is one too many, removes and returns the one that must be closed.
     pub fn add(&mut self, address: IpAddr, id: ConnectionId) -> Option<ConnectionId> {
         self.count += usize::from(self.by_origin.entry(origin(address)).or_default().insert(id));
-        if self.count <= STRANGERS_MAX {
+        if self.count <= UNAUTHENTICATED_MAX {
             return None;
         }
         let most =
@@ -53,7 +53,7 @@ impl Strangers {
     pub fn admit(&mut self, address: IpAddr, id: ConnectionId, now: Time) {
         // A quick client amid a silent crowd is one of the newest, and is no sign of a burst.
         if let Some(ids) = self.by_origin.get(&origin(address))
-            && ids.len() >= STRANGERS_MAX / 4
+            && ids.len() >= UNAUTHENTICATED_MAX / 4
             && ids.range(..id).count() < ids.len() / 2
         {
             self.burst_until = Some(now + BURST_PATIENCE);
@@ -68,7 +68,7 @@ impl Strangers {
 
     /// Whether half of the room is taken.
     pub fn are_many(&self) -> bool {
-        self.count >= STRANGERS_MAX / 2
+        self.count >= UNAUTHENTICATED_MAX / 2
     }
 }
 
@@ -86,32 +86,35 @@ mod tests {
 
     #[test]
     fn only_a_crowd_that_makes_progress_keeps_others_waiting() {
-        let (mut strangers, address) = (Strangers::default(), IpAddr::from([192, 0, 2, 1]));
-        let (now, newest) = (Time(0), STRANGERS_MAX as u64);
+        let (mut unauthenticated, address) =
+            (Unauthenticated::default(), IpAddr::from([192, 0, 2, 1]));
+        let (now, newest) = (Time(0), UNAUTHENTICATED_MAX as u64);
         for id in 1..=newest {
-            strangers.add(address, ConnectionId(id));
+            unauthenticated.add(address, ConnectionId(id));
         }
-        strangers.remove(address, ConnectionId(1));
-        strangers.admit(address, ConnectionId(newest), now);
-        assert!(!strangers.is_in_burst(now));
-        strangers.admit(address, ConnectionId(2), now);
-        assert!(strangers.is_in_burst(now) && !strangers.is_in_burst(now + BURST_PATIENCE));
+        unauthenticated.remove(address, ConnectionId(1));
+        unauthenticated.admit(address, ConnectionId(newest), now);
+        assert!(!unauthenticated.is_in_burst(now));
+        unauthenticated.admit(address, ConnectionId(2), now);
+        assert!(
+            unauthenticated.is_in_burst(now) && !unauthenticated.is_in_burst(now + BURST_PATIENCE)
+        );
     }
 
     #[test]
-    fn the_oldest_stranger_of_the_busiest_network_goes() {
-        let mut strangers = Strangers::default();
+    fn the_oldest_unauthenticated_of_the_busiest_network_goes() {
+        let mut unauthenticated = Unauthenticated::default();
         let lone = IpAddr::from([192, 0, 2, 1]);
         let crowd = |id: u64| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, id as u16]);
-        assert_eq!(strangers.add(lone, ConnectionId(0)), None);
-        for id in 1..STRANGERS_MAX as u64 {
-            assert_eq!(strangers.add(crowd(id), ConnectionId(id)), None);
+        assert_eq!(unauthenticated.add(lone, ConnectionId(0)), None);
+        for id in 1..UNAUTHENTICATED_MAX as u64 {
+            assert_eq!(unauthenticated.add(crowd(id), ConnectionId(id)), None);
         }
-        assert_eq!(strangers.add(lone, ConnectionId(5000)), Some(ConnectionId(1)));
+        assert_eq!(unauthenticated.add(lone, ConnectionId(5000)), Some(ConnectionId(1)));
         // The end of a connection that had to go makes no more room.
-        strangers.remove(crowd(1), ConnectionId(1));
-        assert_eq!(strangers.add(lone, ConnectionId(5001)), Some(ConnectionId(2)));
-        strangers.remove(crowd(3), ConnectionId(3));
-        assert_eq!(strangers.add(lone, ConnectionId(5002)), None);
+        unauthenticated.remove(crowd(1), ConnectionId(1));
+        assert_eq!(unauthenticated.add(lone, ConnectionId(5001)), Some(ConnectionId(2)));
+        unauthenticated.remove(crowd(3), ConnectionId(3));
+        assert_eq!(unauthenticated.add(lone, ConnectionId(5002)), None);
     }
 }

@@ -1,4 +1,4 @@
-//! The decisions of a home: new epochs, who takes part in a transaction, and its end.
+//! The decisions of a coordinator: new epochs, who takes part in a transaction, and its end.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use hutong_protocol::limits::{
     OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_OUTCOMES_OWED_MAX, TRANSACTION_PARTS_MAX,
     TRANSACTION_WAIT_MS, TRANSACTIONAL_IDS_MAX,
 };
-use hutong_protocol::model::ids::{ConnectionId, GroupId};
+use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Now;
 
@@ -94,7 +94,7 @@ impl LiveId {
     pub(super) fn drop_outcomes(
         &mut self,
         outbox: &mut Outbox,
-        is_done: impl Fn(GroupId, &Outcome) -> bool,
+        is_done: impl Fn(RaftGroupId, &Outcome) -> bool,
     ) {
         let owed = self.state.unconfirmed.len();
         self.state.unconfirmed.retain(|(to, outcome)| !is_done(*to, outcome));
@@ -205,7 +205,7 @@ impl Leader {
         &mut self,
         (caller, connection): (Caller, ConnectionId),
         enrolment: &Enrolment<'_>,
-        groups: Vec<GroupId>,
+        groups: Vec<RaftGroupId>,
         now: Now,
     ) {
         let joined = self.join(enrolment, &groups, now).map(|it| it.connection = Some(connection));
@@ -216,7 +216,7 @@ impl Leader {
         &mut self,
         caller: Caller,
         id: &str,
-        groups: Result<Vec<GroupId>, Fault>,
+        groups: Result<Vec<RaftGroupId>, Fault>,
         now: Now,
     ) {
         let then = groups.map(|groups| {
@@ -232,7 +232,7 @@ impl Leader {
     fn join(
         &mut self,
         enrolment: &Enrolment<'_>,
-        groups: &[GroupId],
+        groups: &[RaftGroupId],
         now: Now,
     ) -> Result<&mut LiveId, Fault> {
         let live = self.ids.get_mut(enrolment.id).ok_or(Fault::UnknownProducer)?;
@@ -273,7 +273,7 @@ impl Leader {
     /// Decides whether a producer may write to parts of a group.
     pub(super) fn admit(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         enrolment: &Enrolment<'_>,
         now: Now,
     ) -> Result<&LiveId, Fault> {
@@ -289,7 +289,7 @@ impl Leader {
 
     pub(super) fn on_enrol(
         &mut self,
-        from: GroupId,
+        from: RaftGroupId,
         asker: Asker,
         proven: Term,
         enrolment: &Enrolment<'_>,
@@ -392,7 +392,13 @@ impl Leader {
         self.timers.arm(live, context.now.time.after_ms(REPEAT_MS));
     }
 
-    pub(super) fn on_confirm(&mut self, from: GroupId, id: &str, producer_id: i64, number: u64) {
+    pub(super) fn on_confirm(
+        &mut self,
+        from: RaftGroupId,
+        id: &str,
+        producer_id: i64,
+        number: u64,
+    ) {
         let Some(live) = self.ids.get_mut(id) else { return };
         let confirmed = (from, producer_id, number);
         live.drop_outcomes(&mut self.outbox, |to, it| (to, it.producer.id, it.number) == confirmed);
@@ -400,7 +406,7 @@ impl Leader {
 
     pub(super) fn on_remind(
         &mut self,
-        from: GroupId,
+        from: RaftGroupId,
         id: &Rc<str>,
         producer: Producer,
         number: u64,

@@ -4,7 +4,7 @@
 ///
 /// On a single node, `Replicated` equals `Received`, and `Durable` equals `Flushed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Qos {
+pub enum AckLevel {
     /// No response at all. Kafka `acks=0`.
     OneWay,
     /// The record is in the leader's journal cache. `acks=2`.
@@ -18,22 +18,22 @@ pub enum Qos {
     Durable,
 }
 
-impl Qos {
+impl AckLevel {
     /// The levels with a response, from the weakest to the strongest.
-    pub const WITH_RESPONSE: [Qos; 4] =
-        [Qos::Received, Qos::Flushed, Qos::Replicated, Qos::Durable];
+    pub const WITH_RESPONSE: [AckLevel; 4] =
+        [AckLevel::Received, AckLevel::Flushed, AckLevel::Replicated, AckLevel::Durable];
 
     /// The level for a request's `acks`. The topic decides what 1 and -1 mean. `None` if the number
     /// is invalid.
-    pub fn from_acks(acks: i16, one_means: Qos, all_means: Qos) -> Option<Qos> {
+    pub fn from_acks(acks: i16, one_means: AckLevel, all_means: AckLevel) -> Option<AckLevel> {
         match acks {
             -1 => Some(all_means),
-            0 => Some(Qos::OneWay),
+            0 => Some(AckLevel::OneWay),
             1 => Some(one_means),
-            2 => Some(Qos::Received),
-            3 => Some(Qos::Flushed),
-            4 => Some(Qos::Replicated),
-            5 => Some(Qos::Durable),
+            2 => Some(AckLevel::Received),
+            3 => Some(AckLevel::Flushed),
+            4 => Some(AckLevel::Replicated),
+            5 => Some(AckLevel::Durable),
             _ => None,
         }
     }
@@ -41,18 +41,27 @@ impl Qos {
     /// The name used in topic settings, metrics and logs.
     pub fn name(self) -> &'static str {
         match self {
-            Qos::OneWay => "one-way",
-            Qos::Received => "received",
-            Qos::Flushed => "flushed",
-            Qos::Replicated => "replicated",
-            Qos::Durable => "durable",
+            AckLevel::OneWay => "one-way",
+            AckLevel::Received => "received",
+            AckLevel::Flushed => "flushed",
+            AckLevel::Replicated => "replicated",
+            AckLevel::Durable => "durable",
         }
     }
 
     /// The level with this name, if there is one.
-    pub fn from_name(name: &str) -> Option<Qos> {
-        [Qos::OneWay, Qos::Received, Qos::Flushed, Qos::Replicated, Qos::Durable]
-            .into_iter()
-            .find(|qos| qos.name() == name)
+    pub fn from_name(name: &str) -> Option<AckLevel> {
+        [
+            AckLevel::OneWay,
+            AckLevel::Received,
+            AckLevel::Flushed,
+            AckLevel::Replicated,
+            AckLevel::Durable,
+        ]
+        .into_iter()
+        .find(|ack_level| ack_level.name() == name)
     }
 }
+
+#[doc(hidden)]
+pub use AckLevel as Qos;

@@ -11,7 +11,7 @@ const BURST: Duration = Duration::from_millis(100);
 
 /// A limit on the bytes that a leader appends in a second.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Brake {
+pub struct WriteThrottle {
     rate: Option<u64>,
     /// When the rate has made up for all that was appended.
     paid_at: Time,
@@ -19,7 +19,7 @@ pub struct Brake {
     held_until: Option<Time>,
 }
 
-impl Brake {
+impl WriteThrottle {
     /// Sets the bytes a second, or lifts the limit.
     pub fn set(&mut self, rate: Option<u64>) {
         self.rate = rate.map(|rate| rate.max(RATE_MIN));
@@ -40,7 +40,7 @@ impl Brake {
         }
     }
 
-    /// When [`Brake::holds`] must be asked again.
+    /// When [`WriteThrottle::holds`] must be asked again.
     pub fn deadline(&self) -> Option<Time> {
         self.held_until
     }

@@ -14,7 +14,7 @@ use hutong_protocol::model::position::Offset;
 
 /// The blocks of all partitions of a group.
 #[derive(Clone, Debug, Default)]
-pub struct Shelf {
+pub struct Manifest {
     rows: BTreeMap<PartitionKey, Row>,
     files: BTreeMap<DenseId, File>,
     /// Files whose directory can't be read, with the reason.
@@ -68,10 +68,10 @@ pub enum Flaw {
     Stale,
 }
 
-impl Shelf {
+impl Manifest {
     /// Reads the directories of a group's dense files.
-    pub fn open(files: &GroupFiles, source: &mut dyn SegmentSource) -> Shelf {
-        Shelf::open_with(files, source, |_| ())
+    pub fn open(files: &GroupFiles, source: &mut dyn SegmentSource) -> Manifest {
+        Manifest::open_with(files, source, |_| ())
     }
 
     /// Does the same, and shows each directory to `visit`.
@@ -79,17 +79,17 @@ impl Shelf {
         files: &GroupFiles,
         source: &mut dyn SegmentSource,
         mut visit: impl FnMut(&Directory),
-    ) -> Shelf {
-        let mut shelf = Shelf::default();
+    ) -> Manifest {
+        let mut manifest = Manifest::default();
         for &(file, bytes) in &files.dense {
-            shelf.last_file = shelf.last_file.max(file.0);
+            manifest.last_file = manifest.last_file.max(file.0);
             let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
             match Directory::read(files.group, file, bytes, &mut read).inspect(&mut visit) {
-                Ok(directory) => shelf.add(directory),
-                Err(why) => drop(shelf.unreadable.insert(file, why)),
+                Ok(directory) => manifest.add(directory),
+                Err(why) => drop(manifest.unreadable.insert(file, why)),
             }
         }
-        shelf
+        manifest
     }
 
     /// The number for a new file.

@@ -4,7 +4,7 @@
 //!   this check, a node could lose records and quietly get them back from the others.
 //! - No member has a value without the tombstone that has deleted it.
 //!
-//! When the faults have stopped, all damage is mended, journals are back at their size, no dead
+//! When the faults have stopped, all damage is repaired, journals are back at their size, no dead
 //! file is left, and compaction comes to an end.
 
 use std::collections::BTreeSet;
@@ -13,33 +13,36 @@ use hutong_core::dense::Block;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::partition::Partition;
 use hutong_core::shard::log::settled::Waits;
-use hutong_core::shard::replication::Group;
-use hutong_protocol::model::ids::{GroupId, PartitionKey};
+use hutong_core::shard::replication::RaftGroup;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
-use hutong_protocol::model::release::Level;
+use hutong_protocol::model::release::FeatureLevel;
 
 use crate::host::Place;
 use crate::membership::held;
 use crate::wire::{self, Record};
 use crate::world::World;
 
-type Replica = Group<MemoryPage>;
+type Replica = RaftGroup<MemoryPage>;
 
 impl World {
     /// Checks those groups of a shard whose files have changed.
     ///
     /// # Errors
     /// The broken rule.
-    pub(crate) fn check_shelves(&mut self, Place { node, shard }: Place) -> Result<(), String> {
+    pub(crate) fn check_manifests(&mut self, Place { node, shard }: Place) -> Result<(), String> {
         let host = &mut self.hosts[node];
         let Some(process) = host.node.as_ref().filter(|_| !host.unchecked.is_empty()) else {
             return Ok(());
         };
         let changed = host.unchecked.extract_if(.., |group| process.shard_of(*group) == shard);
-        changed.collect::<Vec<_>>().into_iter().try_for_each(|group| self.check_shelf(node, group))
+        changed
+            .collect::<Vec<_>>()
+            .into_iter()
+            .try_for_each(|group| self.check_manifest(node, group))
     }
 
-    fn check_shelf(&mut self, node: usize, id: GroupId) -> Result<(), String> {
+    fn check_manifest(&mut self, node: usize, id: RaftGroupId) -> Result<(), String> {
         let host = &self.hosts[node];
         let Some(group) = held(host, id) else { return Ok(()) };
         if group.is_filling() {
@@ -61,14 +64,14 @@ impl World {
         // A job under way may still report a read that has failed.
         if was_damaged && is_whole && !host.work.values().any(|work| work.may_report_damage(id)) {
             self.hosts[node].disk.dense.damaged.remove(&id);
-            self.hosts[node].dense_mended_at = self.now;
+            self.hosts[node].dense_repaired_at = self.now;
         }
         Ok(())
     }
 
     fn has_directories(&self, node: usize, group: &Replica) -> bool {
-        let (dense, shelf) = (&self.hosts[node].disk.dense, &group.settled.shelf);
-        shelf.files().keys().all(|file| dense.directory((group.id, *file)).is_some())
+        let (dense, manifest) = (&self.hosts[node].disk.dense, &group.settled.manifest);
+        manifest.files().keys().all(|file| dense.directory((group.id, *file)).is_some())
             && group.partitions.iter().all(|it| group.settled.missing(it).is_empty())
     }
 
@@ -85,7 +88,7 @@ impl World {
         // After a crash, a node may have forgotten a log start for which it has removed files. But
         // damage is only over once the node itself knows that nobody can ask for the block.
         let known = partition.log_start();
-        let blocks = group.settled.shelf.blocks_from(key, known).iter();
+        let blocks = group.settled.manifest.blocks_from(key, known).iter();
         let is_gone = |block: &&Block| match reads_blocks {
             true => dense.batches(group.id, key, block).is_none(),
             false => !dense.files.contains_key(&(group.id, block.file)),
@@ -95,7 +98,7 @@ impl World {
         }
         let mut next = Offset(history.log_start);
         for block in blocks {
-            if block.first <= next && group.settled.shelf.flaw(block).is_none() {
+            if block.first <= next && group.settled.manifest.flaw(block).is_none() {
                 next = next.max(block.next);
             }
         }
@@ -111,7 +114,7 @@ impl World {
     pub(crate) fn check_block(
         &self,
         node: usize,
-        group: GroupId,
+        group: RaftGroupId,
         key: PartitionKey,
         block: &Block,
     ) -> Result<Vec<Record>, String> {
@@ -128,7 +131,7 @@ impl World {
         let found = found.filter(|_| group.settled.missing(it).is_empty());
         let Some((orphans, (_, history))) = found else { return Ok(()) };
         let mut gone = BTreeSet::new();
-        for block in group.settled.shelf.blocks_from(it.key, Offset(history.log_start)) {
+        for block in group.settled.manifest.blocks_from(it.key, Offset(history.log_start)) {
             let lacking = self.check_block(node, group.id, it.key, block)?;
             gone.extend(lacking.iter().map(|record| record.offset));
         }
@@ -155,8 +158,8 @@ impl World {
         })
     }
 
-    /// Has all shelves checked after their next turns, even those that haven't changed.
-    pub(crate) fn check_all_shelves(&mut self) {
+    /// Has all manifests checked after their next turns, even those that haven't changed.
+    pub(crate) fn check_all_manifests(&mut self) {
         for host in &mut self.hosts {
             host.unchecked.extend(host.disk.groups_here());
         }
@@ -166,14 +169,14 @@ impl World {
     ///
     /// # Errors
     /// The broken rule.
-    pub(crate) fn audit_shelves(&self) -> Result<(), String> {
+    pub(crate) fn audit_manifests(&self) -> Result<(), String> {
         for (node, group) in self.replicas() {
             if self.hosts[node].disk.dense.damaged.contains(&group.id) {
                 continue;
             }
-            for (key, _) in group.settled.shelf.partitions() {
+            for (key, _) in group.settled.manifest.partitions() {
                 let Some((_, history)) = self.history(key) else { continue };
-                for block in group.settled.shelf.blocks_from(key, Offset(history.log_start)) {
+                for block in group.settled.manifest.blocks_from(key, Offset(history.log_start)) {
                     let checked = self.check_block(node, group.id, key, block);
                     checked.map_err(|why| format!("dense: the disk of node {node}: {why}"))?;
                 }
@@ -183,9 +186,10 @@ impl World {
     }
 
     /// The faults have stopped. Returns what the work on dense files hasn't achieved yet.
-    pub(crate) fn shelves_unfinished(&self) -> Option<String> {
-        let is_on = self.plan.settling.is_on() && self.checks.consensus.level() > Level::FIRST;
-        // Nobody can mend what a single node has lost.
+    pub(crate) fn manifests_unfinished(&self) -> Option<String> {
+        let is_on =
+            self.plan.settling.is_on() && self.checks.consensus.level() > FeatureLevel::FIRST;
+        // Nobody can repair what a single node has lost.
         if !is_on || !self.is_cluster() && self.hosts[0].is_damaged() {
             return None;
         }
@@ -201,7 +205,7 @@ impl World {
         if dense.damaged.contains(&group.id) {
             return Some("damage isn't mended".into());
         }
-        let is_dead = |file| !settled.shelf.files().contains_key(file);
+        let is_dead = |file| !settled.manifest.files().contains_key(file);
         if dense.list(group.id).iter().any(|(file, _)| is_dead(file)) || dense.has_unfinished() {
             return Some("a dead file is left".into());
         }
