@@ -29,7 +29,7 @@ pub mod runtime {
 
     /// The mail of a shard.
     pub mod mesh {
-        pub use hutong_node::driver::mesh::*;
+
         pub use hutong_node::mail::*;
     }
 

@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     /// Like [`metadata`](Cluster::metadata). With `create`, the cluster may make missing topics.
-    pub fn ask_metadata(
+    pub(crate) fn ask_metadata(
         &mut self,
         topics: Option<&[String]>,
         create: bool,

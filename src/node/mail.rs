@@ -30,7 +30,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::check::Verdict;
 
 /// The way to a shard from another thread.
-pub type Mailbox = channel::Sender<ShardMail>;
+pub(crate) type Mailbox = channel::Sender<ShardMail>;
 
 /// A message to a shard from another thread.
 #[derive(Debug)]

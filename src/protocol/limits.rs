@@ -85,7 +85,7 @@ pub const PEER_REQUESTS_MAX: u32 = 4096;
 pub const PEER_ANSWERS_HELD_MAX: usize = RAFT_MESSAGES_IN_FLIGHT_MAX / 4;
 /// How many bytes may wait for the socket of a connection to another node. Messages beyond that are
 /// dropped, and Raft sends them again.
-pub const PEER_UNSENT_BYTES_MAX: usize = 96 << 20;
+pub(crate) const PEER_UNSENT_BYTES_MAX: usize = 96 << 20;
 /// How many journal reads of a shard may be under way for other nodes that need old entries. This
 /// leaves room for the reads and writes of clients.
 pub const MEMBER_READS_MAX: usize = 4;
@@ -117,7 +117,7 @@ pub const JOURNAL_BYTES_DEFAULT: u64 = 1 << 30;
 
 /// The memory in which the records of a journal are sorted. A job that gathers the blocks of a
 /// kept segment takes a quarter of it.
-pub const SETTLE_BYTES_MAX: usize = SEGMENT_BYTES_DEFAULT as usize;
+pub(crate) const SETTLE_BYTES_MAX: usize = SEGMENT_BYTES_DEFAULT as usize;
 
 /// Producers are slowed while a journal that must be copied has over this many times its size.
 pub const JOURNAL_TIMES_MAX: u64 = 16;
@@ -154,7 +154,7 @@ pub const SETTLED_QUESTIONS_MAX: usize = 8;
 pub const SETTLED_ANSWER_BYTES: usize = 2 << 20;
 
 /// How many bytes of such answers a group gathers in memory for one file.
-pub const SETTLED_GATHER_BYTES: usize = 64 << 20;
+pub(crate) const SETTLED_GATHER_BYTES: usize = 64 << 20;
 
 /// The memory that compaction needs for a key.
 pub const COMPACTION_KEY_BYTES: usize = 29;
@@ -167,7 +167,7 @@ pub const COMPACTION_KEYS_DEFAULT: usize = (64 << 20) / COMPACTION_KEY_BYTES;
 pub const REQUEST_QUEUE_BYTES_MAX: usize = 32 << 20;
 
 /// A shard's memory for incomplete frames that are small.
-pub const SMALL_FRAMES_BYTES_MAX: usize = 64 << 20;
+pub(crate) const SMALL_FRAMES_BYTES_MAX: usize = 64 << 20;
 /// A shard's memory for incomplete frames with their own buffers.
 pub const LARGE_FRAMES_BYTES_MAX: usize = 192 << 20;
 /// How many bytes of read buffers a thread keeps for reuse.
@@ -394,7 +394,7 @@ pub const SUPER_USERS_BYTES_MAX: usize = 16 << 10;
 pub const SALT_BYTES_MAX: usize = 256;
 
 /// The longest message of a SCRAM exchange.
-pub const SCRAM_MESSAGE_BYTES_MAX: usize = 8 << 10;
+pub(crate) const SCRAM_MESSAGE_BYTES_MAX: usize = 8 << 10;
 
 /// How many ACLs a cluster may have. Every shard has all of them in memory.
 pub const ACLS_MAX: usize = 200_000;

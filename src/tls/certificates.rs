@@ -38,7 +38,7 @@ pub struct Expiry {
 
 /// What a listener offers to its clients.
 #[derive(Clone, Debug)]
-pub struct ForClients {
+pub(crate) struct ForClients {
     pub config: Arc<ServerConfig>,
     /// Set if a client's certificate says who the client is.
     pub mapping: Option<Arc<MappingRules>>,
@@ -49,14 +49,14 @@ pub struct ForClients {
 
 /// Both sides of the connections between nodes.
 #[derive(Debug)]
-pub struct ForNodes {
+pub(crate) struct ForNodes {
     pub accepts: Arc<ServerConfig>,
     pub dials: ClientTls,
 }
 
 /// Everything that was made of one reading of the files.
 #[derive(Debug, Default)]
-pub struct Certificates {
+pub(crate) struct Certificates {
     pub files: Files,
     /// One entry for each listener.
     pub listeners: Vec<Option<ForClients>>,
@@ -101,7 +101,7 @@ impl Certificates {
     }
 
     /// Checks that each certificate that replaces one in `before` is valid now.
-    pub fn check_times(&self, settings: &Settings, before: &Files) -> Result<()> {
+    pub(crate) fn check_times(&self, settings: &Settings, before: &Files) -> Result<()> {
         for (path, key, _) in paths(settings) {
             let chain = &self.files[path];
             let Facts { not_before, not_after, .. } = chain.with_key(&self.files[key])?.own;

@@ -14,7 +14,7 @@ use rustls::{CertificateError, Error, RootCertStore};
 use super::facts::Facts;
 
 /// The certificates that one side trusts.
-pub struct Trusted {
+pub(crate) struct Trusted {
     pub roots: RootCertStore,
     /// Those that count as themselves, too. The system's CAs don't.
     pub listed: Vec<Facts>,
@@ -26,14 +26,18 @@ pub fn find<'a>(listed: &'a [Facts], certificate: &[u8]) -> Option<&'a Facts> {
 }
 
 /// Checks that a listed certificate is valid for a client.
-pub fn check_client(listed: &Facts, now: UnixTime) -> Result<(), Error> {
+pub(crate) fn check_client(listed: &Facts, now: UnixTime) -> Result<(), Error> {
     // rustls must be able to read it, to check the signature of the handshake.
     ParsedCertificate::try_from(&CertificateDer::from(&listed.der[..]))?;
     check(listed, listed.is_for_clients, now)
 }
 
 /// Checks that a listed certificate is valid for a server. Like rustls, it looks at the host last.
-pub fn check_server(listed: &Facts, host: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
+pub(crate) fn check_server(
+    listed: &Facts,
+    host: &ServerName<'_>,
+    now: UnixTime,
+) -> Result<(), Error> {
     check(listed, listed.is_for_servers, now)?;
     match &listed.only_host {
         Some(name) if name.eq_ignore_ascii_case(&host.to_str()) => Ok(()),

@@ -23,7 +23,7 @@ use hutong_protocol::security::subject::subject_of;
 /// Checks a server's certificate. For a burst of connections, the chain is checked only once. That
 /// the server has the certificate's key is still checked in each handshake.
 #[derive(Debug)]
-pub struct Servers {
+pub(crate) struct Servers {
     chains: Arc<WebPkiServerVerifier>,
     listed: Vec<Facts>,
     skips_host_check: bool,
@@ -44,7 +44,7 @@ impl Servers {
     }
 
     /// Also trusts this very certificate, whoever has signed it and whichever host it is for.
-    pub fn and_exactly(self, certificate: Vec<u8>) -> Servers {
+    pub(crate) fn and_exactly(self, certificate: Vec<u8>) -> Servers {
         Servers { known: Some(certificate), ..self }
     }
 }
@@ -130,7 +130,7 @@ impl Clients {
     }
 
     /// Also asks this of a certificate.
-    pub fn demanding(self, demand: Option<Demand>) -> Clients {
+    pub(crate) fn demanding(self, demand: Option<Demand>) -> Clients {
         Clients { demand, ..self }
     }
 }
@@ -146,7 +146,7 @@ pub enum Demand {
 }
 
 /// The name of the user that a certificate stands for.
-pub fn user_of(certificate: &[u8], rules: &MappingRules) -> Result<String, String> {
+pub(crate) fn user_of(certificate: &[u8], rules: &MappingRules) -> Result<String, String> {
     rules.user_of(&subject_of(certificate)?)
 }
 

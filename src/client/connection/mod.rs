@@ -168,14 +168,6 @@ impl Connection {
     /// starting. `brokers` must not be empty.
     ///
     /// # Errors
-    /// Why the last broker couldn't be reached.
-    pub fn open_first(brokers: &[Endpoint], timeout: Duration) -> Result<Connection, ClientError> {
-        Connection::open_first_as(brokers, timeout, &Login::default())
-    }
-
-    /// Like [`open_first`](Connection::open_first), with TLS and SASL as `login` has them.
-    ///
-    /// # Errors
     /// The first refusal, or else why the last broker couldn't be reached.
     pub fn open_first_as(
         brokers: &[Endpoint],
@@ -208,7 +200,7 @@ impl Connection {
     }
 
     /// The broker's address, if the last request got no response. The next one connects anew.
-    pub fn broken_at(&self) -> Option<&Endpoint> {
+    pub(crate) fn broken_at(&self) -> Option<&Endpoint> {
         self.is_broken.then_some(&self.at)
     }
 

@@ -98,7 +98,7 @@ impl Connection {
     }
 
     /// The refusal of a listener that expects TLS or SASL, if `login` lacks it.
-    pub fn find_forgotten(at: &Endpoint, login: &Login) -> Option<ClientError> {
+    pub(crate) fn find_forgotten(at: &Endpoint, login: &Login) -> Option<ClientError> {
         if login.mechanism().is_some() {
             return None;
         }

@@ -55,7 +55,7 @@ pub struct Member {
 }
 
 /// Which member owns each partition.
-pub type Owners<'a> = BTreeMap<(TopicName, i32), &'a Member>;
+pub(crate) type Owners<'a> = BTreeMap<(TopicName, i32), &'a Member>;
 
 impl ConsumerGroup {
     /// Which member owns each partition.

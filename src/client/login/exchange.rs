@@ -10,7 +10,7 @@ use hutong_protocol::security::secret::Secret;
 
 /// A mechanism with what it needs.
 #[derive(Clone, Debug)]
-pub enum Credentials {
+pub(crate) enum Credentials {
     Scram(Arc<ScramUser>),
     Plain { user: String, password: Secret },
     Bearer(Arc<Tokens>),
@@ -51,7 +51,7 @@ impl Credentials {
 
 /// A user of SCRAM. It keeps its salted password, which takes milliseconds to compute.
 #[derive(Debug)]
-pub struct ScramUser {
+pub(crate) struct ScramUser {
     hash: Hash,
     user: String,
     password: Secret,

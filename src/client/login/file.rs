@@ -27,7 +27,7 @@ impl PropertiesFile {
     }
 
     /// The file that the environment names.
-    pub fn of_variable() -> Option<PropertiesFile> {
+    pub(crate) fn of_variable() -> Option<PropertiesFile> {
         let path = std::env::var_os(VARIABLE).filter(|path| !path.is_empty())?;
         Some(PropertiesFile::read(path.into()))
     }

@@ -10,7 +10,7 @@ use hutong_protocol::security::names::Mechanism;
 
 /// The entry of one login module.
 #[derive(Default)]
-pub struct Jaas {
+pub(crate) struct Jaas {
     /// The mechanism, if the module has only one.
     pub mechanism: Option<Mechanism>,
     pub options: BTreeMap<String, String>,

@@ -21,7 +21,7 @@ pub struct Settings {
 
 /// The settings of all mechanisms.
 #[derive(Default)]
-pub struct SaslSettings {
+pub(crate) struct SaslSettings {
     pub mechanism: Option<Mechanism>,
     pub user: Option<String>,
     pub password: Option<Secret>,
@@ -30,7 +30,7 @@ pub struct SaslSettings {
 
 impl Settings {
     /// Checks that nothing is missing.
-    pub fn into_login(self) -> Result<Login> {
+    pub(crate) fn into_login(self) -> Result<Login> {
         let tls = self.tls.as_ref().map(ClientTls::new).transpose()?;
         Ok(Login { tls, credentials: self.sasl.map(SaslSettings::into_credentials).transpose()? })
     }

@@ -17,7 +17,7 @@ const JOIN_EPOCH: i32 = 0;
 impl Coordinator {
     /// A member of the new protocol joins, stays, or leaves. The answer waits until the resulting
     /// records are applied, and all earlier ones of the group.
-    pub fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         context: Context<'_>,
         env: &Env<'_>,

@@ -55,7 +55,7 @@ impl Coordinator {
     }
 
     /// The live groups of the classic protocol, sorted by id.
-    pub fn classic_groups(&self) -> impl Iterator<Item = (&str, &ClassicGroup)> {
+    pub(crate) fn classic_groups(&self) -> impl Iterator<Item = (&str, &ClassicGroup)> {
         self.groups.iter().filter_map(|(id, group)| match group {
             LiveGroup::Classic(group) => Some((id, group)),
             LiveGroup::Modern(_) => None,
@@ -104,7 +104,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the group has members or staged offsets, or doesn't exist.
-    pub fn delete_group(
+    pub(crate) fn delete_group(
         &mut self,
         context: Context<'_>,
         caller: Caller,
@@ -127,7 +127,7 @@ impl Coordinator {
 
     /// Records that offsets of a group are too old. If nothing else is left of the group, it goes,
     /// too.
-    pub fn expire_offsets(&mut self, record: Record) {
+    pub(crate) fn expire_offsets(&mut self, record: Record) {
         // Whether this deletes a group without members turns out only when it is applied. A live
         // group can't be right in both cases, so a later check does this, when the group's last
         // record is applied. If a member joins in between, it continues with the stored state. That
@@ -142,18 +142,18 @@ impl Coordinator {
     }
 
     /// The answers that were produced since the last call.
-    pub fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
         self.outbox.take_answers()
     }
 
     /// Whether there are records to append.
-    pub fn has_decided(&self) -> bool {
+    pub(crate) fn has_decided(&self) -> bool {
         self.outbox.has_records()
     }
 
     /// The next batch of records to append, with its number. Batches must be appended in this
     /// order. `applied` must be called with the number once the batch is applied.
-    pub fn take_batch(&mut self) -> Option<(u64, Vec<u8>)> {
+    pub(crate) fn take_batch(&mut self) -> Option<(u64, Vec<u8>)> {
         self.outbox.take_batch()
     }
 
@@ -172,7 +172,7 @@ impl Coordinator {
     }
 
     /// The size of the records that were taken but aren't applied yet.
-    pub fn unapplied_bytes(&self) -> usize {
+    pub(crate) fn unapplied_bytes(&self) -> usize {
         self.outbox.unapplied_bytes()
     }
 
@@ -182,7 +182,7 @@ impl Coordinator {
     }
 
     /// Answers the caller once all decisions so far are applied.
-    pub fn answer_when_drained(&mut self, caller: Caller) {
+    pub(crate) fn answer_when_drained(&mut self, caller: Caller) {
         self.outbox.answer_after_last(caller, Answer::Done);
     }
 }

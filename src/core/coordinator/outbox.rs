@@ -57,7 +57,7 @@ impl Outbox {
     }
 
     /// Gives an answer once all records so far are applied.
-    pub fn answer_after_last(&mut self, caller: Caller, answer: Answer) {
+    pub(crate) fn answer_after_last(&mut self, caller: Caller, answer: Answer) {
         if !self.proposals.is_empty() {
             self.riders.push((caller, answer));
         } else if let Some(last) = self.unapplied.back_mut() {
@@ -68,7 +68,7 @@ impl Outbox {
     }
 
     /// The answers that were given since the last call.
-    pub fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
         std::mem::take(&mut self.answers)
     }
 
@@ -85,7 +85,7 @@ impl Outbox {
     }
 
     /// The next batch of records to append, with its number.
-    pub fn take_batch(&mut self) -> Option<(u64, Vec<u8>)> {
+    pub(crate) fn take_batch(&mut self) -> Option<(u64, Vec<u8>)> {
         let mut data = Vec::new();
         let mut taken = 0;
         for (record, _) in &self.proposals {
@@ -112,7 +112,7 @@ impl Outbox {
     }
 
     /// Removes the oldest batch that isn't applied yet, if it isn't after this one.
-    pub fn next_applied(&mut self, until: u64) -> Option<Batch> {
+    pub(crate) fn next_applied(&mut self, until: u64) -> Option<Batch> {
         let batch =
             if self.first_batch <= until { self.unapplied.pop_front()? } else { return None };
         self.first_batch += 1;
@@ -121,7 +121,7 @@ impl Outbox {
     }
 
     /// The size of the records that were taken but aren't applied yet.
-    pub fn unapplied_bytes(&self) -> usize {
+    pub(crate) fn unapplied_bytes(&self) -> usize {
         self.unapplied_bytes
     }
 

@@ -63,7 +63,7 @@ impl LiveGroup {
 
 /// The live groups of one Raft group.
 #[derive(Debug, Default)]
-pub struct Registry {
+pub(crate) struct Registry {
     groups: FxHashMap<Rc<str>, Entry>,
     /// The ids of all groups, to go through them in order.
     ids: BTreeSet<Rc<str>>,
@@ -132,7 +132,7 @@ impl Registry {
     }
 
     /// How much memory all groups here take.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.held_bytes
     }
 
@@ -167,7 +167,7 @@ impl Registry {
     }
 
     /// Whether all records about the group's members are applied.
-    pub fn is_applied(&self, id: &str) -> bool {
+    pub(crate) fn is_applied(&self, id: &str) -> bool {
         self.groups.get(id).is_none_or(|entry| entry.last_record <= self.applied_record)
     }
 
@@ -183,7 +183,7 @@ impl Registry {
 
     /// Ends each event of a group. Counts its memory. If it has no members, forgets it, or notes
     /// that it can be forgotten later.
-    pub fn finish_event(&mut self, id: &str) {
+    pub(crate) fn finish_event(&mut self, id: &str) {
         let Some(entry) = self.groups.get_mut(id) else { return };
         let bytes = entry.group.held_bytes();
         self.held_bytes -= std::mem::replace(&mut entry.counted_bytes, bytes);
@@ -242,7 +242,7 @@ impl Registry {
     }
 
     /// The next group whose timer has expired. It must be scheduled again.
-    pub fn next_due(&mut self, now: Time) -> Option<Rc<str>> {
+    pub(crate) fn next_due(&mut self, now: Time) -> Option<Rc<str>> {
         if self.timers.first().is_none_or(|(at, _)| *at > now) {
             return None;
         }

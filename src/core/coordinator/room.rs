@@ -15,7 +15,7 @@ pub(super) fn has_room(context: Context<'_>, is_new: bool) -> bool {
 
 impl Coordinator {
     /// How many bytes the metadata and assignments of all members here take.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.groups.held_bytes()
     }
 

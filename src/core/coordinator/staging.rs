@@ -13,7 +13,7 @@ impl Coordinator {
     /// # Errors
     /// Why it may not. A rebalance is no reason, because a partition's next owner waits for the end
     /// of the transaction.
-    pub fn may_stage(
+    pub(crate) fn may_stage(
         &self,
         context: Context<'_>,
         member: &MemberRef,

@@ -168,7 +168,7 @@ impl Store {
     }
 
     /// The groups from this id on, sorted by id.
-    pub fn groups_from(&self, first: &str) -> impl Iterator<Item = (&str, &StoredGroup)> {
+    pub(crate) fn groups_from(&self, first: &str) -> impl Iterator<Item = (&str, &StoredGroup)> {
         let from = (Bound::Included(first), Bound::Unbounded);
         self.groups.range::<str, _>(from).map(|(id, group)| (id.as_str(), group))
     }

@@ -44,7 +44,7 @@ impl Block {
     }
 
     /// The `at` of a scattered block whose list begins at this byte.
-    pub fn list_at(first_byte: u64, runs: u32) -> u64 {
+    pub(crate) fn list_at(first_byte: u64, runs: u32) -> u64 {
         first_byte | u64::from(runs) << BYTE_BITS
     }
 
@@ -64,7 +64,7 @@ impl Block {
     }
 
     /// Whether a read of it costs far more than its bytes.
-    pub fn has_small_runs(&self) -> bool {
+    pub(crate) fn has_small_runs(&self) -> bool {
         (self.bytes as usize) < self.runs() as usize * SMALL_RUN_BYTES
     }
 

@@ -34,7 +34,7 @@ impl Cleaned {
     }
 
     /// No record is left here that a tombstone before this offset has deleted.
-    pub fn purged(&self) -> Offset {
+    pub(crate) fn purged(&self) -> Offset {
         self.until_at(Wallclock(i64::MAX)).max(self.dropped)
     }
 
@@ -44,13 +44,13 @@ impl Cleaned {
     }
 
     /// Takes back what the rounds say about the records from this offset on.
-    pub fn undo_from(&mut self, dirty: Offset) {
+    pub(crate) fn undo_from(&mut self, dirty: Offset) {
         self.rounds.iter_mut().for_each(|(until, _)| *until = dirty.min(*until));
         self.rounds.dedup_by_key(|(until, _)| *until);
     }
 
     /// Notes a round. Of the rounds that are older than `retention_ms`, only the last one matters.
-    pub fn add_round(&mut self, until: Offset, now: Wallclock, retention_ms: i64) {
+    pub(crate) fn add_round(&mut self, until: Offset, now: Wallclock, retention_ms: i64) {
         if until <= self.until() {
             return;
         }

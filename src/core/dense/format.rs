@@ -61,7 +61,7 @@ pub struct Directory {
 }
 
 /// Fills a buffer from a byte of a file. Both are aligned.
-pub type ReadAt<'a> = &'a mut dyn FnMut(u64, &mut [u8]) -> Result<(), String>;
+pub(crate) type ReadAt<'a> = &'a mut dyn FnMut(u64, &mut [u8]) -> Result<(), String>;
 
 #[derive(Clone, Copy)]
 struct Footer {

@@ -26,7 +26,7 @@ pub fn mark(batches: &[u8]) -> u32 {
 }
 
 /// The memory in which a block is put together.
-pub trait Memory {
+pub(crate) trait Memory {
     /// Memory that has at least this many bytes.
     fn with_bytes(bytes: usize) -> Self;
 
@@ -56,7 +56,7 @@ impl<P: Page> Memory for P {
 
 /// Reads several blocks of one file in one sweep, so that neighbouring runs share their reads.
 #[derive(Debug)]
-pub struct Gather<M = Vec<u8>> {
+pub(crate) struct Gather<M = Vec<u8>> {
     blocks: Vec<Gathered<M>>,
     /// Once a read was given out, they are in the order of the file.
     pieces: Vec<Piece>,

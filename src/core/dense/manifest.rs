@@ -93,12 +93,12 @@ impl Manifest {
     }
 
     /// The number for a new file.
-    pub fn next_file(&mut self) -> DenseId {
+    pub(crate) fn next_file(&mut self) -> DenseId {
         self.skip_files(1)
     }
 
     /// Sets this many numbers aside for new files. Returns the last one.
-    pub fn skip_files(&mut self, count: u32) -> DenseId {
+    pub(crate) fn skip_files(&mut self, count: u32) -> DenseId {
         self.last_file += count;
         DenseId(self.last_file)
     }
@@ -163,7 +163,7 @@ impl Manifest {
     }
 
     /// The partitions that have such files.
-    pub fn with_outdated(&self) -> impl Iterator<Item = PartitionKey> {
+    pub(crate) fn with_outdated(&self) -> impl Iterator<Item = PartitionKey> {
         self.rows.iter().filter(|(_, row)| !row.outdated.is_empty()).map(|(key, _)| *key)
     }
 
@@ -183,7 +183,7 @@ impl Manifest {
     }
 
     /// The parts of blocks within these offsets that no compaction has gone through.
-    pub fn never_compacted(
+    pub(crate) fn never_compacted(
         &self,
         key: PartitionKey,
         Range { start, end }: Range<Offset>,
@@ -207,7 +207,7 @@ impl Manifest {
     }
 
     /// Forgets the files of which nothing counts, and returns them.
-    pub fn take_dead(&mut self) -> Vec<DenseId> {
+    pub(crate) fn take_dead(&mut self) -> Vec<DenseId> {
         let dead = self.files.extract_if(.., |_, file| file.live_blocks == 0);
         let dead: Vec<DenseId> = dead.map(|(id, _)| id).collect();
         if !dead.is_empty() {
@@ -295,12 +295,12 @@ impl Manifest {
     }
 
     /// One file, to note what a check has found.
-    pub fn file_mut(&mut self, file: DenseId) -> Option<&mut File> {
+    pub(crate) fn file_mut(&mut self, file: DenseId) -> Option<&mut File> {
         self.files.get_mut(&file)
     }
 
     /// How many files there are.
-    pub fn file_count(&self) -> usize {
+    pub(crate) fn file_count(&self) -> usize {
         self.files.len()
     }
 

@@ -30,7 +30,7 @@ pub struct Run {
 
 impl Run {
     /// The runs of an entry that begins at byte `at` of its segment, each with its batches.
-    pub fn all_of<'a>(entry: &Entry<'a>, at: u64) -> impl Iterator<Item = (Run, &'a [u8])> {
+    pub(crate) fn all_of<'a>(entry: &Entry<'a>, at: u64) -> impl Iterator<Item = (Run, &'a [u8])> {
         let entry = *entry;
         entry.runs().filter(|(run, _)| run.kind == RunKind::Records).map(move |(run, data)| {
             let (at, batches) = (at as u32 + data.start as u32, entry.data(data));

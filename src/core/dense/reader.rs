@@ -14,7 +14,7 @@ const WINDOW_BYTES: usize = 128 << 10;
 
 /// Keeps the last read of a few files, and the scattered blocks that were gathered last.
 #[derive(Debug, Default)]
-pub struct BlockReader {
+pub(crate) struct BlockReader {
     /// The file, the first byte and the bytes of each read. The newest is the last.
     windows: Vec<(DenseId, u64, Vec<u8>)>,
     /// The most that one sweep gathers, unless a single block is larger.

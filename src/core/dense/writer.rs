@@ -76,7 +76,7 @@ impl Writer {
     }
 
     /// The open block, if it has batches.
-    pub fn open_block(&self) -> Option<Block> {
+    pub(crate) fn open_block(&self) -> Option<Block> {
         self.open.map(|(_, block)| block).filter(|block| block.bytes > 0)
     }
 

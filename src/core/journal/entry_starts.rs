@@ -15,7 +15,7 @@ const CHUNK_BYTES_MAX: u64 = READ_CHUNK_BYTES as u64 / 4 * 5;
 
 /// Where some of the entries begin. See the module.
 #[derive(Debug, Default)]
-pub struct EntryStarts {
+pub(crate) struct EntryStarts {
     /// In ascending order, at least a chunk apart.
     starts: VecDeque<Position>,
 }
@@ -40,7 +40,7 @@ impl EntryStarts {
     }
 
     /// The end of a chunk of complete entries that begins at `position`, if one is known nearby.
-    pub fn chunk_end(&self, position: Position) -> Option<Position> {
+    pub(crate) fn chunk_end(&self, position: Position) -> Option<Position> {
         let next = self.starts.partition_point(|start| *start <= position);
         let end = *self.starts.get(next)?;
         (end.0 - position.0 <= CHUNK_BYTES_MAX).then_some(end)

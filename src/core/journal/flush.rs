@@ -68,7 +68,7 @@ impl Flush {
     }
 
     /// Whether every earlier write than this one is on disk.
-    pub fn all_done_before(&self, write: WriteId) -> bool {
+    pub(crate) fn all_done_before(&self, write: WriteId) -> bool {
         let first = self.next - self.writes.len() as u64;
         first >= write.number
     }
@@ -84,7 +84,7 @@ impl Flush {
     }
 
     /// How many entries these writes hold.
-    pub fn entries_in_flight(&self) -> usize {
+    pub(crate) fn entries_in_flight(&self) -> usize {
         self.entries
     }
 }

@@ -16,7 +16,7 @@ use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Wallclock;
 
 /// The version of the format that `docs/dev/journal-format.md` draws.
-pub const FORMAT_VERSION: u16 = 1;
+pub(crate) const FORMAT_VERSION: u16 = 1;
 
 /// A segment's header takes one alignment unit. Entries begin behind it.
 pub const SEGMENT_HEADER_BYTES: u64 = ENTRY_ALIGN_BYTES as u64;

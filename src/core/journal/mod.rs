@@ -166,7 +166,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// The same journal with another limit for the entries that wait in memory for their writes.
-    pub fn with_unwritten_max(self, bytes: usize) -> Journal<P> {
+    pub(crate) fn with_unwritten_max(self, bytes: usize) -> Journal<P> {
         Journal { unwritten_bytes_max: bytes as u64, ..self }
     }
 
@@ -194,7 +194,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// Lets a young journal grow until it has room for this many more bytes.
-    pub fn grow_for(&mut self, bytes: u64) {
+    pub(crate) fn grow_for(&mut self, bytes: u64) {
         if self.segments.want_space(self.free_from(), bytes) {
             self.prepare_segments();
         }
@@ -206,12 +206,12 @@ impl<P: Page> Journal<P> {
 
     /// Puts the next entry into the next segment, so that this one can be removed. This needs
     /// cluster level 3.
-    pub fn close_segment(&mut self) {
+    pub(crate) fn close_segment(&mut self) {
         self.closed = Position(self.append.0.next_multiple_of(self.segment_bytes()));
     }
 
     /// Takes that back.
-    pub fn reopen_segment(&mut self) {
+    pub(crate) fn reopen_segment(&mut self) {
         self.closed = Position(0);
     }
 
@@ -227,7 +227,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// How many bytes are free behind the last entry, in all existing segments.
-    pub fn space_left(&self) -> u64 {
+    pub(crate) fn space_left(&self) -> u64 {
         self.segments.left_behind(self.free_from())
     }
 
@@ -235,7 +235,7 @@ impl<P: Page> Journal<P> {
     ///
     /// # Errors
     /// What the entries have to wait for.
-    pub fn room_for_copy(&mut self, bytes: usize) -> Result<(), Blocked> {
+    pub(crate) fn room_for_copy(&mut self, bytes: usize) -> Result<(), Blocked> {
         if self.flush.in_flight() >= JOURNAL_WRITES_IN_FLIGHT_MAX {
             return Err(Blocked::Disk);
         }
@@ -276,7 +276,7 @@ impl<P: Page> Journal<P> {
     /// # Errors
     /// A message, if this entry doesn't follow the last one here. Then the journals of the two
     /// nodes differ, and this node must not continue.
-    pub fn adopt(&mut self, head: &EntryHead, bytes: &[u8]) -> Result<Appended, String> {
+    pub(crate) fn adopt(&mut self, head: &EntryHead, bytes: &[u8]) -> Result<Appended, String> {
         let position = head.header.position;
         let due = self.due(bytes.len());
         if due != Some(position) {
@@ -394,7 +394,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// The write of a damaged entry is done.
-    pub fn on_repaired(&mut self, write: WriteId) {
+    pub(crate) fn on_repaired(&mut self, write: WriteId) {
         self.repairs.retain(|(out, _)| *out != write);
     }
 
@@ -414,7 +414,7 @@ impl<P: Page> Journal<P> {
 
     /// Requests a small part of the next segment, or more of the last one. This is for a disk
     /// without space for a whole segment, when the journal can't continue otherwise.
-    pub fn prepare_part(&mut self) {
+    pub(crate) fn prepare_part(&mut self) {
         if let Some((segment, bytes)) = self.segments.begin_part() {
             self.request_space(segment, bytes);
         }
@@ -440,7 +440,7 @@ impl<P: Page> Journal<P> {
     }
 
     /// A segment could not be made. `prepare_segments` requests it again.
-    pub fn on_segment_failed(&mut self, segment: SegmentId) {
+    pub(crate) fn on_segment_failed(&mut self, segment: SegmentId) {
         self.segments.create_failed(segment);
     }
 
@@ -478,22 +478,22 @@ impl<P: Page> Journal<P> {
     }
 
     /// The cached entry that begins exactly at this position.
-    pub fn cached(&self, position: Position) -> Option<&CachedEntry<P>> {
+    pub(crate) fn cached(&self, position: Position) -> Option<&CachedEntry<P>> {
         self.cache.get(position)
     }
 
     /// The first cached entry from this position on.
-    pub fn cached_from(&self, position: Position) -> Option<&CachedEntry<P>> {
+    pub(crate) fn cached_from(&self, position: Position) -> Option<&CachedEntry<P>> {
         self.cache.from(position).next()
     }
 
     /// The oldest entry in the cache.
-    pub fn first_cached(&self) -> Option<&CachedEntry<P>> {
+    pub(crate) fn first_cached(&self) -> Option<&CachedEntry<P>> {
         self.cache.first()
     }
 
     /// The size that the cache was made for.
-    pub fn cache_bytes_max(&self) -> usize {
+    pub(crate) fn cache_bytes_max(&self) -> usize {
         self.cache.bytes_max()
     }
 
@@ -534,7 +534,7 @@ impl<P: Page> Journal<P> {
 
     /// Where a read that begins at `position` should end, so that the next chunk can be read at the
     /// same time. Another entry is known to begin there, in the same segment and on disk.
-    pub fn chunk_end(&self, position: Position) -> Option<Position> {
+    pub(crate) fn chunk_end(&self, position: Position) -> Option<Position> {
         let end = self.entry_starts.chunk_end(position)?;
         let same_segment = self.locate(position).0 == self.locate(end).0;
         (same_segment && end <= self.flush.flushed()).then_some(end)
@@ -548,13 +548,13 @@ impl<P: Page> Journal<P> {
 
     /// Where an entry on disk that begins at or behind `position`, in the same segment, must end at
     /// the latest. If its header says otherwise, it is damaged.
-    pub fn readable_until(&self, position: Position) -> Position {
+    pub(crate) fn readable_until(&self, position: Position) -> Position {
         let next = self.segments.next_segment_start(position);
         Position(next.0 - format::SEGMENT_HEADER_BYTES).min(self.flush.flushed())
     }
 
     /// Whether `position` is the place of a segment's first entry.
-    pub fn is_segment_start(&self, position: Position) -> bool {
+    pub(crate) fn is_segment_start(&self, position: Position) -> bool {
         self.segments.locate(position).1 == format::SEGMENT_HEADER_BYTES
     }
 

@@ -50,7 +50,7 @@ pub fn scan(
 
 /// A read has failed.
 #[derive(Clone, Debug)]
-pub struct Unreadable {
+pub(crate) struct Unreadable {
     pub group: RaftGroupId,
     pub segment: SegmentId,
     pub problem: String,
@@ -58,7 +58,7 @@ pub struct Unreadable {
 
 /// The part of a journal that is in memory. It moves along with the reading.
 #[derive(Debug)]
-pub struct Window {
+pub(crate) struct Window {
     group: RaftGroupId,
     segment_bytes: u64,
     /// Nothing is read from here on.
@@ -77,7 +77,7 @@ impl Window {
     ///
     /// # Errors
     /// If the disk fails. The same is true for the other calls.
-    pub fn entry_behind(
+    pub(crate) fn entry_behind(
         &mut self,
         source: &mut dyn SegmentSource,
         end: Position,

@@ -53,7 +53,7 @@ pub struct Truncation {
 
 impl Truncation {
     /// Whether an entry may be left over from before the truncation.
-    pub fn may_have_cut(&self, head: &EntryHead) -> bool {
+    pub(crate) fn may_have_cut(&self, head: &EntryHead) -> bool {
         head.header.position >= self.position && head.header.term < self.term
     }
 }

@@ -48,7 +48,7 @@ impl Segments {
     }
 
     /// Limits the disk space of the last segment, in a journal that ends at `append`.
-    pub fn with_last(self, last_bytes: u64, append: Position) -> Segments {
+    pub(crate) fn with_last(self, last_bytes: u64, append: Position) -> Segments {
         // A file system that compresses reports less space than the entries have. They must never
         // be taken for a part that is still to be made.
         let used = append.0.saturating_sub(self.end.saturating_sub(1) * self.segment_bytes);
@@ -77,21 +77,21 @@ impl Segments {
     }
 
     /// How many bytes lie between `append` and the end of the last segment.
-    pub fn left_behind(&self, append: Position) -> u64 {
+    pub(crate) fn left_behind(&self, append: Position) -> u64 {
         let end = self.end * self.segment_bytes + self.last_bytes - self.segment_bytes;
         end.saturating_sub(append.0)
     }
 
     /// The beginning of a segment's unused rest, if the entry that could have been at `append` is
     /// in the next segment, at `position`.
-    pub fn unused_before(&self, append: Position, position: Position) -> Option<Position> {
+    pub(crate) fn unused_before(&self, append: Position, position: Position) -> Option<Position> {
         let (segment, at) = self.locate(append);
         (at != 0 && segment != self.locate(position).0).then_some(append)
     }
 
     /// An entry of `bytes` bytes waits for space behind `append`. Returns whether that is news to a
     /// young journal. An older one has asked for enough already.
-    pub fn want_space(&mut self, append: Position, bytes: u64) -> bool {
+    pub(crate) fn want_space(&mut self, append: Position, bytes: u64) -> bool {
         let end = self.entry_start(append).0 + bytes;
         let is_news = self.is_young() && end > self.needed;
         if is_news {
@@ -101,7 +101,7 @@ impl Segments {
     }
 
     /// The bytes of a segment to make now, if any are needed and none are being made.
-    pub fn begin_next(&mut self, append: Position) -> Option<(SegmentId, Range<u64>)> {
+    pub(crate) fn begin_next(&mut self, append: Position) -> Option<(SegmentId, Range<u64>)> {
         if self.is_young() {
             return self.begin_up_to(self.young_bytes(append)?);
         }
@@ -125,7 +125,7 @@ impl Segments {
 
     /// Like `begin_next`, for a small part of the next segment or, if the last one is incomplete,
     /// for more of that.
-    pub fn begin_part(&mut self) -> Option<(SegmentId, Range<u64>)> {
+    pub(crate) fn begin_part(&mut self) -> Option<(SegmentId, Range<u64>)> {
         self.begin_up_to(self.part_bytes() + SEGMENT_PART_BYTES_MAX.min(self.segment_bytes / 16))
     }
 
@@ -163,13 +163,13 @@ impl Segments {
     }
 
     /// The requested segment could not be made.
-    pub fn create_failed(&mut self, segment: SegmentId) {
+    pub(crate) fn create_failed(&mut self, segment: SegmentId) {
         assert!(segment == self.next_made(), "segments are made one by one, in order");
         self.creating.take().expect("one was being made");
     }
 
     /// Whether a segment is being made.
-    pub fn is_creating(&self) -> bool {
+    pub(crate) fn is_creating(&self) -> bool {
         self.creating.is_some()
     }
 

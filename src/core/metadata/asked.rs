@@ -52,7 +52,7 @@ impl Asked {
     }
 
     /// Translates the settings of a new topic.
-    pub fn of_new_topic(
+    pub(crate) fn of_new_topic(
         settings: Vec<(String, String)>,
         all: ForAllTopics<'_>,
     ) -> Result<(BTreeMap<String, String>, Vec<&'static str>), ConfigError> {
@@ -67,7 +67,7 @@ impl Asked {
 
     /// Translates changes of the broker settings, at a level of the cluster. Refuses the same
     /// mistakes as [`Asked::of_topic`].
-    pub fn of_brokers(
+    pub(crate) fn of_brokers(
         changes: Vec<(String, ConfigChange)>,
         level: FeatureLevel,
     ) -> Result<Asked, ConfigError> {

@@ -293,7 +293,7 @@ impl BrokerConfig {
     /// Reads the settings in `raw`, at a level of the cluster.
     ///
     /// Refuses unknown and read-only settings, and invalid values.
-    pub fn from_map(
+    pub(crate) fn from_map(
         raw: &BTreeMap<String, String>,
         level: FeatureLevel,
     ) -> Result<BrokerConfig, ConfigError> {
@@ -339,13 +339,13 @@ impl BrokerConfig {
     }
 
     /// `producer.id.expiration.ms`
-    pub fn producer_expiration_ms(&self) -> i64 {
+    pub(crate) fn producer_expiration_ms(&self) -> i64 {
         let set = self.raw.get(PRODUCER_EXPIRATION).and_then(|text| text.trim().parse().ok());
         set.unwrap_or(PRODUCER_EXPIRATION_MS_DEFAULT)
     }
 
     /// `max.incremental.fetch.session.cache.slots`
-    pub fn fetch_session_slots(&self) -> usize {
+    pub(crate) fn fetch_session_slots(&self) -> usize {
         let set = self.raw.get(FETCH_SESSION_SLOTS).and_then(|text| text.trim().parse().ok());
         set.unwrap_or(FETCH_SESSIONS_DEFAULT)
     }
@@ -388,7 +388,7 @@ impl BrokerConfig {
     }
 
     /// The settings of every consumer group. Their values come from the broker settings.
-    pub fn describe_group(&self) -> Vec<DescribedConfig> {
+    pub(crate) fn describe_group(&self) -> Vec<DescribedConfig> {
         let of_groups = GROUP_SETTINGS.iter().filter_map(|(name, of_brokers)| {
             let setting = find(&[BROKER_SETTINGS], of_brokers).ok()?;
             let described = setting.describe(self.raw.get(*of_brokers));

@@ -109,7 +109,7 @@ impl Catalog {
     /// Finds a topic by its name. It is faster if the same topic is looked up repeatedly. `last`
     /// keeps the slot of the previous result, and may be any number at first.
     #[inline(always)]
-    pub fn topic_again(&self, name: &[u8], last: &mut u32) -> Option<&Topic> {
+    pub(crate) fn topic_again(&self, name: &[u8], last: &mut u32) -> Option<&Topic> {
         if let Some(topic) = self.slot(*last)
             && topic.name.as_bytes() == name
         {
@@ -120,13 +120,13 @@ impl Catalog {
     }
 
     /// Finds a topic by its id, with one hash and no allocation.
-    pub fn topic_by_id(&self, id: &TopicId) -> Option<&Topic> {
+    pub(crate) fn topic_by_id(&self, id: &TopicId) -> Option<&Topic> {
         self.slot(*self.by_id.get(id)?)
     }
 
     /// Like [`Catalog::topic_again`], for the bytes of an id.
     #[inline(always)]
-    pub fn topic_by_id_again(&self, id: &[u8], last: &mut u32) -> Option<&Topic> {
+    pub(crate) fn topic_by_id_again(&self, id: &[u8], last: &mut u32) -> Option<&Topic> {
         let id = TopicId(id.try_into().ok()?);
         if let Some(topic) = self.slot(*last)
             && topic.id == id
@@ -143,7 +143,7 @@ impl Catalog {
     }
 
     /// The number of topics.
-    pub fn topic_count(&self) -> usize {
+    pub(crate) fn topic_count(&self) -> usize {
         self.by_name.len()
     }
 
@@ -156,7 +156,7 @@ impl Catalog {
 
     /// Whether a partition was deleted. If it isn't in the catalog, it may also be one that is
     /// still to come.
-    pub fn was_deleted(&self, key: PartitionKey) -> bool {
+    pub(crate) fn was_deleted(&self, key: PartitionKey) -> bool {
         key.0 < self.next_key && !self.by_key.contains_key(&key)
     }
 
@@ -189,7 +189,7 @@ impl Catalog {
     }
 
     /// The defaults that apply to all topics.
-    pub fn for_all_topics(&self) -> ForAllTopics<'_> {
+    pub(crate) fn for_all_topics(&self) -> ForAllTopics<'_> {
         ForAllTopics { level: self.level, defaults: &self.broker_config.topic_defaults }
     }
 
@@ -199,7 +199,7 @@ impl Catalog {
     }
 
     /// The topics that have partitions in a group.
-    pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
+    pub(crate) fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
         self.topics().filter(move |topic| topic.partitions.iter().any(|it| it.group == group))
     }
 

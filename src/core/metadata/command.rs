@@ -22,7 +22,7 @@ use hutong_protocol::model::release::FeatureLevel;
 const FORMAT_VERSION: u8 = 1;
 
 /// How many producer ids one command may allocate.
-pub const PRODUCER_IDS_PER_BLOCK_MAX: u32 = 1_000_000;
+pub(crate) const PRODUCER_IDS_PER_BLOCK_MAX: u32 = 1_000_000;
 
 /// The nodes that were unreachable when the command was made. New partitions avoid groups that need
 /// these nodes.

@@ -46,7 +46,7 @@ pub fn validate(name: &str) -> Result<(), NameError> {
 
 /// Whether Kafka keeps its own state under this name, so that clients can't create such a topic.
 /// The catalog doesn't check this: stored commands and topics may have these names.
-pub fn is_reserved(name: &str) -> bool {
+pub(crate) fn is_reserved(name: &str) -> bool {
     matches!(
         name,
         "__cluster_metadata" | "__consumer_offsets" | "__share_group_state" | "__transaction_state"
@@ -56,7 +56,7 @@ pub fn is_reserved(name: &str) -> bool {
 /// Names with equal collision forms must not exist together, because `a.b` and `a_b` are the same
 /// in metric names. `None` for a name with neither '.' nor '_', which can't collide with another
 /// one.
-pub fn collision_form(name: &str) -> Option<String> {
+pub(crate) fn collision_form(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }
 

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::command::ConfigChange;
 
 /// The maximum number of settings of a topic, of a broker, or in one command.
-pub const SETTINGS_MAX: usize = 256;
+pub(crate) const SETTINGS_MAX: usize = 256;
 /// The maximum length of a setting's name.
-pub const SETTING_NAME_BYTES_MAX: usize = 128;
+pub(crate) const SETTING_NAME_BYTES_MAX: usize = 128;
 /// The maximum length of a setting's value.
-pub const SETTING_VALUE_BYTES_MAX: usize = 1024;
+pub(crate) const SETTING_VALUE_BYTES_MAX: usize = 1024;
 
 /// The type of a setting, for DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

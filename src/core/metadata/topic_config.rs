@@ -158,7 +158,7 @@ impl TopicConfig {
     /// defaults.
     ///
     /// It refuses unknown settings and invalid values.
-    pub fn from_map(
+    pub(crate) fn from_map(
         raw: &BTreeMap<String, String>,
         all: ForAllTopics<'_>,
     ) -> Result<TopicConfig, ConfigError> {

@@ -73,7 +73,7 @@ impl Catalog {
     }
 
     /// A number that rises whenever a feature changes. Clients believe the highest that they hear.
-    pub fn features_epoch(&self) -> i64 {
+    pub(crate) fn features_epoch(&self) -> i64 {
         i64::from(self.level.0) + i64::from(self.broker_config.transactions.version_changes)
     }
 

@@ -5,7 +5,7 @@ use hutong_protocol::model::ids::TopicId;
 
 impl Catalog {
     /// What a command would do to this catalog. The text has no secret.
-    pub fn in_words(&self, command: &Command) -> String {
+    pub(crate) fn in_words(&self, command: &Command) -> String {
         let topic = |id: &TopicId| {
             self.topic_by_id(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
         };

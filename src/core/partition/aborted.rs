@@ -61,7 +61,7 @@ impl AbortedList {
     }
 
     /// Those that begin before `to` and whose marker is at `from` or behind it.
-    pub fn overlapping(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {
+    pub(crate) fn overlapping(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {
         let start = self.blocks.partition_point(|block| block.last.marker < from);
         let last = self.blocks.partition_point(|block| block.later_from < to);
         let blocks = self.blocks.range(start..(last + 1).clamp(start, self.blocks.len()));

@@ -132,13 +132,13 @@ impl Index {
     }
 
     /// The first landmark at one of these offsets.
-    pub fn landmark_within(&self, offsets: Range<Offset>) -> Option<&Landmark> {
+    pub(crate) fn landmark_within(&self, offsets: Range<Offset>) -> Option<&Landmark> {
         let at = self.landmarks.partition_point(|landmark| landmark.offset < offsets.start);
         self.landmarks.get(at).filter(|landmark| landmark.offset < offsets.end)
     }
 
     /// The first known place behind an entry. If there is none, it stands for the log's `end`.
-    pub fn landmark_behind(&self, entry: Position, end: Offset) -> Landmark {
+    pub(crate) fn landmark_behind(&self, entry: Position, end: Offset) -> Landmark {
         let landmark = self.landmarks.iter().find(|landmark| landmark.entry > entry).copied();
         let run = self.recent.iter().find(|run| run.entry > entry);
         landmark.unwrap_or_else(|| Landmark {
@@ -167,7 +167,7 @@ impl Index {
     }
 
     /// How many bytes the partition has had before [`Index::position_of`] this offset.
-    pub fn bytes_before(&self, offset: Offset) -> u64 {
+    pub(crate) fn bytes_before(&self, offset: Offset) -> u64 {
         self.bytes_appended - self.bytes_from(offset)
     }
 
@@ -194,13 +194,13 @@ impl Index {
     }
 
     /// The recent runs from index `at` on.
-    pub fn recent_from(&self, at: usize) -> impl Iterator<Item = &RunPlace> {
+    pub(crate) fn recent_from(&self, at: usize) -> impl Iterator<Item = &RunPlace> {
         self.recent.range(at.min(self.recent.len())..)
     }
 
     /// The offset from which to search for the first record with this or a later timestamp. No
     /// earlier record has one. `None` if there is no such record.
-    pub fn offset_for_timestamp(&self, timestamp: i64) -> Option<Offset> {
+    pub(crate) fn offset_for_timestamp(&self, timestamp: i64) -> Option<Offset> {
         if self.max_timestamp.is_none_or(|largest| largest < timestamp) {
             return None;
         }
@@ -218,7 +218,7 @@ impl Index {
     /// The largest timestamp among the cached runs with records between `log_start` and `end`, and
     /// the first offset of its run. If `log_start` divides a run, the record with the largest
     /// timestamp may already be deleted. So such a run counts only if there is no other.
-    pub fn largest_recent_timestamp(
+    pub(crate) fn largest_recent_timestamp(
         &self,
         log_start: Offset,
         end: Offset,
@@ -233,7 +233,7 @@ impl Index {
 
     /// The new log start under `retention`. It is the last landmark or recent run, no later than
     /// `end`, before which everything may be deleted.
-    pub fn retained_from(&self, retention: &Retention, end: Offset) -> Option<Offset> {
+    pub(crate) fn retained_from(&self, retention: &Retention, end: Offset) -> Option<Offset> {
         let bytes_total = self.bytes_appended;
         let mut found = None;
         let mut recent_before = bytes_total - self.recent_bytes;
@@ -259,7 +259,7 @@ impl Index {
     }
 
     /// Roughly how many bytes the partition has from `offset` on.
-    pub fn bytes_from(&self, offset: Offset) -> u64 {
+    pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
         let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);
         let recent_start = self.recent.front().map(|run| run.base_offset);
         if recent_start.is_some_and(|start| start <= offset) {
@@ -272,7 +272,7 @@ impl Index {
 
     /// How many bytes the partition has at most from `offset` on. The count stops at `enough`,
     /// which is also the result if the offset has left the cache.
-    pub fn bytes_at_most(&self, offset: Offset, enough: u64) -> u64 {
+    pub(crate) fn bytes_at_most(&self, offset: Offset, enough: u64) -> u64 {
         let Some(Place::Recent(at)) = self.locate(offset, Position(0)) else { return enough };
         let sum = self
             .recent_from(at)
@@ -333,7 +333,7 @@ pub(super) struct Stored<'a> {
 
 /// How long a topic keeps its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
+pub(crate) struct Retention {
     /// Records before this time may be deleted.
     pub timestamp: Option<i64>,
     /// At least this many bytes are kept.
@@ -343,7 +343,7 @@ pub struct Retention {
 impl Retention {
     /// Whether everything before a place may be deleted. `bytes_behind` are the bytes from that
     /// place to the end. `None` if that depends on later records.
-    pub fn drops(&self, bytes_behind: u64, max_timestamp_before: i64) -> Option<bool> {
+    pub(crate) fn drops(&self, bytes_behind: u64, max_timestamp_before: i64) -> Option<bool> {
         let too_much = self.bytes.is_some_and(|bytes| bytes_behind >= bytes);
         if too_much { Some(true) } else { self.is_old(max_timestamp_before) }
     }

@@ -41,7 +41,7 @@ pub struct Partition {
 
 /// The first offset of a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EpochStart {
+pub(crate) struct EpochStart {
     pub term: Term,
     pub offset: Offset,
 }
@@ -149,7 +149,7 @@ impl Partition {
     }
 
     /// The same if the log began at this offset.
-    pub fn position_from(&self, start: Offset) -> Option<Position> {
+    pub(crate) fn position_from(&self, start: Offset) -> Option<Position> {
         let from = self.journal_from().max(start);
         self.index.position_of(from).filter(|_| from < self.log_end)
     }
@@ -160,7 +160,7 @@ impl Partition {
     }
 
     /// Roughly how many bytes the partition has in the journal from an offset on.
-    pub fn journal_bytes_from(&self, offset: Offset) -> u64 {
+    pub(crate) fn journal_bytes_from(&self, offset: Offset) -> u64 {
         let from = self.journal_from().max(offset);
         if from < self.log_end { self.index.bytes_from(from) } else { 0 }
     }
@@ -188,7 +188,7 @@ impl Partition {
     ///
     /// `current` is the epoch in which the partition is led, whether or not it has records yet.
     /// `None` if `asked` is larger, since this node doesn't know such an epoch.
-    pub fn end_of_epoch(&self, asked: Term, current: Term) -> Option<(Term, Offset)> {
+    pub(crate) fn end_of_epoch(&self, asked: Term, current: Term) -> Option<(Term, Offset)> {
         if asked > current {
             return None;
         }

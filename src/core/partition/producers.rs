@@ -54,7 +54,7 @@ pub struct Producers {
 }
 
 /// The coordinator's epoch of a producer without a marker, as Kafka has it.
-pub const NO_MARKER: i32 = -1;
+pub(crate) const NO_MARKER: i32 = -1;
 
 /// The epoch of a producer and its last batches, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,13 +31,13 @@ struct Note {
 impl Partition {
     /// Notes that the records before this offset are older than the expiration. A start needs that,
     /// because checkpoints have no notes.
-    pub fn note_old_producers(&mut self, end: Offset, now: Time) {
+    pub(crate) fn note_old_producers(&mut self, end: Offset, now: Time) {
         self.silence.0.push(Note { end, at: now, is_old: true });
     }
 
     /// Forgets the producers that have been silent for this long, unless they have an open
     /// transaction. Returns how many.
-    pub fn expire_producers(&mut self, expiration: Duration, now: Time) -> usize {
+    pub(crate) fn expire_producers(&mut self, expiration: Duration, now: Time) -> usize {
         let notes = &mut self.silence.0;
         let is_due = |note: &mut Note| {
             now.since(note.at) >= if note.is_old { expiration.min(GRACE) } else { expiration }

@@ -53,7 +53,7 @@ impl Partition {
     }
 
     /// Notes a marker of an entry that is applied.
-    pub fn end_transaction(&mut self, producer_id: i64, marker: Offset, commit: bool) {
+    pub(crate) fn end_transaction(&mut self, producer_id: i64, marker: Offset, commit: bool) {
         let all = self.transactions.get_or_insert_default();
         if all.last_markers.end != marker {
             all.last_markers.start = marker;
@@ -79,7 +79,7 @@ impl Partition {
 
     /// The high watermark without the markers right before it. A consumer at this offset has read
     /// all records.
-    pub fn records_end(&self) -> Offset {
+    pub(crate) fn records_end(&self) -> Offset {
         match &self.transactions {
             Some(all) if all.last_markers.end == self.high_watermark => {
                 all.last_markers.start.max(self.log_start)
@@ -95,7 +95,7 @@ impl Partition {
 
     /// Whether a producer has an open transaction here.
     #[inline]
-    pub fn is_in_transaction(&self, producer_id: i64) -> bool {
+    pub(crate) fn is_in_transaction(&self, producer_id: i64) -> bool {
         self.transactions.as_ref().is_some_and(|all| all.open.contains_key(&producer_id))
     }
 
@@ -119,7 +119,7 @@ impl Partition {
 
     /// Forgets the aborted transactions whose marker lies before an offset. Their records must be
     /// gone, or readers would take them for committed ones.
-    pub fn forget_aborted(&mut self, before: Offset) {
+    pub(crate) fn forget_aborted(&mut self, before: Offset) {
         if let Some(all) = &mut self.transactions
             && let Some(marker) = all.aborted.forget(before)
         {
@@ -135,14 +135,14 @@ impl Partition {
     }
 
     /// Whether it has an open transaction or an aborted one, even if that is forgotten.
-    pub fn has_transactions(&self) -> bool {
+    pub(crate) fn has_transactions(&self) -> bool {
         self.aborted_count() > 0
             || self.forgotten() > Offset(0)
             || self.open_transactions().next().is_some()
     }
 
     /// Whether a checkpoint needs [`Partition::encode_transactions`].
-    pub fn has_transactions_to_encode(&self) -> bool {
+    pub(crate) fn has_transactions_to_encode(&self) -> bool {
         self.has_transactions() || self.records_end() < self.high_watermark
     }
 
@@ -172,7 +172,10 @@ impl Partition {
     ///
     /// # Errors
     /// If the bytes end early, or contradict themselves or the partition.
-    pub fn decode_transactions(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
+    pub(crate) fn decode_transactions(
+        &mut self,
+        reader: &mut Reader<'_>,
+    ) -> Result<(), DecodeError> {
         let (records_end, forgotten) = (Offset(reader.i64()?), Offset(reader.i64()?));
         let end = self.high_watermark;
         let misfit = || DecodeError::Inconsistent("transactions don't fit their partition".into());

@@ -88,7 +88,7 @@ impl Replica {
 
     /// If another member has committed this entry while this log has a different one there, returns
     /// an entry of this log that proves it to that member.
-    pub fn contradiction(&self, index: LogIndex, term: Term) -> Option<(LogIndex, Term)> {
+    pub(crate) fn contradiction(&self, index: LogIndex, term: Term) -> Option<(LogIndex, Term)> {
         let store = self.raw.store();
         let last = self.last_index();
         if index > last {

@@ -52,7 +52,7 @@ struct Stored {
 }
 
 /// The entries behind `base`, which are all in memory.
-pub struct LogStore {
+pub(crate) struct LogStore {
     hard_state: HardState,
     conf_state: ConfState,
     base_index: u64,
@@ -95,12 +95,12 @@ impl LogStore {
     }
 
     /// Whether term or vote differ from those last set.
-    pub fn vote_differs(&self, hard_state: &HardState) -> bool {
+    pub(crate) fn vote_differs(&self, hard_state: &HardState) -> bool {
         hard_state.term != self.hard_state.term || hard_state.vote != self.hard_state.vote
     }
 
     /// Replaces term, vote and commit.
-    pub fn set_hard_state(&mut self, hard_state: HardState) {
+    pub(crate) fn set_hard_state(&mut self, hard_state: HardState) {
         self.hard_state = hard_state;
     }
 
@@ -120,7 +120,7 @@ impl LogStore {
     }
 
     /// The descriptor of an entry, if it is in memory and has one.
-    pub fn place_of(&self, index: u64) -> Option<Descriptor> {
+    pub(crate) fn place_of(&self, index: u64) -> Option<Descriptor> {
         self.stored(index)?.descriptor
     }
 
@@ -149,7 +149,7 @@ impl LogStore {
     }
 
     /// The term of an entry that is in memory.
-    pub fn term_at(&self, index: LogIndex) -> Option<Term> {
+    pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index.0 == self.base_index {
             return Some(Term(self.base_term));
         }
@@ -161,7 +161,7 @@ impl LogStore {
     /// Index and term identify an entry, since a term has only one leader. Entries that are older
     /// than everything ever in memory are known only if they are of the oldest remembered term. The
     /// leader of that term made both entries, and put this one before the other.
-    pub fn has_had(&self, index: LogIndex, term: Term) -> bool {
+    pub(crate) fn has_had(&self, index: LogIndex, term: Term) -> bool {
         if index.0 > self.base_index {
             return self.term_at(index) == Some(term);
         }
@@ -171,7 +171,7 @@ impl LogStore {
     }
 
     /// The term of the entry that the log has, or has had, at this index, if that is certain.
-    pub fn term_had(&self, index: LogIndex) -> Option<Term> {
+    pub(crate) fn term_had(&self, index: LogIndex) -> Option<Term> {
         if index.0 > self.base_index {
             return self.term_at(index);
         }
@@ -180,7 +180,7 @@ impl LogStore {
     }
 
     /// Whether the log certainly has, or has had, an entry of another term at this index.
-    pub fn contradicts(&self, index: LogIndex, term: Term) -> bool {
+    pub(crate) fn contradicts(&self, index: LogIndex, term: Term) -> bool {
         match self.term_had(index) {
             Some(known) => known != term,
             // Terms never decrease, so an entry older than all known ones has no later term.

@@ -91,7 +91,7 @@ impl Members {
 
     /// The next change towards `wanted` voters, for a group led by `own`. New members are added
     /// before others leave. The leader never removes itself, since it hands over its lead first.
-    pub fn step_towards(
+    pub(crate) fn step_towards(
         &self,
         wanted: &[NodeId],
         own: NodeId,
@@ -194,7 +194,7 @@ impl Replica {
     }
 
     /// A change of members was applied. A change that is already known has no effect.
-    pub fn change_members(&mut self, members: &Members) {
+    pub(crate) fn change_members(&mut self, members: &Members) {
         if members.version <= self.members.version {
             return;
         }

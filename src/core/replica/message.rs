@@ -60,19 +60,19 @@ impl Incoming {
 
     /// Whether it has entries, for which the journal must have room. All other messages can be
     /// handled at any time.
-    pub fn brings_entries(&self) -> bool {
+    pub(crate) fn brings_entries(&self) -> bool {
         matches!(self.message.msg_type, MessageType::MsgAppend | MessageType::MsgSnapshot)
             && !self.message.entries.is_empty()
     }
 
     /// Whether it names the entry that the sender expects at the end of the receiver's log. Such a
     /// message only makes sense after the one with that entry.
-    pub fn names_entry(&self) -> bool {
+    pub(crate) fn names_entry(&self) -> bool {
         self.message.msg_type == MessageType::MsgAppend
     }
 
     /// Whether it tells its receiver to become a candidate at once.
-    pub fn has_lead_taken(&self) -> bool {
+    pub(crate) fn has_lead_taken(&self) -> bool {
         self.message.msg_type == MessageType::MsgTimeoutNow
     }
 
@@ -90,7 +90,7 @@ impl Incoming {
 impl Replica {
     /// The next message for another member. If the journal hasn't placed all its entries yet, it
     /// waits, and the messages behind it do, too.
-    pub fn poll_message(&mut self) -> Option<Outgoing> {
+    pub(crate) fn poll_message(&mut self) -> Option<Outgoing> {
         loop {
             let message = self.outbox.front()?;
             let store = self.raw.store();
@@ -156,7 +156,7 @@ impl Replica {
 
     /// Another member reports that it knows this term. If the term is later than ours, this replica
     /// stops leading, and the next leader has a later term than that.
-    pub fn hear_of_term(&mut self, from: NodeId, term: Term) {
+    pub(crate) fn hear_of_term(&mut self, from: NodeId, term: Term) {
         if self.members.has(from) && term > self.term() && term.0 <= RAFT_NUMBER_MAX {
             self.step_down(term);
         }
@@ -169,19 +169,19 @@ impl Replica {
     }
 
     /// Becomes a follower without a leader, in this term or a later one.
-    pub fn step_down(&mut self, term: Term) {
+    pub(crate) fn step_down(&mut self, term: Term) {
         self.raw.raft.become_follower(term.0, INVALID_ID);
         self.after_call();
     }
 
     /// Whether the log has this entry in memory.
-    pub fn has_entry(&self, index: LogIndex, term: Term) -> bool {
+    pub(crate) fn has_entry(&self, index: LogIndex, term: Term) -> bool {
         self.raw.store().term_at(index) == Some(term)
     }
 
     /// Whether the log certainly has this entry, or had it before it was trimmed. Not everything is
     /// known about entries that are older than the process.
-    pub fn has_had_entry(&self, index: LogIndex, term: Term) -> bool {
+    pub(crate) fn has_had_entry(&self, index: LogIndex, term: Term) -> bool {
         self.raw.store().has_had(index, term)
     }
 
@@ -193,7 +193,7 @@ impl Replica {
     /// The members that lack entries before `from`, if this replica leads. The value says whether
     /// Raft has heard from the member since it last counted who is there. Raft counts once in each
     /// election timeout, so a member that is there may briefly seem silent.
-    pub fn lagging(&self, from: LogIndex) -> BTreeMap<NodeId, bool> {
+    pub(crate) fn lagging(&self, from: LogIndex) -> BTreeMap<NodeId, bool> {
         if !self.is_leader() {
             return BTreeMap::new();
         }
@@ -204,7 +204,7 @@ impl Replica {
     }
 
     /// The last entry that a member is known to have, if this replica leads.
-    pub fn matched(&self, member: NodeId) -> LogIndex {
+    pub(crate) fn matched(&self, member: NodeId) -> LogIndex {
         let progress = self.raw.raft.prs().get(raft_id(member)).filter(|_| self.is_leader());
         LogIndex(progress.map_or(0, |progress| progress.matched))
     }
@@ -212,7 +212,7 @@ impl Replica {
     /// An append message for a member that has all entries up to `previous`, with `entries` that
     /// were read from the journal. It is what Raft would send if its log in memory reached back
     /// that far. `None` if this replica doesn't lead.
-    pub fn append_message(
+    pub(crate) fn append_message(
         &self,
         to: NodeId,
         previous: (LogIndex, Term),
@@ -264,7 +264,7 @@ impl Replica {
     }
 
     /// Whether the lead is being handed over.
-    pub fn is_transferring(&self) -> bool {
+    pub(crate) fn is_transferring(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()
     }
 

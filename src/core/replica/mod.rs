@@ -204,7 +204,7 @@ impl Replica {
     }
 
     /// Becomes a candidate. The only voter of a group wins at once.
-    pub fn campaign(&mut self) {
+    pub(crate) fn campaign(&mut self) {
         if self.is_alone() {
             // raft-rs requires that everything is persisted when the only voter becomes leader.
             assert!(self.persisting.is_empty(), "a lone voter campaigns once, at the start");
@@ -219,12 +219,12 @@ impl Replica {
     }
 
     /// Whether it still waits to hear what other nodes know about this node.
-    pub fn is_listening(&self) -> bool {
+    pub(crate) fn is_listening(&self) -> bool {
         self.listening > 0
     }
 
     /// All other nodes were heard, and none knows this node by another data directory.
-    pub fn has_heard_all(&mut self) {
+    pub(crate) fn has_heard_all(&mut self) {
         self.listening = 0;
     }
 
@@ -244,7 +244,7 @@ impl Replica {
     }
 
     /// The term and index of the next proposal, if this replica leads.
-    pub fn next_entry(&self) -> Option<(Term, LogIndex)> {
+    pub(crate) fn next_entry(&self) -> Option<(Term, LogIndex)> {
         let raft = &self.raw.raft;
         let leads = self.is_leader() && raft.lead_transferee.is_none();
         leads.then(|| (Term(raft.term), LogIndex(raft.raft_log.last_index() + 1)))
@@ -274,20 +274,20 @@ impl Replica {
     }
 
     /// Everything before `position` is on disk.
-    pub fn on_flushed(&mut self, position: Position) {
+    pub(crate) fn on_flushed(&mut self, position: Position) {
         self.flushed = position;
         self.report_persisted();
     }
 
     /// A requested vote is on disk.
-    pub fn on_vote_written(&mut self) {
+    pub(crate) fn on_vote_written(&mut self) {
         self.votes_written += 1;
         self.report_persisted();
     }
 
     /// Returns the next work that Raft needs done. It must be done before the next call, so that
     /// the journal has each entry before the next one.
-    pub fn poll_work(&mut self) -> Option<Work> {
+    pub(crate) fn poll_work(&mut self) -> Option<Work> {
         while self.raw.has_ready() {
             self.take_ready();
         }
@@ -444,7 +444,7 @@ impl Replica {
     }
 
     /// The last entry on the disks of a majority.
-    pub fn committed_index(&self) -> LogIndex {
+    pub(crate) fn committed_index(&self) -> LogIndex {
         LogIndex(self.raw.raft.raft_log.committed)
     }
 

@@ -14,7 +14,7 @@ use hutong_protocol::model::position::{LogIndex, Position, Term};
 impl Replica {
     /// A member reports that it has all entries up to `index` in memory, including those of `term`.
     /// So more messages may be sent to it, however long its disk takes.
-    pub fn on_received(&mut self, from: NodeId, term: Term, index: LogIndex) {
+    pub(crate) fn on_received(&mut self, from: NodeId, term: Term, index: LogIndex) {
         if !self.is_leader() || term != self.term() {
             return;
         }

@@ -20,7 +20,7 @@ pub struct Member {
 
 /// Counts the terms in which this replica led.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Leaderships {
+pub(crate) struct Leaderships {
     /// Elections won since the process began.
     pub won: u64,
     /// How many of these terms are over, because another replica leads or nobody does.
@@ -74,7 +74,7 @@ impl Replica {
     }
 
     /// How often this replica has won and lost the lead.
-    pub fn leaderships(&self) -> Leaderships {
+    pub(crate) fn leaderships(&self) -> Leaderships {
         self.leaderships
     }
 }

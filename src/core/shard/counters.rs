@@ -94,7 +94,7 @@ impl GroupMetrics {
     /// Counts a batch that left the queue. Batches that were read together have waited equally
     /// long, and are recorded at once.
     #[inline]
-    pub fn queue_stage(&mut self, nanos: u64) {
+    pub(crate) fn queue_stage(&mut self, nanos: u64) {
         if self.alike.0 > 0 && self.alike.1 != nanos {
             self.end_of_entry();
         }
@@ -102,7 +102,7 @@ impl GroupMetrics {
     }
 
     /// Records the last batches of an entry.
-    pub fn end_of_entry(&mut self) {
+    pub(crate) fn end_of_entry(&mut self) {
         let (count, nanos) = std::mem::take(&mut self.alike);
         if count > 0 {
             self.stages.queue.saturating_record_n(nanos, count);
@@ -110,7 +110,7 @@ impl GroupMetrics {
     }
 
     /// Records that an entry with this many requests is on this disk.
-    pub fn flush_stage(&mut self, took: Duration, requests: u32) {
+    pub(crate) fn flush_stage(&mut self, took: Duration, requests: u32) {
         record(&mut self.stages.flush, took, u64::from(requests));
     }
 
@@ -122,7 +122,7 @@ impl GroupMetrics {
 
     /// Records that an entry with this many requests is committed. `took` is the time since it was
     /// on this disk.
-    pub fn commit_stage(&mut self, took: Duration, requests: u32) {
+    pub(crate) fn commit_stage(&mut self, took: Duration, requests: u32) {
         record(&mut self.stages.commit, took, u64::from(requests));
     }
 
@@ -141,7 +141,7 @@ fn record(histogram: &mut Histogram<u64>, took: Duration, count: u64) {
 
 /// Counters of one shard.
 #[derive(Debug, Default)]
-pub struct ShardMetrics {
+pub(crate) struct ShardMetrics {
     /// How many connections were closed because their clients sent something invalid.
     pub bad_requests: u64,
     /// How many Produce requests were answered because their level was reached.
@@ -232,12 +232,12 @@ impl Traffic {
     }
 
     /// Counts all errors in a response.
-    pub fn errors_of(&mut self, api: usize, response: &impl ErrorCodes) {
+    pub(crate) fn errors_of(&mut self, api: usize, response: &impl ErrorCodes) {
         response.error_codes(&mut |code| self.error(api, ErrorCode(code)));
     }
 
     /// The traffic of each API, by its name.
-    pub fn by_api(&self) -> impl Iterator<Item = (&'static str, ApiTraffic)> {
+    pub(crate) fn by_api(&self) -> impl Iterator<Item = (&'static str, ApiTraffic)> {
         APIS.iter().map(|api| api.name).zip(self.apis)
     }
 

@@ -123,7 +123,7 @@ impl LiveId {
 
 impl Leader {
     /// Whether InitProducerId or EndTxn for this id can't do without a new producer id.
-    pub fn needs_producer_id(&self, id: &str, is_init: bool) -> bool {
+    pub(crate) fn needs_producer_id(&self, id: &str, is_init: bool) -> bool {
         self.ids.get(id).map_or(is_init, |live| live.state.producer.epoch >= EPOCH_LAST)
     }
 
@@ -320,7 +320,7 @@ impl Leader {
     }
 
     /// Notes that an id's client still uses a connection.
-    pub fn trust(&mut self, id: &str, connection: ConnectionId) {
+    pub(crate) fn trust(&mut self, id: &str, connection: ConnectionId) {
         if let Some(live) = self.ids.get_mut(id) {
             live.connection = Some(connection);
         }

@@ -146,7 +146,7 @@ impl Leader {
     }
 
     /// The batches to append, in this order.
-    pub fn take_batches(&mut self) -> impl Iterator<Item = Batch> {
+    pub(crate) fn take_batches(&mut self) -> impl Iterator<Item = Batch> {
         self.outbox.batches.drain(..)
     }
 
@@ -171,12 +171,12 @@ impl Leader {
     }
 
     /// The answers that are due.
-    pub fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
         std::mem::take(&mut self.outbox.answers)
     }
 
     /// The messages that are due, each with the group that it is for.
-    pub fn take_messages(&mut self) -> Vec<(RaftGroupId, Envelope)> {
+    pub(crate) fn take_messages(&mut self) -> Vec<(RaftGroupId, Envelope)> {
         std::mem::take(&mut self.outbox.messages)
     }
 

@@ -187,7 +187,7 @@ impl Leader {
     /// Asks the coordinator to admit a producer. Returns true if that is done already, as it can be
     /// if this group is the coordinator. Otherwise the caller gets an answer, unless `until` comes
     /// first.
-    pub fn enrol(
+    pub(crate) fn enrol(
         &mut self,
         (caller, until): (Caller, Time),
         coordinator: RaftGroupId,
@@ -348,7 +348,7 @@ impl Leader {
 
     /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its
     /// producer yet, so it would let the next batch overtake it.
-    pub fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
+    pub(crate) fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
         let expected = &mut self.participant.expected;
         if expected.len() >= EXPECTED_BATCHES_MAX {
             expected.pop_first();

@@ -20,12 +20,12 @@ pub struct KnownEnds(BTreeMap<(i64, u64), bool>);
 
 impl KnownEnds {
     /// Notes the ends in a group's checkpoint.
-    pub fn note_store(&mut self, store: &Store) {
+    pub(crate) fn note_store(&mut self, store: &Store) {
         store.ids().for_each(|(_, stored)| self.note_state(&stored.state));
     }
 
     /// Notes the ends in a record that is about to be applied to `store`.
-    pub fn note_record(&mut self, record: &Record, store: &Store) {
+    pub(crate) fn note_record(&mut self, record: &Record, store: &Store) {
         match record {
             Record::Id { state, .. } => self.note_state(state),
             Record::Ended { producer_id, commit } => {

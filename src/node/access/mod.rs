@@ -99,7 +99,12 @@ impl AccessHelpers {
     }
 
     /// Begins a check. The mailbox gets exactly one verdict for it.
-    pub fn check_login(&self, connection: ConnectionId, check: Box<LoginCheck>, mailbox: Mailbox) {
+    pub(crate) fn check_login(
+        &self,
+        connection: ConnectionId,
+        check: Box<LoginCheck>,
+        mailbox: Mailbox,
+    ) {
         let asker = Asker { connection, mailbox };
         match &self.logins {
             Some(logins) => logins.check(asker, check),
@@ -130,12 +135,12 @@ impl AccessHelpers {
     }
 
     /// How many lines the audit log has lost.
-    pub fn audit_lines_lost(&self) -> u64 {
+    pub(crate) fn audit_lines_lost(&self) -> u64 {
         self.audit_log.as_ref().map_or(0, AuditLog::lost)
     }
 
     /// How often the identity provider's keys couldn't be read.
-    pub fn key_failures(&self) -> u64 {
+    pub(crate) fn key_failures(&self) -> u64 {
         self.keys.as_ref().map_or(0, Keys::failures)
     }
 }
@@ -144,7 +149,7 @@ impl AccessHelpers {
 ///
 /// # Errors
 /// If the system gives no random bytes.
-pub fn of_shards(config: &Config) -> Result<Vec<AccessConfig>> {
+pub(crate) fn of_shards(config: &Config) -> Result<Vec<AccessConfig>> {
     let security = &config.security;
     let first_user = security.bootstrap_user.as_ref().map(first_user).transpose()?;
     let listeners = security.listeners.iter().map(|listener| ListenerAccess {

@@ -40,7 +40,7 @@ impl Identity {
 type Listing = BTreeMap<DenseId, Identity>;
 
 /// The dense files of a group, copied in part.
-pub struct DenseCopy {
+pub(crate) struct DenseCopy {
     from: PathBuf,
     group: RaftGroupId,
     room: Room,
@@ -64,7 +64,7 @@ impl DenseCopy {
     ///
     /// # Errors
     /// A sentence: a file can't be read or written. The same is true for the other calls.
-    pub fn catch_up(&mut self, pace: &mut Pace<'_>) -> Result<u64> {
+    pub(crate) fn catch_up(&mut self, pace: &mut Pace<'_>) -> Result<u64> {
         self.wanted = self.list()?;
         self.remove_unwanted()?;
         let mut bytes = 0;
@@ -108,7 +108,7 @@ impl DenseCopy {
     }
 
     /// Tells the manifest of the copy which of its blocks are damaged.
-    pub fn mark_rotten(&self, manifest: &mut Manifest) {
+    pub(crate) fn mark_rotten(&self, manifest: &mut Manifest) {
         for (key, block) in self.rotten.values().flatten() {
             manifest.set_flaw(*key, block, Flaw::Rotten);
         }

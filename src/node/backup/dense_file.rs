@@ -16,7 +16,7 @@ use hutong_core::dense::{Block, Directory};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// An open dense file of the node.
-pub struct Original<'a> {
+pub(crate) struct Original<'a> {
     pub group: RaftGroupId,
     pub id: DenseId,
     pub path: &'a Path,
@@ -29,7 +29,7 @@ pub struct Original<'a> {
 ///
 /// # Errors
 /// A sentence: the file can't be read or written.
-pub fn copy_file(
+pub(crate) fn copy_file(
     original: &Original<'_>,
     room: &Room,
     pace: &mut Pace<'_>,

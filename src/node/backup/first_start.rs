@@ -17,7 +17,7 @@ use hutong_tls::dialer::Dialer;
 
 /// The file that marks a backup on which no node was started yet. Release 0.1.0 starts on a backup
 /// as well, but leaves this file there.
-pub const NEW_COPY: &str = "copy";
+pub(crate) const NEW_COPY: &str = "copy";
 /// How long to wait for the answer of one node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// A sentence: which node runs, and what to do.
-pub fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -> Result<()> {
+pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -> Result<()> {
     let mark = dir.path().join(NEW_COPY);
     if !mark.exists() {
         return Ok(());

@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const BEGINNINGS_MAX: u32 = 20;
 
 /// A journal that was copied in part.
-pub struct JournalCopy {
+pub(crate) struct JournalCopy {
     from: PathBuf,
     group: RaftGroupId,
     node: NodeId,

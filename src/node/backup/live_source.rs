@@ -21,7 +21,7 @@ pub const PIECE_BYTES: usize = 1 << 20;
 
 /// How far a copy is, as its source must know.
 #[derive(Debug, Default)]
-pub struct Frontier {
+pub(crate) struct Frontier {
     /// The position after the last copied entry.
     pub end: Cell<u64>,
     /// No more entries are wanted. All further reads fail.
@@ -53,7 +53,7 @@ impl<'a> Pace<'a> {
 }
 
 /// The segment files of a node that may run.
-pub struct LiveSource<'a, 'b> {
+pub(crate) struct LiveSource<'a, 'b> {
     data_dir: PathBuf,
     open: Option<(SegmentId, File)>,
     /// Direct reads need aligned memory.
@@ -103,7 +103,7 @@ impl<'a, 'b> LiveSource<'a, 'b> {
 ///
 /// # Errors
 /// The system's.
-pub fn read_paced(
+pub(crate) fn read_paced(
     file: &File,
     mut at: u64,
     into: &mut [u8],

@@ -18,7 +18,7 @@ use hutong_protocol::model::position::Position;
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Writes one group's entries, in order.
-pub struct SegmentWriter {
+pub(crate) struct SegmentWriter {
     room: Room,
     group: RaftGroupId,
     node: NodeId,

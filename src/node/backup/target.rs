@@ -30,7 +30,7 @@ pub struct Target {
 
 /// The free space that a copy may use.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub(crate) struct Room {
     path: PathBuf,
     /// Free space that the node needs for its next segments, if the copy is on the same disk.
     kept: u64,

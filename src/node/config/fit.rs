@@ -48,7 +48,7 @@ impl ContainerLimits {
     }
 
     /// How much freed memory the allocator may keep.
-    pub fn allocator_kept_bytes(&self) -> usize {
+    pub(crate) fn allocator_kept_bytes(&self) -> usize {
         let share = self.memory.map_or(usize::MAX, |limit| limit as usize / 32);
         share.min(ALLOCATOR_KEPT_BYTES_MAX)
     }
@@ -62,7 +62,7 @@ impl ContainerLimits {
 impl Config {
     /// The number of shards that a new data directory of this level stores. `None` if options have
     /// set the number, or if the limits allow a shard for each CPU.
-    pub fn shards_of_new_dir(&self, level: FeatureLevel) -> Option<NonZero<u16>> {
+    pub(crate) fn shards_of_new_dir(&self, level: FeatureLevel) -> Option<NonZero<u16>> {
         let by_memory = self.limits.memory.map_or(u64::MAX, |limit| limit / MEMORY_PER_SHARD);
         let shards = self.limits.whole_cpus().min(by_memory.max(1) as usize);
         let is_open = !self.given.shards && level >= SHARDS_STORED_FROM;
@@ -70,7 +70,7 @@ impl Config {
     }
 
     /// These settings for a data directory that has stored this number of shards.
-    pub fn with_shards(&self, stored: Option<NonZero<u16>>) -> Config {
+    pub(crate) fn with_shards(&self, stored: Option<NonZero<u16>>) -> Config {
         let mut config = self.clone();
         if let Some(shards) = stored.filter(|it| !self.given.shards && it.get() < self.shards) {
             config.shards = shards.get();
@@ -88,7 +88,11 @@ impl Config {
     /// # Errors
     /// A warning, if even the smallest sizes don't fit. The node then has those and may run, since
     /// one with little load takes far less.
-    pub fn fit_memory(&mut self, groups: usize, is_alone: bool) -> Result<Option<String>, String> {
+    pub(crate) fn fit_memory(
+        &mut self,
+        groups: usize,
+        is_alone: bool,
+    ) -> Result<Option<String>, String> {
         let shards = counted(f64::from(self.shards), "shard");
         let quota = self.limits.cpus.map(|cpus| counted((cpus * 100.0).round() / 100.0, "CPU"));
         let Some(limit) = self.limits.memory else {

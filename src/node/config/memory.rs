@@ -64,7 +64,7 @@ impl Demand {
     }
 
     /// The smallest limit into which the node fits.
-    pub fn least_limit(&self) -> usize {
+    pub(crate) fn least_limit(&self) -> usize {
         self.limit_for(&self.shares(0)).next_multiple_of(MIB)
     }
 

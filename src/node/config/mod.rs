@@ -214,17 +214,17 @@ impl Config {
     }
 
     /// The segment size of a new data directory.
-    pub fn segment_bytes_of_new_dir(&self) -> u64 {
+    pub(crate) fn segment_bytes_of_new_dir(&self) -> u64 {
         self.segment_bytes.unwrap_or(SEGMENT_BYTES_DEFAULT)
     }
 
     /// The level of a new cluster.
-    pub fn level_of_new_dir(&self) -> FeatureLevel {
+    pub(crate) fn level_of_new_dir(&self) -> FeatureLevel {
         self.cluster_level.unwrap_or(FeatureLevel::NEWEST)
     }
 
     /// The number of groups of a new data directory.
-    pub fn groups_of_new_dir(&self) -> u32 {
+    pub(crate) fn groups_of_new_dir(&self) -> u32 {
         let all_shards = self.peers.len().max(1) as u32 * u32::from(self.shards);
         self.groups.unwrap_or(all_shards.min(GROUPS_MAX))
     }

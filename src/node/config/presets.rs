@@ -4,7 +4,7 @@ use super::page::PORT_DEFAULT as PAGE_PORT;
 use super::{ByteSize, JOURNAL_CACHE_BYTES_MIN, JournalSync, RawConfig};
 
 /// The container image sets this variable to 1.
-pub const CONTAINER_VARIABLE: &str = "HUTONG_CONTAINER";
+pub(crate) const CONTAINER_VARIABLE: &str = "HUTONG_CONTAINER";
 
 /// Enough for about 140,000 keys in one round.
 const DEV_COMPACTION_MEMORY: ByteSize = ByteSize(4 << 20);

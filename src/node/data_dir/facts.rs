@@ -107,7 +107,7 @@ impl DirFacts {
     }
 
     /// The groups that this node starts with, in ascending order. Group 0 is on every node.
-    pub fn first_groups(&self) -> impl Iterator<Item = RaftGroupId> + use<> {
+    pub(crate) fn first_groups(&self) -> impl Iterator<Item = RaftGroupId> + use<> {
         let nodes = self.formed();
         let node = NodeId(self.node_id);
         let holds =

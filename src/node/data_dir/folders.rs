@@ -43,7 +43,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If a system call fails.
-    pub fn prepare_groups(&self, missing: Missing) -> Result<()> {
+    pub(crate) fn prepare_groups(&self, missing: Missing) -> Result<()> {
         let (groups, copies) = (self.groups_here()?, VoteCopies::read(&self.path)?);
         let failed = || format!("can't write {}", self.path.join(vote_copies::NAME).display());
         let unnoted = self.unnoted_losses(&groups, &copies).into_iter();

@@ -73,7 +73,7 @@ pub fn write(data_dir: &Path, nodes: &[NodeAddress]) -> std::io::Result<()> {
 /// knew, since `told` from the command line may be older. But `told` may also be newer, as all
 /// nodes may have moved while none was running. So the second list has the addresses of `told` that
 /// differ. `own` is the address of this node if `told` doesn't name it.
-pub fn where_to_look(
+pub(crate) fn where_to_look(
     known: &[NodeAddress],
     told: &[Peer],
     own: Peer,

@@ -223,7 +223,7 @@ pub fn group_files(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
 ///
 /// # Errors
 /// If a system call fails.
-pub fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
+pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
     let dir = group_dir(data_dir, group);
     let shown = dir.display();
     if !dir.exists() {
@@ -282,7 +282,7 @@ fn unsynced(mut names: Vec<String>) -> Vec<String> {
 ///
 /// # Errors
 /// The system's error.
-pub fn create_private_dir(path: &Path) -> std::io::Result<()> {
+pub(crate) fn create_private_dir(path: &Path) -> std::io::Result<()> {
     make_dirs(path, MODE_PRIVATE)
 }
 
@@ -319,7 +319,7 @@ fn wait_for_writes(path: &Path) {
 }
 
 /// This file marks the directory of a group that other nodes hold now.
-pub const GONE: &str = "gone";
+pub(crate) const GONE: &str = "gone";
 
 /// The directory of a group.
 pub fn group_dir(data_dir: &Path, group: RaftGroupId) -> PathBuf {
@@ -338,28 +338,28 @@ pub fn segment_of_name(name: &str, prefix: &str) -> Option<SegmentId> {
 }
 
 /// The path of a finished dense file.
-pub fn dense_path(data_dir: &Path, group: RaftGroupId, file: DenseId) -> PathBuf {
+pub(crate) fn dense_path(data_dir: &Path, group: RaftGroupId, file: DenseId) -> PathBuf {
     group_dir(data_dir, group).join(format!("dense-{:020}.records", file.0))
 }
 
 /// The dense file that has this name.
-pub fn dense_of_name(name: &str) -> Option<DenseId> {
+pub(crate) fn dense_of_name(name: &str) -> Option<DenseId> {
     let digits = name.strip_prefix("dense-")?.strip_suffix(".records")?;
     (digits.len() == 20).then(|| digits.parse().ok().map(DenseId)).flatten()
 }
 
 /// The name of a removed file while its space is freed. Earlier releases delete it at their start.
-pub fn removed_path(path: &Path) -> PathBuf {
+pub(crate) fn removed_path(path: &Path) -> PathBuf {
     path.with_file_name(format!("removed-{}.tmp", path.file_stem().unwrap_or_default().display()))
 }
 
 /// Whether this is the name of a removed file.
-pub fn is_removed(name: &str) -> bool {
+pub(crate) fn is_removed(name: &str) -> bool {
     name.starts_with("removed-") && name.ends_with(".tmp")
 }
 
 /// Removes a file that another thread may remove as well.
-pub fn remove_if_there(path: &Path) -> std::io::Result<()> {
+pub(crate) fn remove_if_there(path: &Path) -> std::io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         removed => removed,
@@ -367,7 +367,7 @@ pub fn remove_if_there(path: &Path) -> std::io::Result<()> {
 }
 
 /// The names of all files in a directory, without those that aren't valid UTF-8.
-pub fn names_in(dir: &Path) -> Result<Vec<String>> {
+pub(crate) fn names_in(dir: &Path) -> Result<Vec<String>> {
     let shown = dir.display();
     let mut names = Vec::new();
     for entry in fs::read_dir(dir).with_context(|| format!("can't list {shown}"))? {
@@ -379,7 +379,7 @@ pub fn names_in(dir: &Path) -> Result<Vec<String>> {
 
 /// Replaces the file `name`. After a crash, it has either the old or the new content, but no
 /// mixture.
-pub fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+pub(crate) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
     let half_made = dir.join(format!("{name}.tmp"));
     let written = File::create(&half_made).and_then(|mut file| {
         file.write_all(bytes)?;

@@ -22,7 +22,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 pub const NAME: &str = "votes";
 
 /// The copies of a data directory, each at the place of its group's number.
-pub struct VoteCopies(Vec<u8>);
+pub(crate) struct VoteCopies(Vec<u8>);
 
 impl VoteCopies {
     /// Reads the copies. Without the file there are none.
@@ -61,7 +61,7 @@ fn place(group: RaftGroupId) -> u64 {
 }
 
 /// The vote in a group's own file, if the node has ever written one and it can be read.
-pub fn own_vote(data_dir: &Path, group: RaftGroupId) -> Option<VoteFile> {
+pub(crate) fn own_vote(data_dir: &Path, group: RaftGroupId) -> Option<VoteFile> {
     let bytes = std::fs::read(group_dir(data_dir, group).join("vote")).ok()?;
     VoteFile::decode(&bytes).ok().filter(|vote| *vote != VoteFile::default())
 }
@@ -91,7 +91,7 @@ pub fn write(data_dir: &Path, votes: &[(RaftGroupId, VoteFile)]) -> io::Result<(
 ///
 /// # Errors
 /// The system's error.
-pub fn renew(data_dir: &Path, groups: impl Iterator<Item = RaftGroupId>) -> io::Result<()> {
+pub(crate) fn renew(data_dir: &Path, groups: impl Iterator<Item = RaftGroupId>) -> io::Result<()> {
     let votes = groups.filter_map(|group| Some((group, own_vote(data_dir, group)?)));
     write(data_dir, &votes.collect::<Vec<_>>())
 }

@@ -77,12 +77,12 @@ impl DenseWorker {
     }
 
     /// Notes that a spare may have been removed, whose space is to be freed.
-    pub fn note_removed_spare(&self) {
+    pub(crate) fn note_removed_spare(&self) {
         let _ = self.orders.unbounded_send(Order::SpareRemoved);
     }
 
     /// Makes a job urgent, unless it is over.
-    pub fn hurry(&self, group: RaftGroupId, lane: Lane) {
+    pub(crate) fn hurry(&self, group: RaftGroupId, lane: Lane) {
         let _ = self.orders.unbounded_send(Order::Hurry(group, lane));
         self.is_awaited.store(true, Ordering::Relaxed);
     }

@@ -45,7 +45,7 @@ const BLOCK_UNIT: u64 = 512;
 const MAP_BYTES_MAX: u64 = 64 << 10;
 
 /// How many bytes this process can still use on a directory's disk, as far as the system tells.
-pub fn free_bytes(dir: &Path) -> u64 {
+pub(crate) fn free_bytes(dir: &Path) -> u64 {
     let Some(told) = statvfs(dir).ok().filter(|told| told.blocks() > 0) else { return u64::MAX };
     let blocks = match Uid::effective().is_root() {
         true => {
@@ -139,7 +139,7 @@ fn require(room: u64, needed: u64) -> io::Result<()> {
 ///
 /// # Errors
 /// The system's error for a full disk.
-pub fn make_for_dense(
+pub(crate) fn make_for_dense(
     data_dir: &Path,
     segment_bytes: u64,
     bytes: u64,
@@ -155,7 +155,7 @@ pub fn make_for_dense(
 }
 
 /// Whether a spare may become a segment. If settling has used the reserve, it must replace that.
-pub fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
+pub(crate) fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
     let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
     room.free / 2 >= segment_bytes
         || room.reserve == 0
@@ -183,14 +183,14 @@ pub fn check(data_dir: &Path, group: RaftGroupId, segment_bytes: u64) -> io::Res
 ///
 /// # Errors
 /// The system's error for a full disk, if it may not.
-pub fn check_part(data_dir: &Path, bytes: u64) -> io::Result<()> {
+pub(crate) fn check_part(data_dir: &Path, bytes: u64) -> io::Result<()> {
     let kept =
         if bytes > SEGMENT_PART_BYTES_MAX { CHECKPOINT_GROWTH_BYTES } else { MARKER_ROOM_BYTES };
     require(free_bytes(data_dir), bytes + kept)
 }
 
 /// How much of a file has space on disk, if not all of it.
-pub fn allocated(path: &Path) -> Option<u64> {
+pub(crate) fn allocated(path: &Path) -> Option<u64> {
     let told = fs::metadata(path).ok()?;
     let bytes = told.blocks() * BLOCK_UNIT;
     (bytes < told.len()).then(|| bytes.saturating_sub(MAP_BYTES_MAX))
@@ -202,7 +202,7 @@ pub fn allocated(path: &Path) -> Option<u64> {
 /// # Errors
 /// The system's error. If there isn't enough space, nothing is reserved, and the rest is left to
 /// others.
-pub fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
+pub(crate) fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
     let missing = bytes.saturating_sub(allocated(path).unwrap_or(bytes));
     require(free_bytes(path), missing)?;
     Ok(fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, bytes as i64)?)
@@ -212,7 +212,7 @@ pub fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
 ///
 /// # Errors
 /// The system's error.
-pub fn fill_holes(path: &Path) -> io::Result<()> {
+pub(crate) fn fill_holes(path: &Path) -> io::Result<()> {
     if allocated(path).is_none() {
         return Ok(());
     }
@@ -223,22 +223,26 @@ pub fn fill_holes(path: &Path) -> io::Result<()> {
 
 /// Deletes the files that all groups keep for reuse, and those whose space is still to be freed.
 /// Returns whether there were any.
-pub fn remove_spares(data_dir: &Path) -> bool {
+pub(crate) fn remove_spares(data_dir: &Path) -> bool {
     remove_where(data_dir, is_unused)
 }
 
 /// Whether this is the name of a spare, or of a file whose space is still to be freed.
-pub fn is_unused(name: &str) -> bool {
+pub(crate) fn is_unused(name: &str) -> bool {
     is_removed(name) || segment_of_name(name, "spare-").is_some()
 }
 
 /// Deletes the files of all groups whose names are `chosen`. Returns whether there were any.
-pub fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
+pub(crate) fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
     groups(data_dir).iter().filter(|group| remove_listed(data_dir, group, chosen)).count() > 0
 }
 
 /// Does the same for one group.
-pub fn remove_listed(data_dir: &Path, (group, names): &Listed, chosen: fn(&str) -> bool) -> bool {
+pub(crate) fn remove_listed(
+    data_dir: &Path,
+    (group, names): &Listed,
+    chosen: fn(&str) -> bool,
+) -> bool {
     let mut any = false;
     for name in names.iter().filter(|name| chosen(name)) {
         let path = group_dir(data_dir, *group).join(name);
@@ -256,7 +260,7 @@ pub fn remove_listed(data_dir: &Path, (group, names): &Listed, chosen: fn(&str) 
 ///
 /// # Errors
 /// A message that says how much space there is, how much is needed, and what to do.
-pub fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Result<()> {
+pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Result<()> {
     let is_new = |names: &[String]| names.iter().all(|it| it == "vote" || it.ends_with(".tmp"));
     if !groups(data_dir).iter().all(|(_, names)| is_new(names)) {
         return Ok(());

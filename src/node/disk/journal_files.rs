@@ -100,7 +100,7 @@ impl JournalFiles {
     }
 
     /// Closes all files of a group, because they will be deleted.
-    pub fn forget_group(&self, group: RaftGroupId) {
+    pub(crate) fn forget_group(&self, group: RaftGroupId) {
         self.slots.borrow_mut().retain(|key, _| match key {
             FileKey::Segment(of, _) | FileKey::Vote(of) | FileKey::Dense(of, _) => *of != group,
         });

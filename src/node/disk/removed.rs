@@ -23,13 +23,13 @@ use crate::os::aligned::sync_dir;
 const F_SETSIG: libc::c_int = 10;
 
 /// Takes a file's name away, if it exists. [`Removed`] frees its space.
-pub fn remove_later(path: &Path) -> io::Result<()> {
+pub(crate) fn remove_later(path: &Path) -> io::Result<()> {
     // On a full disk there may be no room for another name.
     fs::rename(path, removed_path(path)).or_else(|_| remove_if_there(path))
 }
 
 /// The removed files of a data directory.
-pub struct Removed {
+pub(crate) struct Removed {
     data_dir: PathBuf,
     segment_bytes: u64,
     /// The last one is being freed.
@@ -50,7 +50,7 @@ impl Removed {
     }
 
     /// Notes that a file may have been removed.
-    pub fn note_more(&mut self) {
+    pub(crate) fn note_more(&mut self) {
         self.has_more = true;
     }
 
@@ -72,7 +72,7 @@ impl Removed {
     }
 
     /// Frees all files at once, also those that other threads have removed.
-    pub fn free_all(&mut self) {
+    pub(crate) fn free_all(&mut self) {
         self.listed.clear();
         self.has_more = false;
         disk_room::remove_where(&self.data_dir, is_removed);

@@ -115,7 +115,7 @@ impl FileHelper {
 
     /// Notes a journal write of `bytes` bytes at byte `at` of a segment. Journal writes set the
     /// pace of the helpers.
-    pub fn note_write(&self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: usize) {
+    pub(crate) fn note_write(&self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: usize) {
         self.spare.note_write(bytes);
         if passes_mark(segment, self.segment_bytes, at..at + bytes as u64) {
             // This can't fail, since the thread only ends when all senders are gone.
@@ -124,7 +124,7 @@ impl FileHelper {
     }
 
     /// Notes that a journal write has taken this long.
-    pub fn note_written(&self, took: Duration) {
+    pub(crate) fn note_written(&self, took: Duration) {
         self.spare.note_written(took);
     }
 

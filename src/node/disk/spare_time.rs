@@ -26,7 +26,7 @@ const SPEED_EVEN: u32 = 5;
 const SPEED_MAX: u32 = SPEED_EVEN + (PIECE_BYTES_MAX / PIECE_BYTES_MIN).ilog2();
 const PIECE_BYTES_MIN: usize = 32 << 10;
 /// The most that background work reads or writes at a time.
-pub const PIECE_BYTES_MAX: usize = 1 << 20;
+pub(crate) const PIECE_BYTES_MAX: usize = 1 << 20;
 /// Work with the smallest pieces rests once it has gone on this long.
 const STRETCH_MIN: Duration = Duration::from_micros(50);
 /// The longest rest. So the slowest work still gets somewhere.
@@ -36,7 +36,7 @@ const LATE_MIN: Duration = Duration::from_millis(2);
 
 /// The writes of all journals of a node so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Traffic {
+pub(crate) struct Traffic {
     pub writes: u64,
     pub bytes: u64,
     micros: u64,
@@ -59,18 +59,18 @@ impl SpareTime {
     }
 
     /// A journal write of this size begins.
-    pub fn note_write(&self, bytes: usize) {
+    pub(crate) fn note_write(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// A journal write has taken this long.
-    pub fn note_written(&self, took: Duration) {
+    pub(crate) fn note_written(&self, took: Duration) {
         self.micros.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
         self.writes.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The journals' writes so far.
-    pub fn traffic(&self) -> Traffic {
+    pub(crate) fn traffic(&self) -> Traffic {
         let [writes, bytes, micros] =
             [&self.writes, &self.bytes, &self.micros].map(|it| it.load(Ordering::Relaxed));
         Traffic { writes, bytes, micros }
@@ -171,12 +171,12 @@ impl Pace {
     }
 
     /// Whether there are journal writes to give way to.
-    pub fn is_needed(&self) -> bool {
+    pub(crate) fn is_needed(&self) -> bool {
         self.speed.is_some()
     }
 
     /// The most bytes of one write.
-    pub fn piece_bytes(&self) -> usize {
+    pub(crate) fn piece_bytes(&self) -> usize {
         PIECE_BYTES_MIN << self.doublings()
     }
 
@@ -185,7 +185,7 @@ impl Pace {
     }
 
     /// Rests, if enough work was done since the last time.
-    pub fn give_way(&mut self) {
+    pub(crate) fn give_way(&mut self) {
         let stretch = STRETCH_MIN * (1 << self.doublings());
         if self.works_since.elapsed() >= stretch && !self.is_awaited.load(Ordering::Relaxed) {
             let owed = self.owed();
@@ -207,7 +207,7 @@ impl Pace {
     }
 
     /// The rest that is due for the work since the last one.
-    pub fn owed(&mut self) -> Duration {
+    pub(crate) fn owed(&mut self) -> Duration {
         let allowance = self.spare.allowance();
         self.speed = allowance.map(|it| it.speed);
         let Some(Allowance { speed, pause }) = allowance else { return Duration::ZERO };

@@ -17,7 +17,7 @@ use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// At least this many files of removed segments are kept for reuse in each group.
-pub const SPARES_MIN: u64 = 2;
+pub(crate) const SPARES_MIN: u64 = 2;
 /// One file is kept for this many segments of the group's journal, if that is more. Retention frees
 /// many segments at once, which are then needed again one by one.
 const SEGMENTS_PER_SPARE: u64 = 8;
@@ -54,7 +54,7 @@ impl Erasing {
     }
 
     /// Deletes the spares and the removed files of a group, if it is one of them.
-    pub fn erase(&self, data_dir: &Path, group: RaftGroupId) {
+    pub(crate) fn erase(&self, data_dir: &Path, group: RaftGroupId) {
         if self.groups().contains(&group) {
             let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
             disk_room::remove_listed(data_dir, &(group, names), disk_room::is_unused);
@@ -68,7 +68,11 @@ impl Erasing {
 /// A spare file with the new segment's number, or a higher one, isn't used. Such files exist after
 /// a journal was given up for a snapshot, and their entries may have the same positions as new
 /// ones.
-pub fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Result<Option<File>> {
+pub(crate) fn take_spare(
+    path: &Path,
+    half_made: &Path,
+    segment_bytes: u64,
+) -> io::Result<Option<File>> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let number = |path: &Path, prefix: &str| {
         path.file_name()
@@ -99,7 +103,7 @@ pub fn take_spare(path: &Path, half_made: &Path, segment_bytes: u64) -> io::Resu
 
 /// Renames a spare to `to`, if the group has more files than it will need again. That is so after a
 /// burst. To write over it is faster than to free its blocks and take new ones.
-pub fn take_surplus(data_dir: &Path, ring: Ring, group: RaftGroupId, to: &Path) -> bool {
+pub(crate) fn take_surplus(data_dir: &Path, ring: Ring, group: RaftGroupId, to: &Path) -> bool {
     let spares = spares(&group_dir(data_dir, group)).unwrap_or_default();
     // A journal that still grows has fewer spares, and needs them itself.
     spares.len() as u64 >= SPARES_MIN
@@ -146,7 +150,7 @@ pub fn remove_segment(
 }
 
 /// Makes a spare of a removed file, if it was a kept segment. Nobody else may have it.
-pub fn revive(path: &Path, file: &File, segment_bytes: u64) -> bool {
+pub(crate) fn revive(path: &Path, file: &File, segment_bytes: u64) -> bool {
     let (dir, mut block) = (path.parent().unwrap_or(path), [0; SEGMENT_HEADER_BYTES as usize]);
     let is_whole = file.metadata().is_ok_and(|it| it.len() > segment_bytes)
         && file.read_exact_at(&mut block, 0).is_ok();

@@ -43,14 +43,14 @@ static ZEROS: LazyLock<AlignedMemory> = LazyLock::new(|| {
 pub type Filling = (RaftGroupId, SegmentId);
 
 /// Whether a write of these bytes takes its journal well into a segment.
-pub fn passes_mark(segment: SegmentId, segment_bytes: u64, written: Range<u64>) -> bool {
+pub(crate) fn passes_mark(segment: SegmentId, segment_bytes: u64, written: Range<u64>) -> bool {
     // A young journal only asks for its second segment near the middle of the first.
     let eighths = if segment == SegmentId(0) { 5 } else { 2 };
     written.contains(&(segment_bytes / 8 * eighths))
 }
 
 /// The zeros of one thread.
-pub struct Zeros {
+pub(crate) struct Zeros {
     data_dir: PathBuf,
     spare: Arc<SpareTime>,
     heard: mpsc::Receiver<Filling>,

@@ -10,7 +10,7 @@ use hutong_protocol::model::time::Time;
 /// Waits for a deadline that changes with every turn. A timer that expires earlier than needed is
 /// kept. To wake in vain now and then is cheaper than to set a new timer in every turn.
 #[derive(Default)]
-pub struct Alarm {
+pub(crate) struct Alarm {
     set: Option<(Time, Timer)>,
 }
 

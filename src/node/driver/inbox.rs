@@ -13,7 +13,7 @@ use crate::disk::journal_page::JournalPage;
 use hutong_core::shard::input::Input;
 
 /// How many bytes of frames may wait for a turn. Beyond that, connections wait before they read.
-pub const INBOX_FRAME_BYTES_MAX: usize = 1 << 20;
+pub(crate) const INBOX_FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// The inputs of one shard, and the tasks that wait until these are handled.
 #[derive(Default)]
@@ -42,12 +42,12 @@ impl Inbox {
     }
 
     /// Adds an input that can wait for the next turn, whenever that is.
-    pub fn push_quietly(&self, input: Input<JournalPage>) {
+    pub(crate) fn push_quietly(&self, input: Input<JournalPage>) {
         self.inputs.borrow_mut().push_back(input);
     }
 
     /// Requests a turn, even if there is no input.
-    pub fn wake_driver(&self) {
+    pub(crate) fn wake_driver(&self) {
         self.ready.set(true);
         let driver = self.driver.borrow_mut().take();
         if let Some(driver) = driver {
@@ -56,7 +56,7 @@ impl Inbox {
     }
 
     /// Begins a turn. Moves all inputs to `into`, which must be empty.
-    pub fn begin_turn(&self, into: &mut VecDeque<Input<JournalPage>>) {
+    pub(crate) fn begin_turn(&self, into: &mut VecDeque<Input<JournalPage>>) {
         self.ready.set(false);
         self.begun.set(self.begun.get() + 1);
         self.frame_bytes.set(0);
@@ -64,7 +64,7 @@ impl Inbox {
     }
 
     /// Ends the turn, and lets the readers of its inputs continue.
-    pub fn end_turn(&self) {
+    pub(crate) fn end_turn(&self) {
         self.done.set(self.begun.get());
         let waiters = std::mem::take(&mut *self.turn_waiters.borrow_mut());
         for waiter in waiters {
@@ -73,13 +73,13 @@ impl Inbox {
     }
 
     /// Whether [`Inbox::has_more_to_read`] was called since the last call of this.
-    pub fn take_more_to_read(&self) -> bool {
+    pub(crate) fn take_more_to_read(&self) -> bool {
         self.more_to_read.take()
     }
 
     /// The current reader has filled its buffer, so its next read won't have to wait for the
     /// kernel.
-    pub fn has_more_to_read(&self) {
+    pub(crate) fn has_more_to_read(&self) {
         self.more_to_read.set(true);
     }
 
@@ -89,7 +89,7 @@ impl Inbox {
     }
 
     /// Waits until everything that is in the inbox now was handled.
-    pub async fn turn_done(&self) {
+    pub(crate) async fn turn_done(&self) {
         let target = self.begun.get() + 1;
         poll_fn(|context| {
             if self.done.get() >= target {
@@ -102,7 +102,7 @@ impl Inbox {
     }
 
     /// Ready when a turn was requested.
-    pub fn poll_ready(&self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_ready(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.ready.get() {
             return Poll::Ready(());
         }

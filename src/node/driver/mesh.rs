@@ -16,7 +16,7 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId, ShardId};
 ///
 /// # Errors
 /// Why the node must end.
-pub fn send_mail(io: &ShardIo, to: ShardId, message: ShardMessage) -> Result<(), String> {
+pub(crate) fn send_mail(io: &ShardIo, to: ShardId, message: ShardMessage) -> Result<(), String> {
     match io.post.send(to, message) {
         Ok(()) => {}
         Err(Unsent::Dropped) => io.complaints.say(|| {
@@ -38,7 +38,7 @@ pub fn send_mail(io: &ShardIo, to: ShardId, message: ShardMessage) -> Result<(),
 }
 
 /// Moves all messages for this shard to its inbox, for ever.
-pub async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<ShardMail>) {
+pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<ShardMail>) {
     let mut taken = 0;
     while let Ok(mail) = mail.recv().await {
         // Otherwise messages could pile up in the inbox, where nobody counts them.

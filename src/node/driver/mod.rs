@@ -58,7 +58,7 @@ use shard_io::ShardIo;
 
 /// The events of a shard that the rest of the node must know.
 #[derive(Debug)]
-pub enum Milestone {
+pub(crate) enum Milestone {
     /// The shard serves clients.
     Ready,
     /// Everything is on disk, and nothing more will happen.
@@ -110,7 +110,7 @@ impl Core for Shard<JournalPage> {
 }
 
 /// Runs the core until it has stopped or can't continue.
-pub async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Milestone)) {
+pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl FnMut(Milestone)) {
     spawn_local(io.clone().tick()).detach();
     let mut inputs = VecDeque::new();
     let mut alarm = Alarm::default();

@@ -169,7 +169,7 @@ impl ShardIo {
     }
 
     /// Counts a client that was refused.
-    pub fn turned_away(&self, lack: Lack) {
+    pub(crate) fn turned_away(&self, lack: Lack) {
         self.counters.connections_refused.up();
         self.complaints.say(|| match lack {
             Lack::Places => format!(
@@ -187,12 +187,12 @@ impl ShardIo {
     }
 
     /// The mailbox of this shard, for answers from other threads.
-    pub fn mailbox(&self) -> Mailbox {
+    pub(crate) fn mailbox(&self) -> Mailbox {
         self.post.own()
     }
 
     /// Gives the core a turn ten times a second, for ever. Once a second, also checks for timeouts.
-    pub async fn tick(self: Rc<Self>) {
+    pub(crate) async fn tick(self: Rc<Self>) {
         loop {
             sleep(TICK_PERIOD).await;
             self.tick_once();
@@ -214,7 +214,7 @@ impl ShardIo {
 
     /// Notes that a turn has finished all its outputs. It began at `began`, and has released this
     /// many produce responses.
-    pub fn end_outputs(&self, began: Time, released: u64) {
+    pub(crate) fn end_outputs(&self, began: Time, released: u64) {
         let now = self.clock.time();
         self.turn_end.set(now);
         self.counters.turn.record(now.since(began), 1);
@@ -222,7 +222,7 @@ impl ShardIo {
     }
 
     /// When the last turn had finished all its outputs.
-    pub fn turn_end(&self) -> Time {
+    pub(crate) fn turn_end(&self) -> Time {
         self.turn_end.get()
     }
 
@@ -269,14 +269,14 @@ impl ShardIo {
     }
 
     /// Accepts no more clients.
-    pub fn stop_accepting(&self) {
+    pub(crate) fn stop_accepting(&self) {
         self.stopping.set(true);
         let listeners = self.listeners.take();
         listeners.into_iter().for_each(Waker::wake);
     }
 
     /// Whether no more clients may be accepted. The waker is woken when that changes.
-    pub fn is_stopping(&self, waker: &Waker) -> bool {
+    pub(crate) fn is_stopping(&self, waker: &Waker) -> bool {
         let mut listeners = self.listeners.borrow_mut();
         if !self.stopping.get() && !listeners.iter().any(|known| known.will_wake(waker)) {
             listeners.push(waker.clone());

@@ -22,7 +22,7 @@ pub enum Lane {
 }
 
 /// The jobs that run, by lane.
-pub struct Jobs {
+pub(crate) struct Jobs {
     running: [u64; 2],
     /// Count the jobs that have ended, and wake the server.
     ended: [Arc<EventFd>; 2],
@@ -36,7 +36,7 @@ impl Jobs {
     }
 
     /// One of them is readable when a job has ended.
-    pub fn bells(&self) -> [BorrowedFd<'_>; 2] {
+    pub(crate) fn bells(&self) -> [BorrowedFd<'_>; 2] {
         self.ended.each_ref().map(|ended| ended.as_fd())
     }
 

@@ -55,7 +55,7 @@ type Ends = HashMap<PartitionKey, PartitionEnds>;
 
 /// The last result for all consumer groups, and when it was made.
 #[derive(Debug, Default)]
-pub struct LastSeen {
+pub(crate) struct LastSeen {
     dialer: Dialer,
     groups: ConsumerGroups,
     at: Option<Instant>,

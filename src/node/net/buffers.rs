@@ -28,7 +28,7 @@ thread_local! {
 }
 
 /// Sets how many bytes the calling thread keeps for reuse.
-pub fn keep_at_most(bytes: usize) {
+pub(crate) fn keep_at_most(bytes: usize) {
     KEPT_BYTES_MAX.set(bytes);
 }
 
@@ -61,7 +61,7 @@ impl ReadBuffer {
     }
 
     /// How many bytes [`ReadBuffer::take`] really takes for this request.
-    pub fn cost(bytes: usize) -> usize {
+    pub(crate) fn cost(bytes: usize) -> usize {
         class_of(bytes).map_or(bytes, |class| CLASS_BYTES_MIN << class)
     }
 

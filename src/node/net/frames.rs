@@ -71,7 +71,7 @@ impl Budgets {
     }
 
     /// Whether a connection waits for memory.
-    pub fn is_contended(&self) -> bool {
+    pub(crate) fn is_contended(&self) -> bool {
         self.carried.is_contended()
             || self.large.is_contended()
             || self.large_of_nodes.is_contended()
@@ -104,7 +104,7 @@ impl Budget {
     }
 
     /// Whether a connection waits for memory.
-    pub fn is_contended(&self) -> bool {
+    pub(crate) fn is_contended(&self) -> bool {
         !self.waiting.borrow().is_empty()
     }
 
@@ -170,7 +170,7 @@ impl Drop for Reservation {
 
 /// The incomplete frame of one connection.
 #[derive(Debug, Default)]
-pub struct Partial {
+pub(crate) struct Partial {
     /// The first bytes of a small frame, which go to the front of the next read.
     carried: Vec<u8>,
     /// A large frame, with the number of bytes that have arrived and the total.
@@ -193,7 +193,7 @@ pub struct Cut {
 
 impl Partial {
     /// Whether a frame is incomplete.
-    pub fn is_begun(&self) -> bool {
+    pub(crate) fn is_begun(&self) -> bool {
         self.large.is_some() || !self.carried.is_empty()
     }
 
@@ -243,7 +243,7 @@ impl Partial {
     /// Like [`Partial::take`], for a client that hasn't logged in. Its frames are small, and a bare
     /// SASL token may be empty. Unauthenticated connections are limited by their number and use no
     /// budget, so they can't make other clients wait.
-    pub fn take_from_unauthenticated(
+    pub(crate) fn take_from_unauthenticated(
         &mut self,
         scratch: &ReadBuffer,
         read: usize,

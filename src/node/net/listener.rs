@@ -42,7 +42,7 @@ const PORT_TRIES: usize = 1000;
 
 /// The sockets to which clients and other nodes connect.
 #[derive(Debug)]
-pub struct BoundSockets {
+pub(crate) struct BoundSockets {
     /// The addresses of shard 0. Other nodes try the first one first.
     pub addresses: Vec<SocketAddr>,
     /// The sockets of each shard, one for each address.
@@ -62,7 +62,7 @@ struct Refused {
 ///
 /// # Errors
 /// A message with the address, if a port is in use or this machine has none of the addresses.
-pub fn bind_all(addresses: &[SocketAddr], shards: u16) -> Result<BoundSockets> {
+pub(crate) fn bind_all(addresses: &[SocketAddr], shards: u16) -> Result<BoundSockets> {
     if addresses.iter().all(|address| address.port() != 0) {
         return Ok(bind_rows(addresses, shards, false)?);
     }
@@ -194,7 +194,7 @@ fn bind_one(at: SocketAddr) -> nix::Result<(OwnedFd, SocketAddr)> {
 }
 
 /// Accepts the clients of a listener from these sockets until the shard stops.
-pub fn accept_clients(io: &Rc<ShardIo>, listener: ListenerId, sockets: Vec<OwnedFd>) {
+pub(crate) fn accept_clients(io: &Rc<ShardIo>, listener: ListenerId, sockets: Vec<OwnedFd>) {
     for socket in sockets {
         spawn_local(accept_from(io.clone(), listener, socket)).detach();
     }

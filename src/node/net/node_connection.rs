@@ -164,7 +164,7 @@ impl NodeConnection {
 }
 
 /// Whether an error means that somebody has answered, but the two sides don't agree about TLS.
-pub fn is_tls_mistake(error: &anyhow::Error) -> bool {
+pub(crate) fn is_tls_mistake(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(is_mistake)
 }
 

@@ -39,7 +39,7 @@ impl Transport {
 
     /// Reads the available bytes. Zero bytes mean the end of the stream.
     #[inline]
-    pub fn poll_read(
+    pub(crate) fn poll_read(
         &mut self,
         context: &mut Context<'_>,
         into: &mut [u8],
@@ -53,7 +53,7 @@ impl Transport {
     /// Writes the first bytes of `pieces`, and returns how many have left. Until it does, each call
     /// must begin with the same bytes.
     #[inline]
-    pub fn poll_write(
+    pub(crate) fn poll_write(
         &mut self,
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
@@ -65,7 +65,7 @@ impl Transport {
     }
 
     /// Sends the last record of TLS, or the alert after a mistake, if the socket has room.
-    pub fn say_goodbye(&mut self) {
+    pub(crate) fn say_goodbye(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.session.close();
             let _ = tls.session.send(&mut Sender(self.stream.socket()));

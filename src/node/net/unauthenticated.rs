@@ -62,12 +62,12 @@ impl Unauthenticated {
     }
 
     /// Whether new connections should wait, because many old ones are becoming known.
-    pub fn is_in_burst(&self, now: Time) -> bool {
+    pub(crate) fn is_in_burst(&self, now: Time) -> bool {
         self.are_many() && self.burst_until.is_some_and(|until| now < until)
     }
 
     /// Whether half of the room is taken.
-    pub fn are_many(&self) -> bool {
+    pub(crate) fn are_many(&self) -> bool {
         self.count >= UNAUTHENTICATED_MAX / 2
     }
 }

@@ -97,6 +97,6 @@ pub fn open_direct(path: &Path, create: bool, flags: i32) -> io::Result<File> {
 }
 
 /// Makes a rename or a new name in this directory survive a crash.
-pub fn sync_dir(dir: &Path) -> io::Result<()> {
+pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }

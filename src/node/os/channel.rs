@@ -19,7 +19,7 @@ pub use futures_channel::mpsc::{
 };
 
 /// The receiver of a thread that has no executor.
-pub struct Blocking<T> {
+pub(crate) struct Blocking<T> {
     receiver: Receiver<T>,
     bell: Arc<Bell>,
 }
@@ -37,7 +37,7 @@ impl Wake for Bell {
 ///
 /// # Errors
 /// If the system has no free file descriptor.
-pub fn blocking<T>() -> io::Result<(Sender<T>, Blocking<T>)> {
+pub(crate) fn blocking<T>() -> io::Result<(Sender<T>, Blocking<T>)> {
     let (sender, receiver) = unbounded();
     let bell = EventFd::from_value_and_flags(0, EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
     Ok((sender, Blocking { receiver, bell: Arc::new(Bell(bell)) }))

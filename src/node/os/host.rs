@@ -35,7 +35,7 @@ pub fn raise_open_files() {
 /// The first file descriptor that clients may not use, for a node with this many shards. The kernel
 /// always gives the lowest free one, so its number shows how many are in use. The rest is for
 /// journals and other nodes. Without those, the node couldn't continue.
-pub fn descriptors_for_clients(shards: usize) -> RawFd {
+pub(crate) fn descriptors_for_clients(shards: usize) -> RawFd {
     let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     leave_descriptors(limit, shards as u64)
 }
@@ -59,7 +59,7 @@ pub fn pin_thread(cpu: usize) -> io::Result<()> {
 ///
 /// # Errors
 /// The system's error, if there is no such CPU or this process may not use it.
-pub fn pin_thread_if_permitted(cpu: usize) -> io::Result<()> {
+pub(crate) fn pin_thread_if_permitted(cpu: usize) -> io::Result<()> {
     static WARNING: Once = Once::new();
     match pin_thread(cpu) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::EPERM | libc::ENOSYS)) => {
@@ -107,7 +107,7 @@ pub fn keep_large_blocks() {
 }
 
 /// Like [`keep_large_blocks`], with another limit for the freed memory that the allocator keeps.
-pub fn keep_freed_memory(bytes: usize) {
+pub(crate) fn keep_freed_memory(bytes: usize) {
     // SAFETY: mallopt changes two numbers of the allocator; no other thread runs yet.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, KEPT_BLOCK_BYTES.min(bytes) as i32);
@@ -116,7 +116,7 @@ pub fn keep_freed_memory(bytes: usize) {
 }
 
 /// Gives this process no more huge pages. If a sandbox forbids that, it only takes more memory.
-pub fn refuse_huge_pages() {
+pub(crate) fn refuse_huge_pages() {
     let _ = nix::sys::prctl::set_thp_disable(true);
 }
 

@@ -37,7 +37,11 @@ pub fn start(format: LogFormat, level: LogLevel) {
 }
 
 /// Writes a log line of the core.
-pub fn core_line(shard: hutong_protocol::model::ids::ShardId, level: output::LogLevel, line: &str) {
+pub(crate) fn core_line(
+    shard: hutong_protocol::model::ids::ShardId,
+    level: output::LogLevel,
+    line: &str,
+) {
     let shard = shard.0;
     match level {
         output::LogLevel::Error => tracing::error!(shard, "{line}"),

@@ -103,7 +103,7 @@ impl Stream {
     }
 
     /// Reads the available bytes. Zero bytes mean the end of the stream.
-    pub fn poll_read(
+    pub(crate) fn poll_read(
         &mut self,
         context: &mut Context<'_>,
         into: &mut [u8],
@@ -123,7 +123,7 @@ impl Stream {
     }
 
     /// The next byte, which stays in the socket. The end of the stream is an error.
-    pub fn poll_peek(&mut self, context: &mut Context<'_>) -> Poll<io::Result<u8>> {
+    pub(crate) fn poll_peek(&mut self, context: &mut Context<'_>) -> Poll<io::Result<u8>> {
         let (socket, mut byte) = (&self.socket, [0]);
         let read = ready!(self.reading.poll(context, socket, POLLIN, || {
             recv(socket.as_raw_fd(), &mut byte, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_PEEK)
@@ -132,7 +132,7 @@ impl Stream {
     }
 
     /// Writes as much as the socket accepts.
-    pub fn poll_write(
+    pub(crate) fn poll_write(
         &mut self,
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
@@ -158,7 +158,7 @@ impl Listener {
     }
 
     /// Accepts the next client.
-    pub fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Stream>> {
+    pub(crate) fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Stream>> {
         let socket = &self.socket;
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let fd = ready!(self.coming.poll(context, socket, POLLIN, || {

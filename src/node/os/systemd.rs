@@ -6,7 +6,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// Lets `systemctl start` return. Without systemd it does nothing, and a second call does no harm.
-pub fn tell_started() {
+pub(crate) fn tell_started() {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send_ready(&socket) {
         tracing::warn!("can't tell systemd of the start: {error}. Check NOTIFY_SOCKET");

@@ -42,7 +42,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const LOOK_PAUSE_MS: u16 = 100;
 
 /// Answers other nodes until it is dropped.
-pub struct Answers {
+pub(crate) struct Answers {
     tellers: Vec<JoinHandle<()>>,
     shared: Arc<Shared>,
 }

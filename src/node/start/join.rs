@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// If a node answers that this one can never join as it is, or if `is_stopped` returns true.
-pub fn ask_to_join(
+pub(crate) fn ask_to_join(
     config: &Config,
     tls: &NodeTls,
     is_stopped: impl Fn() -> bool,

@@ -75,7 +75,7 @@ impl Recovery {
 ///
 /// # Errors
 /// If the data can't be trusted, or a system call fails.
-pub fn fence_copy(dir: &DataDir) -> Result<()> {
+pub(crate) fn fence_copy(dir: &DataDir) -> Result<()> {
     let files = files_of(dir)?;
     let checkpoints = files.iter().filter_map(|files| files.checkpoint.as_deref());
     if checkpoints.flat_map(checkpoint::decode).all(|it| it.transactions.is_empty()) {

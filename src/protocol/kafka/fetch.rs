@@ -55,13 +55,6 @@ pub struct FetchFrame {
     pub splices: Vec<Splice>,
 }
 
-impl FetchFrame {
-    /// The size of the complete frame, including its records.
-    pub fn wire_bytes(&self) -> usize {
-        self.bytes.len() + self.splices.iter().map(|splice| splice.bytes).sum::<usize>()
-    }
-}
-
 /// An item of the list for readers of committed records. They drop the producer's batches from this
 /// offset up to its next abort marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

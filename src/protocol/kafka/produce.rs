@@ -21,7 +21,7 @@ pub const PRODUCE_KEY: i16 = 0;
 /// only compresses if a broker advertises version 0, and no client sends them.
 pub const PRODUCE_VERSION_MIN: i16 = 3;
 /// The highest version that is accepted.
-pub const PRODUCE_VERSION_MAX: i16 = 13;
+pub(crate) const PRODUCE_VERSION_MAX: i16 = 13;
 /// The first version that has the ids of topics in place of their names (KIP-516).
 pub const PRODUCE_TOPIC_IDS_FROM: i16 = 13;
 /// The size of such an id.

@@ -190,7 +190,7 @@ impl Acl {
     }
 
     /// Whether the ACL is about clients at this address.
-    pub fn is_for_host(&self, host: &str) -> bool {
+    pub(crate) fn is_for_host(&self, host: &str) -> bool {
         self.host == WILDCARD
             || network(&self.host)
                 .zip(network(host))

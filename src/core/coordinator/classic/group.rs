@@ -82,7 +82,7 @@ const MEMBER_BYTES: usize = 40;
 
 /// The size of a member's metadata and names. Without the assignment, its part of the group's
 /// record isn't larger.
-pub fn said_bytes(names: [&str; 4], protocols: &[(String, Bytes)]) -> usize {
+pub(crate) fn said_bytes(names: [&str; 4], protocols: &[(String, Bytes)]) -> usize {
     let each = |(name, metadata): &(String, Bytes)| {
         size_of::<(String, Bytes)>() + name.len() + metadata.len()
     };
@@ -195,7 +195,7 @@ impl ClassicGroup {
     }
 
     /// The state to record in the journal.
-    pub fn to_stored(&self) -> ClassicState {
+    pub(crate) fn to_stored(&self) -> ClassicState {
         let protocol = self.protocol.as_deref();
         let members = self.members.iter().map(|(id, member)| ClassicMember {
             id: id.clone(),
@@ -229,12 +229,12 @@ impl ClassicGroup {
 
     /// A member, to be changed. The counted fields must not be changed here: what it waits for, its
     /// protocols and its assignment.
-    pub fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
+    pub(crate) fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
         self.members.get_mut(id)
     }
 
     /// All members, to be changed with the same exceptions.
-    pub fn members_mut(&mut self) -> impl Iterator<Item = (&String, &mut Member)> {
+    pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = (&String, &mut Member)> {
         self.members.iter_mut()
     }
 
@@ -315,7 +315,7 @@ impl ClassicGroup {
     }
 
     /// Replaces the protocols and metadata of a member.
-    pub fn set_protocols(&mut self, id: &str, protocols: Vec<(String, Bytes)>) {
+    pub(crate) fn set_protocols(&mut self, id: &str, protocols: Vec<(String, Bytes)>) {
         let Some(mut member) = self.members.remove(id) else { return };
         self.count(id, &member, false);
         member.protocols = protocols;
@@ -334,7 +334,7 @@ impl ClassicGroup {
 
     /// Sets or clears the JoinGroup request with which a member waits for the rebalance. Returns
     /// the one before.
-    pub fn set_joining(&mut self, id: &str, caller: Option<Caller>) -> Option<Caller> {
+    pub(crate) fn set_joining(&mut self, id: &str, caller: Option<Caller>) -> Option<Caller> {
         let member = self.members.get_mut(id)?;
         self.joining += usize::from(caller.is_some());
         let before = std::mem::replace(&mut member.joining, caller);
@@ -353,12 +353,12 @@ impl ClassicGroup {
     }
 
     /// The size of all members' metadata and names.
-    pub fn said_bytes(&self) -> usize {
+    pub(crate) fn said_bytes(&self) -> usize {
         self.said_bytes
     }
 
     /// The size of this member's metadata and names.
-    pub fn said_bytes_of(&self, id: &str) -> usize {
+    pub(crate) fn said_bytes_of(&self, id: &str) -> usize {
         self.member(id).map_or(0, |member| member.said_bytes(id))
     }
 
@@ -369,7 +369,7 @@ impl ClassicGroup {
 
     /// Roughly how much memory the group takes. Metadata and assignments are shared with the store,
     /// so they count once.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         let member_bytes = size_of::<Member>() + size_of::<ClassicMember>();
         self.said_bytes + self.assignment_bytes + self.members.len() * member_bytes
     }
@@ -391,7 +391,7 @@ impl ClassicGroup {
     }
 
     /// How long the slowest member has to join again.
-    pub fn rebalance_timeout(&self) -> Duration {
+    pub(crate) fn rebalance_timeout(&self) -> Duration {
         self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
 
@@ -407,7 +407,7 @@ impl ClassicGroup {
 
     /// The favourite assignor of most members, among those that all members know. If several have
     /// equally many votes, the first by name wins.
-    pub fn elect_protocol(&self) -> Option<String> {
+    pub(crate) fn elect_protocol(&self) -> Option<String> {
         let all = self.members.len();
         let known = |name: &str| self.support.get(name) == Some(&all);
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();

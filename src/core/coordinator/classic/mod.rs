@@ -58,7 +58,13 @@ pub struct Classic<'a> {
 impl Classic<'_> {
     /// Takes over a group of the new protocol and asks its members to join. They keep what they
     /// were assigned there. `then` is done once all that is recorded.
-    pub fn adopt(&mut self, context: Context<'_>, id: &str, group: ClassicGroup, then: Then) {
+    pub(crate) fn adopt(
+        &mut self,
+        context: Context<'_>,
+        id: &str,
+        group: ClassicGroup,
+        then: Then,
+    ) {
         // Without a recorded leader, the next coordinator also asks the members to join. Partitions
         // of the departed members aren't assigned to anyone yet.
         let state = ClassicState { leader: None, ..group.to_stored() };

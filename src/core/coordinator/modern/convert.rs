@@ -79,7 +79,7 @@ impl ConsumerGroup {
     /// # Errors
     /// If the group has too many members, or a member has partitions of an unknown topic. If the
     /// topic was deleted, that ends with the members' next rebalance.
-    pub fn from_classic(
+    pub(crate) fn from_classic(
         classic: &SwitchedGroup,
         env: &Env<'_>,
     ) -> Result<Outcome<ConsumerGroup>, GroupError> {
@@ -138,7 +138,7 @@ impl ConsumerGroup {
 
     /// Whether there are members, all of them use the classic protocol again, and they have a
     /// protocol in common.
-    pub fn can_downgrade(&self) -> bool {
+    pub(crate) fn can_downgrade(&self) -> bool {
         let members = self.state.members();
         !members.is_empty()
             && self.state.classic_members() == members.len()
@@ -151,7 +151,7 @@ impl ConsumerGroup {
     /// The generation is the highest epoch of any member. So members with that epoch are told to
     /// join again, and keep their partitions until then. Later epochs, which only members that have
     /// left knew, will be used again.
-    pub fn to_classic(&self) -> Option<SwitchedGroup> {
+    pub(crate) fn to_classic(&self) -> Option<SwitchedGroup> {
         if !self.can_downgrade() {
             return None;
         }

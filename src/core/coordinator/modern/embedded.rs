@@ -17,7 +17,7 @@ use super::partitions::{Partitions, TopicPartition};
 use super::topics::Topics;
 
 /// The protocol type of consumers.
-pub const CONSUMER: &str = "consumer";
+pub(crate) const CONSUMER: &str = "consumer";
 
 /// The newest version. Later ones are read as this one.
 const VERSION_MAX: i16 = 3;
@@ -90,7 +90,7 @@ pub fn known(named: &[(&str, Vec<i32>)], topics: &dyn Topics) -> Known {
 }
 
 /// The assignment of these partitions, encoded for a member with this version.
-pub fn to_assignment(version: i16, partitions: &Partitions, topics: &dyn Topics) -> Bytes {
+pub(crate) fn to_assignment(version: i16, partitions: &Partitions, topics: &dyn Topics) -> Bytes {
     let named = partitions.by_topic().filter_map(|(id, run)| Some((topics.name(&id)?, run)));
     let named: Vec<_> = named.collect();
     let mut out = Vec::new();

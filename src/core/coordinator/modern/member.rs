@@ -5,11 +5,11 @@ use std::rc::Rc;
 use super::partitions::Partitions;
 
 /// The epoch that a member sends to join.
-pub const JOIN_EPOCH: i32 = 0;
+pub(crate) const JOIN_EPOCH: i32 = 0;
 /// The epoch that a member sends to leave for good.
-pub const LEAVE_EPOCH: i32 = -1;
+pub(crate) const LEAVE_EPOCH: i32 = -1;
 /// The epoch that a static member sends to leave for a while.
-pub const LEAVE_STATIC_EPOCH: i32 = -2;
+pub(crate) const LEAVE_STATIC_EPOCH: i32 = -2;
 
 /// The topics that a member subscribes to, by names and by a regular expression. Equal
 /// subscriptions in a group are stored once.
@@ -72,7 +72,7 @@ pub struct Profile {
 impl Profile {
     /// Roughly how much memory a member with this id takes, without its subscription and
     /// partitions.
-    pub fn own_bytes(&self, id: &str) -> usize {
+    pub(crate) fn own_bytes(&self, id: &str) -> usize {
         let texts = [&self.instance_id, &self.rack_id, &self.server_assignor].into_iter().flatten();
         let texts: usize = texts.chain([&self.client_id, &self.client_host]).map(|t| t.len()).sum();
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
@@ -112,7 +112,7 @@ pub struct Current {
 
 impl Current {
     /// Whether the member has reached that epoch.
-    pub fn is_reconciled_to(&self, epoch: i32) -> bool {
+    pub(crate) fn is_reconciled_to(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
@@ -122,7 +122,7 @@ impl Current {
     }
 
     /// The epoch and the previous epoch after a change to `epoch`.
-    pub fn at_epoch(&self, epoch: i32) -> (i32, i32) {
+    pub(crate) fn at_epoch(&self, epoch: i32) -> (i32, i32) {
         if epoch == self.epoch { (epoch, self.previous_epoch) } else { (epoch, self.epoch) }
     }
 }
@@ -138,7 +138,7 @@ pub struct Member {
 
 impl Member {
     /// Whether it speaks the classic protocol.
-    pub fn is_classic(&self) -> bool {
+    pub(crate) fn is_classic(&self) -> bool {
         self.profile.classic.is_some()
     }
 }

@@ -66,7 +66,7 @@ pub struct ClassicJoinAnswer {
 
 impl ConsumerGroup {
     /// Answers a JoinGroup.
-    pub fn classic_join(
+    pub(crate) fn classic_join(
         &mut self,
         request: &ClassicJoin<'_>,
         env: &Env<'_>,
@@ -94,7 +94,7 @@ impl ConsumerGroup {
 
     /// Answers a SyncGroup with the partitions that the member may read from now on. It must have
     /// released all others.
-    pub fn classic_sync(
+    pub(crate) fn classic_sync(
         &mut self,
         id: &str,
         instance: Option<&str>,
@@ -117,7 +117,7 @@ impl ConsumerGroup {
     }
 
     /// Answers a Heartbeat.
-    pub fn classic_heartbeat(
+    pub(crate) fn classic_heartbeat(
         &mut self,
         id: &str,
         instance: Option<&str>,
@@ -142,7 +142,7 @@ impl ConsumerGroup {
     /// Answers a LeaveGroup with one result for each member that it names by id and instance id. If
     /// the id is empty, the instance id alone names the member. Administrators also use this to
     /// remove members of the new protocol.
-    pub fn classic_leave(
+    pub(crate) fn classic_leave(
         &mut self,
         leaving: &[(&str, Option<&str>)],
         env: &Env<'_>,

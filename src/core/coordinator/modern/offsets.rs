@@ -10,7 +10,7 @@ const OFFSET_COMMIT_WITH_EPOCHS: i16 = 9;
 impl ModernState {
     /// Whether an OffsetCommit is allowed. `epoch` is its `generation_id_or_member_epoch`.
     /// `version` is its version, or `None` for commits of a transaction.
-    pub fn check_commit(
+    pub(crate) fn check_commit(
         &self,
         member: &str,
         epoch: i32,
@@ -37,7 +37,7 @@ impl ModernState {
     ///
     /// An epoch rises in the background, and a producer that is refused must abort. It needn't in
     /// this case: a partition takes two epochs to go to another member and come back.
-    pub fn has_kept(
+    pub(crate) fn has_kept(
         &self,
         member: &str,
         epoch: i32,
@@ -51,7 +51,7 @@ impl ModernState {
     }
 
     /// Whether an OffsetFetch is allowed. It always is if it names no member.
-    pub fn check_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
+    pub(crate) fn check_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
         match member {
             None if epoch < 0 => Ok(()),
             None => Err(GroupError::unknown("")),

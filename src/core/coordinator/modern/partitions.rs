@@ -45,7 +45,7 @@ impl Partitions {
     }
 
     /// Whether all of them are also in `other`.
-    pub fn is_subset(&self, other: &Partitions) -> bool {
+    pub(crate) fn is_subset(&self, other: &Partitions) -> bool {
         self.len() <= other.len() && self.iter().all(|partition| other.contains(partition))
     }
 
@@ -66,7 +66,7 @@ impl Partitions {
     }
 
     /// The partitions of both sets.
-    pub fn plus(&self, other: &Partitions) -> Partitions {
+    pub(crate) fn plus(&self, other: &Partitions) -> Partitions {
         self.iter().chain(other.iter()).copied().collect()
     }
 

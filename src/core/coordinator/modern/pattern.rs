@@ -18,7 +18,7 @@ pub struct Pattern(Regex);
 
 impl Pattern {
     /// Compiles an expression. An error is the end of a sentence.
-    pub fn compile(text: &str) -> Result<Pattern, String> {
+    pub(crate) fn compile(text: &str) -> Result<Pattern, String> {
         if text.len() > TOPIC_REGEX_BYTES_MAX {
             let bytes = text.len();
             return Err(format!("it has {bytes} bytes and may have {TOPIC_REGEX_BYTES_MAX}"));

@@ -72,7 +72,7 @@ pub enum ModernRecord {
 }
 
 /// Appends the records of one call. There must be at least one.
-pub fn encode_batch(records: &[ModernRecord], out: &mut Vec<u8>) {
+pub(crate) fn encode_batch(records: &[ModernRecord], out: &mut Vec<u8>) {
     out.push(FORMAT_VERSION);
     put_count(out, records.len());
     for record in records {
@@ -81,7 +81,7 @@ pub fn encode_batch(records: &[ModernRecord], out: &mut Vec<u8>) {
 }
 
 /// Reads the records in `bytes`, which must contain nothing else.
-pub fn decode_batch(bytes: &[u8]) -> Result<Vec<ModernRecord>, DecodeError> {
+pub(crate) fn decode_batch(bytes: &[u8]) -> Result<Vec<ModernRecord>, DecodeError> {
     let mut reader = Reader::new(bytes);
     match reader.u8()? {
         FORMAT_VERSION => {}

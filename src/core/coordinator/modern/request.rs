@@ -42,7 +42,7 @@ pub struct Settings {
 
 impl Settings {
     /// The assignor for groups whose members don't ask for one.
-    pub fn default_assignor(&self) -> Assignor {
+    pub(crate) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }

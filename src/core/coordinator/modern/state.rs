@@ -100,7 +100,7 @@ impl ModernState {
     }
 
     /// The member id of a static member.
-    pub fn member_of_instance(&self, instance: &str) -> Option<&Rc<str>> {
+    pub(crate) fn member_of_instance(&self, instance: &str) -> Option<&Rc<str>> {
         self.instances.get(instance)
     }
 
@@ -125,12 +125,12 @@ impl ModernState {
     }
 
     /// How many members use the classic protocol.
-    pub fn classic_members(&self) -> usize {
+    pub(crate) fn classic_members(&self) -> usize {
         self.classic_members
     }
 
     /// Roughly how much memory the group takes.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.held_bytes
     }
 

@@ -104,7 +104,7 @@ impl Store {
     }
 
     /// Commits or drops the offsets that a producer has staged, in all groups.
-    pub fn end_transaction(&mut self, producer_id: i64, commit: bool) {
+    pub(crate) fn end_transaction(&mut self, producer_id: i64, commit: bool) {
         let from = self.index.places.range((producer_id, String::new())..);
         let own = from.take_while(|(place, _)| place.0 == producer_id);
         let own: Vec<_> = own.map(|(place, keys)| (place.1.clone(), keys.clone())).collect();

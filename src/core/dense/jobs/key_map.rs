@@ -38,7 +38,7 @@ impl KeyMap {
     }
 
     /// Whether the key has a later record than this.
-    pub fn is_replaced(&self, key: &[u8], offset: i64) -> bool {
+    pub(crate) fn is_replaced(&self, key: &[u8], offset: i64) -> bool {
         self.last.get(&self.hasher.hash(key).as_u64()).is_some_and(|last| *last > offset)
     }
 }

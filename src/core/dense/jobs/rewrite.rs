@@ -103,7 +103,7 @@ impl Rewrite {
     }
 
     /// The same task in pieces. The first one is only begun if the disk has this much `room`.
-    pub fn in_pieces(self, pieces: Pieces, room: u64) -> Rewrite {
+    pub(crate) fn in_pieces(self, pieces: Pieces, room: u64) -> Rewrite {
         Rewrite { pieces: Some(pieces), room, ..self }
     }
 

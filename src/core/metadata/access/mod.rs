@@ -43,7 +43,7 @@ impl Access {
     }
 
     /// A user's credential, or one that looks like it and that no password fits.
-    pub fn credential_or_decoy(&self, user: &str, hash: Hash) -> Credential {
+    pub(crate) fn credential_or_decoy(&self, user: &str, hash: Hash) -> Credential {
         // It is made in both cases, so that both take equally long.
         let decoy = Credential::decoy(hash, user, &self.decoy_secret);
         self.credential(user, hash).cloned().unwrap_or(decoy)

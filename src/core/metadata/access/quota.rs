@@ -8,7 +8,7 @@ use super::Access;
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 
 /// Kafka's names for the parts of an entity, in the order of [`Entity`].
-pub const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
+pub(crate) const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
 /// One part of an entity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +58,7 @@ impl QuotaKey {
 }
 
 /// An address in the one form in which quotas know it.
-pub fn canonical_address(text: &str) -> Option<String> {
+pub(crate) fn canonical_address(text: &str) -> Option<String> {
     text.parse::<IpAddr>().ok().map(|address| address.to_canonical().to_string())
 }
 

@@ -36,7 +36,7 @@ const NODE_SUPER_USERS: Setting = Setting {
 };
 
 /// Whether a broker setting is one of these.
-pub fn is_access_setting(name: &str) -> bool {
+pub(crate) fn is_access_setting(name: &str) -> bool {
     [AUTHORIZER, OPEN_WITHOUT_ACL, SUPER_USERS, NODE_SUPER_USERS].iter().any(|it| it.name == name)
 }
 
@@ -44,7 +44,7 @@ pub fn is_access_setting(name: &str) -> bool {
 ///
 /// # Errors
 /// A sentence that names the setting.
-pub fn change_of(changes: &[(String, ConfigChange)]) -> Result<AccessChange, ConfigError> {
+pub(crate) fn change_of(changes: &[(String, ConfigChange)]) -> Result<AccessChange, ConfigError> {
     let (mut authorizer, mut open_without_acl, mut super_users) = (None, None, None);
     for (name, change) in changes {
         let value = match change {
@@ -93,7 +93,7 @@ pub(super) fn in_words(flags: [Option<bool>; 2], super_users: Option<&BTreeSet<S
 
 impl Access {
     /// The settings with their values. `of_node` are the node's own super users.
-    pub fn describe_settings(&self, of_node: &[String]) -> [DescribedConfig; 4] {
+    pub(crate) fn describe_settings(&self, of_node: &[String]) -> [DescribedConfig; 4] {
         let described = |setting: Setting, value: String| {
             setting.describe(Some(&value).filter(|value| **value != setting.default_text()))
         };

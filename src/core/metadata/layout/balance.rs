@@ -17,7 +17,7 @@ use hutong_protocol::model::release::FeatureLevel;
 mod tests;
 
 /// The level from which the layout has each node's number of shards.
-pub const SHARDS_FROM: FeatureLevel = FeatureLevel(3);
+pub(crate) const SHARDS_FROM: FeatureLevel = FeatureLevel(3);
 
 /// Part of the refusal of a balance while the layout lacks a node's number of shards.
 pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
@@ -99,7 +99,7 @@ impl Layout {
     }
 
     /// The layout as releases before [`SHARDS_FROM`] can read it.
-    pub fn without_shards(&self) -> Layout {
+    pub(crate) fn without_shards(&self) -> Layout {
         let mut plain = self.clone();
         plain.nodes.values_mut().for_each(|node| node.shards = 0);
         plain

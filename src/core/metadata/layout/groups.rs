@@ -14,14 +14,14 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 
 impl Layout {
     /// The usual number of replicas of a group, with which any one of them may be lost.
-    pub fn copies_usual(&self) -> usize {
+    pub(crate) fn copies_usual(&self) -> usize {
         self.count_members().min(placement::REPLICAS_DEFAULT)
     }
 
     /// The default number of replicas of a topic's partitions. It is the usual number, except in a
     /// cluster that was formed with a single group. There it is the number of that group's
     /// replicas.
-    pub fn copies_default(&self) -> usize {
+    pub(crate) fn copies_default(&self) -> usize {
         let usual = self.copies_usual();
         match self.formed_groups == 1 && self.groups_with(usual).is_empty() {
             true => self.holders(RaftGroupId(0)).len(),
@@ -56,7 +56,11 @@ impl Layout {
     ///
     /// # Errors
     /// Says that there are too many groups already, or too few nodes.
-    pub fn with_groups_of(&self, copies: usize, down: &[NodeId]) -> Result<Option<Layout>, String> {
+    pub(crate) fn with_groups_of(
+        &self,
+        copies: usize,
+        down: &[NodeId],
+    ) -> Result<Option<Layout>, String> {
         if !self.groups_of(copies, down).is_empty() {
             return Ok(None);
         }

@@ -124,7 +124,7 @@ impl Layout {
     }
 
     /// The groups from which the next layout removes a node.
-    pub fn taken_by(&self, next: &Layout) -> impl Iterator<Item = RaftGroupId> {
+    pub(crate) fn taken_by(&self, next: &Layout) -> impl Iterator<Item = RaftGroupId> {
         self.group_ids().filter(|group| {
             let after = next.holders(*group);
             self.holders(*group).iter().any(|node| !after.contains(node))

@@ -12,7 +12,7 @@ impl Layout {
     ///
     /// # Errors
     /// Why that isn't possible.
-    pub fn with_node(&self, id: NodeId, host: &str, port: u16) -> Result<Layout, String> {
+    pub(crate) fn with_node(&self, id: NodeId, host: &str, port: u16) -> Result<Layout, String> {
         check_numbers(id, host, port)?;
         let address = Some((host.to_owned(), port));
         let mut next = self.next();
@@ -116,7 +116,7 @@ impl Layout {
     ///
     /// # Errors
     /// Why that isn't possible.
-    pub fn preferring(&self, group: RaftGroupId, to: NodeId) -> Result<Layout, String> {
+    pub(crate) fn preferring(&self, group: RaftGroupId, to: NodeId) -> Result<Layout, String> {
         let mut next = self.next();
         let place = next.groups.get_mut(group.0 as usize);
         let place = place.ok_or_else(|| format!("there is no group {group}"))?;
@@ -132,7 +132,7 @@ impl Layout {
 
     /// The layout with the random number of a node's data directory. `None` if a number is already
     /// known.
-    pub fn with_directory(&self, id: NodeId, directory: u128) -> Option<Layout> {
+    pub(crate) fn with_directory(&self, id: NodeId, directory: u128) -> Option<Layout> {
         let mut next = self.next();
         let node = next.nodes.get_mut(&id).filter(|node| node.directory == 0)?;
         node.directory = directory;

@@ -18,7 +18,7 @@ impl Layout {
     ///
     /// # Errors
     /// Why that isn't possible.
-    pub fn without_node(
+    pub(crate) fn without_node(
         &self,
         id: NodeId,
         is_up: impl Fn(NodeId) -> bool,
@@ -65,7 +65,7 @@ impl Layout {
     ///
     /// # Errors
     /// If the node isn't in the cluster, or is already alone.
-    pub fn with_only(&self, id: NodeId) -> Result<Layout, String> {
+    pub(crate) fn with_only(&self, id: NodeId) -> Result<Layout, String> {
         let mut next = self.next();
         let node = next.nodes.remove(&id).ok_or_else(|| no_such(id))?;
         if next.nodes.is_empty() {

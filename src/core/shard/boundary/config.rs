@@ -87,7 +87,7 @@ impl ShardConfig {
 
     /// Whether this node has never seen a layout of its cluster. Then it is new or has lost its
     /// disk.
-    pub fn knows_no_directory(&self) -> bool {
+    pub(crate) fn knows_no_directory(&self) -> bool {
         self.nodes.iter().all(|address| address.directory == 0)
     }
 }

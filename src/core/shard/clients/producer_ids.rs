@@ -25,11 +25,11 @@ use hutong_protocol::model::time::Time;
 
 /// How long a producer waits for the next block of ids. An election takes less time. After that the
 /// producer asks again, maybe another node.
-pub const BLOCK_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(crate) const BLOCK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The unused ids of this shard, and the requests that wait for one.
 #[derive(Debug, Default)]
-pub struct ProducerIds {
+pub(crate) struct ProducerIds {
     next: i64,
     left: u32,
     /// The waiting requests with their deadlines, oldest first.
@@ -41,17 +41,17 @@ pub struct ProducerIds {
 
 impl ProducerIds {
     /// Whether an id is at hand.
-    pub fn has_one(&self) -> bool {
+    pub(crate) fn has_one(&self) -> bool {
         self.left > 0
     }
 
     /// Asks for more ids in the next turn, unless that was done already.
-    pub fn want_block(&mut self) {
+    pub(crate) fn want_block(&mut self) {
         self.wanted = !self.asked;
     }
 
     /// Whether that turn is still to come.
-    pub fn wants_block(&self) -> bool {
+    pub(crate) fn wants_block(&self) -> bool {
         self.wanted
     }
 
@@ -66,7 +66,7 @@ impl ProducerIds {
     }
 
     /// Handles an InitProducerId request without a transactional id.
-    pub fn on_request<P: Page>(
+    pub(crate) fn on_request<P: Page>(
         &mut self,
         now: Time,
         request_id: RequestId,
@@ -110,7 +110,7 @@ impl ProducerIds {
     }
 
     /// Handles a new block of ids, or the error if there is none.
-    pub fn on_block<P: Page>(
+    pub(crate) fn on_block<P: Page>(
         &mut self,
         result: &Result<Applied, CatalogError>,
         connections: &mut Connections<P>,

@@ -63,7 +63,7 @@ pub enum CommandWaiter {
 
 /// The result of a command that this shard asked for.
 #[derive(Clone, Debug)]
-pub struct CommandDone {
+pub(crate) struct CommandDone {
     pub waiter: CommandWaiter,
     pub result: Result<Applied, CatalogError>,
 }
@@ -129,7 +129,7 @@ impl CatalogControl {
     }
 
     /// Whether the catalog is complete, so that requests can be answered from it.
-    pub fn has_catalog(&self) -> bool {
+    pub(crate) fn has_catalog(&self) -> bool {
         self.has_catalog
     }
 
@@ -141,7 +141,7 @@ impl CatalogControl {
     }
 
     /// Another node follows this layout. Nodes only follow committed layouts.
-    pub fn hear_of_layout(&mut self, layout: Layout) {
+    pub(crate) fn hear_of_layout(&mut self, layout: Layout) {
         // The catalog of a checkpoint may be old, so `layout` doesn't use it until it is complete.
         // A layout of the same epoch from another node is still useful then.
         let known = self.heard.as_ref().map(|heard| heard.epoch);
@@ -204,7 +204,7 @@ impl CatalogControl {
     }
 
     /// On shard 0: another node has sent a command. It is appended if this node leads group 0.
-    pub fn on_proposal<P: Page>(
+    pub(crate) fn on_proposal<P: Page>(
         &mut self,
         command: &[u8],
         reply: ReplyTo,
@@ -225,7 +225,7 @@ impl CatalogControl {
     }
 
     /// The next command for the leader of group 0. If it can't be sent, it must be put back.
-    pub fn poll_proposal(&mut self) -> Option<Proposal> {
+    pub(crate) fn poll_proposal(&mut self) -> Option<Proposal> {
         self.proposals.pop_front()
     }
 
@@ -240,7 +240,7 @@ impl CatalogControl {
     }
 
     /// This node now leads group 0, so it appends the commands that wait to be sent.
-    pub fn append_proposals<P: Page>(&mut self, group: &mut RaftGroup<P>) {
+    pub(crate) fn append_proposals<P: Page>(&mut self, group: &mut RaftGroup<P>) {
         for Proposal { command, request_id, .. } in self.proposals.drain(..) {
             group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
         }
@@ -248,7 +248,7 @@ impl CatalogControl {
 
     /// Another node has answered a proposal: with the catalog version that it led to, or `None` if
     /// it wasn't accepted.
-    pub fn on_proposed<P: Page>(
+    pub(crate) fn on_proposed<P: Page>(
         &mut self,
         proposal: u64,
         version: Option<u64>,
@@ -286,7 +286,7 @@ impl CatalogControl {
 
     /// Takes the answers for other nodes. Each has the catalog version that the proposal led to, if
     /// it was accepted.
-    pub fn take_answers(&mut self) -> Vec<(ReplyTo, Option<u64>)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(ReplyTo, Option<u64>)> {
         std::mem::take(&mut self.answers)
     }
 
@@ -365,14 +365,14 @@ impl CatalogControl {
     }
 
     /// A group continues from a snapshot. Adapts its partitions to the catalog.
-    pub fn adopt_partitions<P: Page>(&self, groups: &mut RaftGroups<P>) {
+    pub(crate) fn adopt_partitions<P: Page>(&self, groups: &mut RaftGroups<P>) {
         if self.has_catalog {
             adopt(&self.catalog, groups);
         }
     }
 
     /// A group was created here. Adds its partitions according to the catalog.
-    pub fn fill_group<P: Page>(&self, group: RaftGroupId, groups: &mut RaftGroups<P>) {
+    pub(crate) fn fill_group<P: Page>(&self, group: RaftGroupId, groups: &mut RaftGroups<P>) {
         let placed = self.catalog.topics().flat_map(|topic| &topic.partitions);
         for placement in placed.filter(|placement| placement.group == group) {
             add_partition(&self.catalog, placement.key, groups);
@@ -380,7 +380,7 @@ impl CatalogControl {
     }
 
     /// Handles a message from another shard if it is about the catalog.
-    pub fn on_message<P: Page>(
+    pub(crate) fn on_message<P: Page>(
         &mut self,
         from: ShardId,
         message: ShardMessage,
@@ -465,17 +465,17 @@ impl CatalogControl {
     }
 
     /// Reports a result without a command, because none was needed or possible.
-    pub fn tell_done(&mut self, done: CommandDone) {
+    pub(crate) fn tell_done(&mut self, done: CommandDone) {
         self.done.push_back(done);
     }
 
     /// The next result of a command that this shard asked for.
-    pub fn poll_done(&mut self) -> Option<CommandDone> {
+    pub(crate) fn poll_done(&mut self) -> Option<CommandDone> {
         self.done.pop_front()
     }
 
     /// Takes the partitions that were deleted since the last call.
-    pub fn take_deleted(&mut self) -> Vec<PartitionKey> {
+    pub(crate) fn take_deleted(&mut self) -> Vec<PartitionKey> {
         std::mem::take(&mut self.deleted)
     }
 

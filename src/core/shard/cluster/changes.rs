@@ -17,7 +17,7 @@ pub struct Changes {
 
 impl Changes {
     /// Notes a change that is proposed under this number.
-    pub fn proposed(&mut self, request: u64, action: impl FnOnce() -> String) {
+    pub(crate) fn proposed(&mut self, request: u64, action: impl FnOnce() -> String) {
         self.proposed.extend(self.event(action).map(|event| (request, event)));
     }
 
@@ -35,12 +35,12 @@ impl Changes {
 
     /// Whether finished changes wait for the audit log.
     #[inline]
-    pub fn has_done(&self) -> bool {
+    pub(crate) fn has_done(&self) -> bool {
         !self.done.is_empty()
     }
 
     /// Sends the finished changes to the audit log.
-    pub fn give_out<P>(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out<P>(&mut self, outputs: &mut VecDeque<Output<P>>) {
         outputs.extend(self.done.drain(..).map(|event| Output::Audit(Box::new(event))));
     }
 

@@ -167,13 +167,13 @@ impl Cluster {
     }
 
     /// This node no longer leads a group. Returns whether that is new.
-    pub fn resign(&mut self, group: RaftGroupId) -> bool {
+    pub(crate) fn resign(&mut self, group: RaftGroupId) -> bool {
         let led = self.leading(group).is_some_and(|leader| leader.node == self.node);
         led && self.resigned.insert(group)
     }
 
     /// Records what is known of a node. Returns whether that is new.
-    pub fn learn_node(&mut self, id: NodeId, node: Node) -> bool {
+    pub(crate) fn learn_node(&mut self, id: NodeId, node: Node) -> bool {
         let is_news = self.nodes.insert(id, node.clone()) != Some(node);
         self.count_reached();
         is_news
@@ -189,14 +189,14 @@ impl Cluster {
     }
 
     /// Whether every group has had a leader, except for groups that were given up.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let is_given_up = |group: usize| self.holders.get(group).is_some_and(Vec::is_empty);
         let mut leaders = self.leaders.iter().enumerate();
         leaders.all(|(group, leader)| leader.is_some() || is_given_up(group))
     }
 
     /// The leader of a group and its term.
-    pub fn leading(&self, group: RaftGroupId) -> Option<Leader> {
+    pub(crate) fn leading(&self, group: RaftGroupId) -> Option<Leader> {
         let leader = *self.leaders.get(group.0 as usize)?;
         leader.filter(|_| !self.resigned.contains(&group))
     }
@@ -212,7 +212,7 @@ impl Cluster {
 
     /// The leader of a group that this shard doesn't lead. The result is never this shard, which
     /// may not have heard yet that it was replaced.
-    pub fn other_leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
+    pub(crate) fn other_leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         self.leader(group).filter(|(leader, _)| *leader != self.own_id())
     }
 
@@ -251,7 +251,7 @@ impl Cluster {
     }
 
     /// Where other nodes reach a broker.
-    pub fn address_for_nodes(&self, broker: i32) -> Option<(String, u16)> {
+    pub(crate) fn address_for_nodes(&self, broker: i32) -> Option<(String, u16)> {
         let node = self.heard_of(NodeId((broker / BROKERS_PER_NODE) as u32))?;
         let at = node.endpoints.first();
         let shard = (broker % BROKERS_PER_NODE) as u16;
@@ -284,7 +284,11 @@ impl Cluster {
     }
 
     /// Like `brokers`, with those that still linger at this time.
-    pub fn brokers_at(&self, listener: ListenerId, now: Time) -> impl Iterator<Item = Broker<'_>> {
+    pub(crate) fn brokers_at(
+        &self,
+        listener: ListenerId,
+        now: Time,
+    ) -> impl Iterator<Item = Broker<'_>> {
         self.all_brokers(listener).filter_map(move |(broker, is_up)| {
             let until = self.lingering.get(&NodeId((broker.id / BROKERS_PER_NODE) as u32));
             (self.is_told(is_up) || until.is_some_and(|until| now < *until)).then_some(broker)
@@ -299,7 +303,10 @@ impl Cluster {
     /// All brokers that have a listener, and whether each is reachable. If a node wasn't heard of
     /// since this one started, only its shard 0 is known, at the address that nodes use. Only
     /// clients of the first listener are told that address.
-    pub fn all_brokers(&self, listener: ListenerId) -> impl Iterator<Item = (Broker<'_>, bool)> {
+    pub(crate) fn all_brokers(
+        &self,
+        listener: ListenerId,
+    ) -> impl Iterator<Item = (Broker<'_>, bool)> {
         let is_first = listener == ListenerId::default();
         let listener = self.own().endpoints.name(listener);
         let nodes = self.addresses.iter().filter_map(move |address| {
@@ -319,14 +326,14 @@ impl Cluster {
     }
 
     /// Whether clients of a listener can reach a broker.
-    pub fn has_listener(&self, broker: i32, listener: ListenerId) -> bool {
+    pub(crate) fn has_listener(&self, broker: i32, listener: ListenerId) -> bool {
         let name = self.own().endpoints.name(listener);
         let node = self.nodes.get(&NodeId((broker / BROKERS_PER_NODE) as u32));
         node.is_none_or(|node| node.endpoints.of(name).is_some())
     }
 
     /// The ids of the brokers that clients are told about, whichever listeners they have.
-    pub fn broker_ids(&self) -> impl Iterator<Item = i32> {
+    pub(crate) fn broker_ids(&self) -> impl Iterator<Item = i32> {
         self.addresses.iter().flat_map(|address| {
             let known = self.heard_of(address.node).map(|node| (node.shards, node.is_up));
             let (shards, is_up) = known.unwrap_or((1, false));
@@ -337,13 +344,13 @@ impl Cluster {
 
     /// The broker that holds a group on a node. It is shard 0 as long as the node's number of
     /// shards is unknown.
-    pub fn replica_of(&self, group: RaftGroupId, node: NodeId) -> i32 {
+    pub(crate) fn replica_of(&self, group: RaftGroupId, node: NodeId) -> i32 {
         let shards = self.heard_of(node).map_or(1, |node| node.shards);
         broker_id(node, shard_of_group(group, shards))
     }
 
     /// The broker id of this shard.
-    pub fn own_id(&self) -> i32 {
+    pub(crate) fn own_id(&self) -> i32 {
         broker_id(self.node, self.shard)
     }
 
@@ -358,7 +365,7 @@ impl Cluster {
     }
 
     /// The name of a listener of this node.
-    pub fn listener_name(&self, listener: ListenerId) -> &str {
+    pub(crate) fn listener_name(&self, listener: ListenerId) -> &str {
         match self.own().endpoints.name(listener) {
             "" => "PLAINTEXT",
             name => name,
@@ -366,7 +373,7 @@ impl Cluster {
     }
 
     /// The addresses of this shard, as Kafka writes them in `advertised.listeners`.
-    pub fn own_listeners(&self) -> String {
+    pub(crate) fn own_listeners(&self) -> String {
         let listeners = (0..).map(ListenerId).zip(self.own().endpoints.all()).map(|(id, at)| {
             let name = self.listener_name(id);
             let port = u32::from(at.port) + u32::from(self.shard.0);
@@ -382,7 +389,7 @@ impl Cluster {
     }
 
     /// The other shards of this node.
-    pub fn other_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+    pub(crate) fn other_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         let own = self.shard;
         (0..self.own().shards).map(ShardId).filter(move |shard| *shard != own)
     }

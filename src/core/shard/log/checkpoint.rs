@@ -91,7 +91,7 @@ impl CheckpointState {
     }
 
     /// Drops a checkpoint that isn't written yet, because the group's journal is given up.
-    pub fn drop_taken(&mut self) {
+    pub(crate) fn drop_taken(&mut self) {
         self.taken = None;
     }
 
@@ -108,7 +108,7 @@ impl CheckpointState {
     }
 
     /// Whether a checkpoint is being written or will be.
-    pub fn is_writing(&self) -> bool {
+    pub(crate) fn is_writing(&self) -> bool {
         self.writing || self.taken.is_some()
     }
 

@@ -15,7 +15,7 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 /// What this shard knows about the clocks of other nodes.
 #[derive(Debug, Default)]
-pub struct Clocks {
+pub(crate) struct Clocks {
     /// For each node, what its clock said when this node's steady clock was at zero. In
     /// milliseconds since 1970.
     others: BTreeMap<NodeId, i64>,
@@ -45,7 +45,7 @@ impl Clocks {
 
     /// How many milliseconds this node's clock is ahead of the others at least, if it is far from
     /// most of them. With only one other node, nobody can tell which of the two clocks is wrong.
-    pub fn astray(&self, now: Now) -> Option<i64> {
+    pub(crate) fn astray(&self, now: Now) -> Option<i64> {
         let own = at_the_start(now.wallclock, now.time);
         let ahead = self.others.values().map(|other| own.saturating_sub(*other));
         let far = ahead.filter(|ahead| ahead.unsigned_abs() > CLOCKS_APART_MS_MAX);

@@ -84,7 +84,7 @@ impl DiskSpace {
 
 impl<P: Page> Log<P> {
     /// Removes a partition whose topic was deleted, if the group has it, and frees its space.
-    pub fn delete_partition(&mut self, key: PartitionKey) {
+    pub(crate) fn delete_partition(&mut self, key: PartitionKey) {
         if self.partitions.slot(key).is_some() {
             self.partitions.remove(key);
             // No entry of this group tells of it, so it counts as the next one.
@@ -114,7 +114,7 @@ impl<P: Page> Log<P> {
     ///
     /// # Errors
     /// What they must wait for.
-    pub fn room_for_requests(&mut self, bytes: usize) -> Result<(), Blocked> {
+    pub(crate) fn room_for_requests(&mut self, bytes: usize) -> Result<(), Blocked> {
         // The reserve is respected even before it is known whether there is space for the next
         // segment.
         let needed = match self.queue.is_empty() {
@@ -125,19 +125,19 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether record batches of this size must be refused because there is no disk space.
-    pub fn refuses_records(&self, bytes: usize) -> bool {
+    pub(crate) fn refuses_records(&self, bytes: usize) -> bool {
         let lacks_majority = self.space.lacks_majority && !self.replica.is_alone();
         lacks_majority || self.lacks_room(self.with_reserve(bytes))
     }
 
     /// Whether decisions about consumer groups must wait. Decisions that were made before the disk
     /// was full may use half of the reserve. After that, they must wait, too.
-    pub fn refuses_decisions(&self) -> bool {
+    pub(crate) fn refuses_decisions(&self) -> bool {
         self.lacks_room(self.reserve() / 2)
     }
 
     /// Whether this node's disk is too full to take records.
-    pub fn is_disk_full(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         self.lacks_room(self.reserve())
     }
 
@@ -146,7 +146,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether there is no space for another segment and the last ones are almost full.
-    pub fn is_disk_filling_up(&self) -> bool {
+    pub(crate) fn is_disk_filling_up(&self) -> bool {
         let notice = NOTICE_BYTES_MIN.max(self.journal.segment_bytes() / 2);
         self.space.retry.is_some() && self.journal.space_left() <= notice
     }
@@ -154,7 +154,7 @@ impl<P: Page> Log<P> {
     /// Whether to warn people about a full disk. As the leader, this node warns if it refuses
     /// records. As a follower, it warns if its own disk is one of those that make the leader refuse
     /// them, or has no space for a snapshot.
-    pub fn suffers_from_full_disk(&self) -> bool {
+    pub(crate) fn suffers_from_full_disk(&self) -> bool {
         match self.replica.is_leader() {
             true => self.refuses_records(0),
             false => self.is_disk_filling_up() || self.space.refused.is_some(),
@@ -194,7 +194,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Asks again for a segment that the disk had no space for. Returns whether it was time to.
-    pub fn retry_space(&mut self, now: Time) -> bool {
+    pub(crate) fn retry_space(&mut self, now: Time) -> bool {
         if !self.control.is_empty() && self.refuses_records(0) {
             self.turn_away();
         }
@@ -210,7 +210,7 @@ impl<P: Page> Log<P> {
     /// Whether almost nothing is left of the reserve, and the next entry isn't known to be
     /// committed. Endless elections, or an earlier release, can use up the reserve. If this node
     /// then can't append that entry, there may be no leader.
-    pub fn has_nothing_left(&self) -> bool {
+    pub(crate) fn has_nothing_left(&self) -> bool {
         let is_needed = self.replica.committed().0 <= self.last_entry().index;
         is_needed && self.journal.space_left() < self.reserve() as u64 / 4
     }
@@ -263,7 +263,7 @@ impl<P: Page> Log<P> {
     /// Takes a checkpoint if that frees a segment. The journal is only deleted up to the last
     /// checkpoint. The next regular one may be far away, because hardly anything is appended on a
     /// full disk.
-    pub fn hurry_checkpoint(&mut self, now: Time) {
+    pub(crate) fn hurry_checkpoint(&mut self, now: Time) {
         if self.checkpoint.is_writing() || now < self.space.next_checkpoint {
             return;
         }

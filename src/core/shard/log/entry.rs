@@ -30,7 +30,7 @@ pub enum ControlItem {
 impl ControlItem {
     /// Whether followers must hear of the commit at once. A client that has just made a topic may
     /// use it on any node.
-    pub fn is_for_all(&self) -> bool {
+    pub(crate) fn is_for_all(&self) -> bool {
         matches!(self, ControlItem::Command { .. } | ControlItem::Members(_))
     }
 }
@@ -73,7 +73,7 @@ pub struct Grown {
 }
 
 /// How many bytes these entries have of each partition.
-pub fn bytes_grown<'a>(
+pub(crate) fn bytes_grown<'a>(
     entries: impl IntoIterator<Item = &'a AppendedEntry>,
 ) -> BTreeMap<PartitionKey, u64> {
     let mut bytes = BTreeMap::new();

@@ -176,14 +176,14 @@ impl<P: Page> Log<P> {
     }
 
     /// Raft wants this vote on disk.
-    pub fn wants_vote(&mut self, vote: Vote) {
+    pub(crate) fn wants_vote(&mut self, vote: Vote) {
         let count = self.votes.waiting.map_or(0, |(_, count)| count);
         self.votes.waiting = Some((vote, count + 1));
     }
 
     /// Entries were cut off the journal at `cut`. No entry is written behind it until the vote file
     /// says so.
-    pub fn note_truncation(&mut self, cut: Position) {
+    pub(crate) fn note_truncation(&mut self, cut: Position) {
         self.vote_file.truncation = Some(Truncation { position: cut, term: self.replica.term() });
         self.votes.cut = Some(false);
         let vote = self.vote_file.vote;
@@ -192,7 +192,7 @@ impl<P: Page> Log<P> {
 
     /// Writes to the vote file how much of the journal is on disk, if that has changed. After a
     /// crash, a start can then tell entries that have rotted from entries that were never written.
-    pub fn note_flushed(&mut self) {
+    pub(crate) fn note_flushed(&mut self) {
         let is_news = self.journal.flush_position() != self.vote_file.flushed;
         if is_news && self.last_entry().index.0 > 0 {
             let vote = self.vote_file.vote;
@@ -202,7 +202,7 @@ impl<P: Page> Log<P> {
 
     /// Whether the vote file on disk says how much of the journal is on disk. If it doesn't, it is
     /// written.
-    pub fn note_flushed_first(&mut self) -> bool {
+    pub(crate) fn note_flushed_first(&mut self) -> bool {
         if self.journal.flush_position() != self.vote_file.flushed {
             self.votes.waiting.get_or_insert((self.vote_file.vote, 0));
         }
@@ -210,7 +210,7 @@ impl<P: Page> Log<P> {
     }
 
     /// The next write of the vote file, if there is one and no other is under way: where, and what.
-    pub fn poll_vote(&mut self) -> Option<(u64, P)> {
+    pub(crate) fn poll_vote(&mut self) -> Option<(u64, P)> {
         let (vote, count) = self.votes.waiting.take_if(|_| self.votes.out.is_none())?;
         self.votes.out = Some(count);
         self.votes.cut = self.votes.cut.map(|_| true);
@@ -220,7 +220,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Appends an entry of Raft's own. Returns false if there is no room.
-    pub fn append_empty(&mut self, term: Term, index: LogIndex, now: Now) -> bool {
+    pub(crate) fn append_empty(&mut self, term: Term, index: LogIndex, now: Now) -> bool {
         if self.room(hutong_protocol::limits::ENTRY_ALIGN_BYTES).is_err() {
             return false;
         }
@@ -254,7 +254,7 @@ impl<P: Page> Log<P> {
 
     /// Removes the entries from `from` on. Returns them, with the checksum of the last entry that
     /// is left.
-    pub fn cut_entries(&mut self, from: LogIndex) -> (VecDeque<AppendedEntry>, u32) {
+    pub(crate) fn cut_entries(&mut self, from: LogIndex) -> (VecDeque<AppendedEntry>, u32) {
         assert!(from > self.applied.index, "what is applied is committed");
         let keep = self.entries.partition_point(|entry| entry.index < from);
         let cut = self.entries.split_off(keep);
@@ -263,13 +263,13 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether a change of members was begun and isn't applied yet.
-    pub fn changes_members(&self) -> bool {
+    pub(crate) fn changes_members(&self) -> bool {
         let appended = self.entries.iter().flat_map(|entry| &entry.control);
         appended.chain(&self.control).any(|item| matches!(item, ControlItem::Members(_)))
     }
 
     /// The latest level that the cluster is raised to by an entry that isn't applied yet.
-    pub fn level_appended(&self) -> Option<FeatureLevel> {
+    pub(crate) fn level_appended(&self) -> Option<FeatureLevel> {
         let appended = self.entries.iter().flat_map(|entry| &entry.control);
         let levels = appended.filter_map(|item| match item {
             ControlItem::Command { command: Command::RaiseLevel { to, .. }, .. } => Some(*to),
@@ -280,7 +280,7 @@ impl<P: Page> Log<P> {
 
     /// This node's coordinator of consumer groups is gone. The next one numbers its batches from
     /// the beginning, so the old numbers are forgotten.
-    pub fn forget_batches(&mut self) {
+    pub(crate) fn forget_batches(&mut self) {
         let control = self.entries.iter_mut().flat_map(|entry| &mut entry.control);
         for item in control {
             if let ControlItem::Coordinator { batch, .. } = item {
@@ -290,13 +290,13 @@ impl<P: Page> Log<P> {
     }
 
     /// The end of a partition after all entries that were appended but not applied.
-    pub fn end_of_appended(&self, key: PartitionKey) -> Option<Offset> {
+    pub(crate) fn end_of_appended(&self, key: PartitionKey) -> Option<Offset> {
         let grown = self.entries.iter().rev().flat_map(|entry| &entry.grown);
         grown.filter(|grown| grown.key == key).map(|grown| grown.end).next()
     }
 
     /// Entries were cut off the journal at `cut`.
-    pub fn cut_progress(&mut self, cut: Position) {
+    pub(crate) fn cut_progress(&mut self, cut: Position) {
         self.progress.append = cut;
         self.progress.flush = self.progress.flush.min(cut);
         self.progress.received = self.progress.received.min(cut);
@@ -318,7 +318,7 @@ impl<P: Page> Log<P> {
     /// Whether the waiting requests should wait longer, because enough entries are neither on this
     /// node's disk nor on a majority's yet. For small requests that need the disk anyway, one entry
     /// is enough, and they form the next one together (`journal/writes`).
-    pub fn has_enough_under_way(&self) -> bool {
+    pub(crate) fn has_enough_under_way(&self) -> bool {
         let enough = if self.queue.hurries() {
             JOURNAL_ENTRIES_IN_FLIGHT_MAX
         } else if self.queue.bytes() >= JOURNAL_WRITE_BYTES_ENOUGH {
@@ -335,7 +335,7 @@ impl<P: Page> Log<P> {
 
     /// Whether producers must wait for the followers, because the entries that aren't committed
     /// take too much memory.
-    pub fn is_too_far_ahead(&self) -> bool {
+    pub(crate) fn is_too_far_ahead(&self) -> bool {
         let Some(last) = self.entries.back() else { return false };
         let is_far = |from: Position| last.end.0 - from.0 >= self.memory.uncommitted as u64;
         is_far(self.applied.end) && {
@@ -347,7 +347,7 @@ impl<P: Page> Log<P> {
     }
 
     /// When the oldest entry that isn't applied was appended.
-    pub fn unapplied_since(&self) -> Option<Time> {
+    pub(crate) fn unapplied_since(&self) -> Option<Time> {
         self.entries.front().map(|entry| entry.appended_at)
     }
 
@@ -375,7 +375,7 @@ impl<P: Page> Log<P> {
     }
 
     /// The write of the vote file is done.
-    pub fn on_vote_written(&mut self) {
+    pub(crate) fn on_vote_written(&mut self) {
         for _ in 0..self.votes.out.take().unwrap_or(0) {
             self.replica.on_vote_written();
         }
@@ -386,7 +386,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether no write of this group is under way, not even a repair.
-    pub fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         let votes = self.votes.out.is_some() || self.votes.waiting.is_some();
         let files = self.checkpoint.is_writing() || self.settled.is_keeping;
         self.journal.is_at_rest() && !votes && !files
@@ -403,7 +403,7 @@ impl<P: Page> Log<P> {
     }
 
     /// The journal was given up. It begins anew at its current end.
-    pub fn forget_all(&mut self) {
+    pub(crate) fn forget_all(&mut self) {
         let nothing = Chain { end: self.journal.append_position(), ..Chain::default() };
         self.go_on_from(nothing, Partitions::default(), Store::default(), Default::default());
     }
@@ -524,7 +524,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Gives out the writes and segment changes that the journal asks for.
-    pub fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
         let group = self.id;
         while let Some(output) = self.journal.poll_output() {
             outputs.push_back(match output {
@@ -558,7 +558,7 @@ impl<P: Page> Log<P> {
     }
 
     /// How many bytes of each partition aren't applied yet.
-    pub fn unapplied_bytes(&self) -> BTreeMap<PartitionKey, u64> {
+    pub(crate) fn unapplied_bytes(&self) -> BTreeMap<PartitionKey, u64> {
         bytes_grown(&self.entries)
     }
 
@@ -600,7 +600,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether this node has lost its lead since the last call.
-    pub fn has_lost_leadership(&mut self) -> bool {
+    pub(crate) fn has_lost_leadership(&mut self) -> bool {
         let led = self.led;
         self.led = self.replica.is_leader().then(|| self.replica.term());
         led.is_some() && led != self.led

@@ -95,7 +95,11 @@ impl Partitions {
     }
 
     /// The partition in a slot, if it still has that key.
-    pub fn get_live(&mut self, slot: PartitionSlot, key: PartitionKey) -> Option<&mut Partition> {
+    pub(crate) fn get_live(
+        &mut self,
+        slot: PartitionSlot,
+        key: PartitionKey,
+    ) -> Option<&mut Partition> {
         self.get_mut(slot).filter(|partition| partition.key == key)
     }
 
@@ -130,7 +134,7 @@ impl Partitions {
     }
 
     /// How many slots there are, including free ones.
-    pub fn slot_count(&self) -> usize {
+    pub(crate) fn slot_count(&self) -> usize {
         self.slots.len()
     }
 }

@@ -22,7 +22,7 @@ use hutong_protocol::model::time::Time;
 /// Runs of partitions that `is_deleted` knows to be gone for good are skipped. If such a partition
 /// still exists, it is removed at once. A checkpoint would otherwise hold the partition without the
 /// skipped records, and a restart may not know yet that it was deleted.
-pub fn replay(
+pub(crate) fn replay(
     entry: &Entry<'_>,
     partitions: &mut Partitions,
     appended_at: Time,

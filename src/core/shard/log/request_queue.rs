@@ -136,7 +136,7 @@ impl RequestQueue {
     }
 
     /// The size of the batch at an index.
-    pub fn next_bytes(&self, at: usize) -> Option<usize> {
+    pub(crate) fn next_bytes(&self, at: usize) -> Option<usize> {
         self.batches.get(at).map(|batch| batch.place.bytes as usize)
     }
 
@@ -178,7 +178,7 @@ impl RequestQueue {
 
     /// Removes and returns the batches whose deadlines have passed. There are few, because the
     /// queue moves in every turn unless the disk hangs.
-    pub fn take_expired(&mut self, now: Time) -> Vec<QueuedBatch> {
+    pub(crate) fn take_expired(&mut self, now: Time) -> Vec<QueuedBatch> {
         if self.earliest_deadline > now {
             return Vec::new();
         }
@@ -217,7 +217,7 @@ impl RequestQueue {
 
     /// Whether a client may wait only until its batch is in memory. So the batch must not wait for
     /// a disk.
-    pub fn hurries(&self) -> bool {
+    pub(crate) fn hurries(&self) -> bool {
         self.hurries
     }
 }
@@ -239,7 +239,7 @@ impl Backlog {
     }
 
     /// Whether the shard may read requests again.
-    pub fn has_room_again(&self, bytes_max: usize) -> bool {
+    pub(crate) fn has_room_again(&self, bytes_max: usize) -> bool {
         self.bytes <= bytes_max / 2
     }
 }

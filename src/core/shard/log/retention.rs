@@ -23,7 +23,7 @@ use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::{Now, Time};
 
 /// How often partitions are checked.
-pub const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The shortest time between two log lines about deleted records.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
@@ -33,7 +33,7 @@ const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
 
 /// When the next check is due, and what has to be logged.
 #[derive(Debug)]
-pub struct Upkeep {
+pub(crate) struct Upkeep {
     next: Time,
     pub clocks: Clocks,
     /// Whether this node's clock was far from the others' at the last check.
@@ -83,7 +83,12 @@ impl Upkeep {
     }
 
     /// Moves the log starts of a group's partitions, according to their topics' settings.
-    pub fn apply_retention<P: Page>(&mut self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
+    pub(crate) fn apply_retention<P: Page>(
+        &mut self,
+        log: &mut Log<P>,
+        catalog: &Catalog,
+        now: Now,
+    ) {
         // The log starts of the last check may still be waiting to be appended.
         let is_move = |it: &ControlItem| matches!(it, ControlItem::LogStart { request: None, .. });
         if !log.control.iter().any(is_move) {
@@ -93,7 +98,7 @@ impl Upkeep {
     }
 
     /// Forgets a group's silent producers. Each member does that for itself, as in Kafka.
-    pub fn expire_producers<P: Page>(&self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
+    pub(crate) fn expire_producers<P: Page>(&self, log: &mut Log<P>, catalog: &Catalog, now: Now) {
         let ms = catalog.broker_config().producer_expiration_ms();
         let old = Retention { timestamp: Some(now.wallclock.0.saturating_sub(ms)), bytes: None };
         let is_first =
@@ -112,7 +117,7 @@ impl Upkeep {
     }
 
     /// Checks whether this node's clock can be right. Returns a log line if that has changed.
-    pub fn look_at_clock<P>(&mut self, now: Now) -> Option<Output<P>> {
+    pub(crate) fn look_at_clock<P>(&mut self, now: Now) -> Option<Output<P>> {
         let ahead = self.clocks.astray(now);
         if ahead.is_some() == self.astray {
             return None;
@@ -192,7 +197,7 @@ fn needed<P: Page>(log: &Log<P>) -> Position {
 }
 
 /// Where the journal could begin once a checkpoint up to `until` is on disk.
-pub fn start_after<P: Page>(log: &Log<P>, until: Position) -> Position {
+pub(crate) fn start_after<P: Page>(log: &Log<P>, until: Position) -> Position {
     let segment = log.journal.locate(needed(log).min(until)).0;
     let start = log.journal.entry_start(Position(segment.0 * log.journal.segment_bytes()));
     start.max(log.journal.start())

@@ -117,7 +117,7 @@ impl Settled {
     }
 
     /// The group continues with the partitions of a checkpoint, its own or a snapshot's.
-    pub fn adopt(&mut self, partitions: &Partitions) {
+    pub(crate) fn adopt(&mut self, partitions: &Partitions) {
         self.trim(partitions);
         (self.unsaved, self.saving, self.outlines) = Default::default();
         partitions.iter().for_each(|it| self.distrust(it.key, it.log_start()..it.forgotten()));
@@ -138,7 +138,7 @@ impl Settled {
     ///
     /// Each member does so for itself. An entry that told all of them would also reach a new member
     /// that has just got the aborted records with the journal.
-    pub fn forget_aborted(&mut self, partitions: &mut Partitions) {
+    pub(crate) fn forget_aborted(&mut self, partitions: &mut Partitions) {
         let with_aborted = partitions.iter().filter(|it| it.aborted_count() > 0);
         let due =
             with_aborted.filter_map(|it| Some((it.key, self.manifest.cleaned(it.key)?.dropped)));
@@ -153,7 +153,7 @@ impl Settled {
 
     /// Marks blocks as stale if they may hold aborted records that are no longer listed. They are
     /// left from before a snapshot, or count again because a newer file is lost.
-    pub fn distrust(&mut self, key: PartitionKey, forgotten: Range<Offset>) {
+    pub(crate) fn distrust(&mut self, key: PartitionKey, forgotten: Range<Offset>) {
         let stale: Vec<Block> = self.manifest.never_compacted(key, forgotten).collect();
         for block in &stale {
             self.may_lack |= self.manifest.set_flaw(key, block, Flaw::Stale);
@@ -169,7 +169,7 @@ impl Settled {
     }
 
     /// Whether no block at all covers some settled offsets behind this one, as after a lost file.
-    pub fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
+    pub(crate) fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
         self.may_lack && {
             let blocks = self.manifest.blocks_from(partition.key, offset);
             let firsts = blocks.iter().skip(1).map(|it| it.first).chain([partition.journal_from()]);
@@ -178,12 +178,12 @@ impl Settled {
     }
 
     /// Has the work planned in the next turn.
-    pub fn plan_now(&mut self) {
+    pub(crate) fn plan_now(&mut self) {
         self.plan_by(Time(0));
     }
 
     /// Has the work planned at this time, or earlier.
-    pub fn plan_by(&mut self, time: Time) {
+    pub(crate) fn plan_by(&mut self, time: Time) {
         self.due = Some(self.due.map_or(time, |due| due.min(time)));
     }
 
@@ -193,25 +193,25 @@ impl Settled {
     }
 
     /// The oldest position that only the checkpoint on disk needs.
-    pub fn unsaved(&self) -> Option<Position> {
+    pub(crate) fn unsaved(&self) -> Option<Position> {
         self.unsaved.values().chain(self.saving.values()).map(|(position, _)| *position).min()
     }
 
     /// The offset from which a start would look for a partition's records in the journal.
-    pub fn saved_until(&self, partition: &Partition) -> Offset {
+    pub(crate) fn saved_until(&self, partition: &Partition) -> Offset {
         let old = self.saving.get(&partition.key).or(self.unsaved.get(&partition.key));
         old.map_or(partition.journal_from(), |(_, offset)| *offset)
     }
 
     /// A checkpoint was taken.
-    pub fn on_checkpoint_taken(&mut self) {
+    pub(crate) fn on_checkpoint_taken(&mut self) {
         // If the last one has failed, its older places still count.
         self.unsaved.append(&mut self.saving);
         self.saving = std::mem::take(&mut self.unsaved);
     }
 
     /// It is on disk.
-    pub fn on_checkpoint_written(&mut self) {
+    pub(crate) fn on_checkpoint_written(&mut self) {
         if !self.saving.is_empty() || !self.unsaved.is_empty() {
             self.plan_now();
         }
@@ -224,7 +224,11 @@ impl Settled {
     }
 
     /// The end of the blocks that `retention` lets go.
-    pub fn retained_from(&self, partition: &Partition, retention: &Retention) -> Option<Offset> {
+    pub(crate) fn retained_from(
+        &self,
+        partition: &Partition,
+        retention: &Retention,
+    ) -> Option<Offset> {
         let mut behind = self.manifest.bytes(partition.key);
         let blocks = self.manifest.blocks_from(partition.key, Offset(0));
         let mut next = partition.log_start();
@@ -245,7 +249,7 @@ impl Settled {
     }
 
     /// Whether these new log starts end at least half of what a file still has.
-    pub fn frees_file(&self, log_starts: &BTreeMap<PartitionKey, Offset>) -> bool {
+    pub(crate) fn frees_file(&self, log_starts: &BTreeMap<PartitionKey, Offset>) -> bool {
         let mut ended = BTreeMap::new();
         for (key, start) in log_starts {
             let blocks = self.manifest.blocks_from(*key, Offset(0)).iter();

@@ -44,7 +44,7 @@ impl GroupTransactions {
     }
 
     /// Drops the leader, with all decisions that aren't in the journal.
-    pub fn resign(&mut self) {
+    pub(crate) fn resign(&mut self) {
         if let Some(leader) = self.leader.take() {
             self.counted = leader.counted();
         }
@@ -54,7 +54,11 @@ impl GroupTransactions {
 impl<P: Page> Log<P> {
     /// Creates or drops the leader of transactions, so that there is one just while this node
     /// leads.
-    pub fn lead_transactions(&mut self, now: Now, older: impl FnOnce() -> Option<ConnectionId>) {
+    pub(crate) fn lead_transactions(
+        &mut self,
+        now: Now,
+        older: impl FnOnce() -> Option<ConnectionId>,
+    ) {
         let term = self.replica.term();
         let led =
             (self.is_serving() && self.is_current() && self.replica.is_leader()).then_some(term);
@@ -79,7 +83,7 @@ impl<P: Page> Log<P> {
     }
 
     /// Whether so many aborted transactions are kept that no new ones may begin.
-    pub fn has_too_many_aborted(&mut self, now: Time) -> bool {
+    pub(crate) fn has_too_many_aborted(&mut self, now: Time) -> bool {
         if now >= self.transactions.aborted.1 {
             self.transactions.aborted = (self.aborted_kept(), now.after_ms(COUNT_MS));
         }
@@ -98,7 +102,7 @@ impl<P: Page> Log<P> {
 
 /// Moves the stable offsets. The high watermarks must follow in the same step.
 #[inline]
-pub fn apply_edges(edges: &[Edge], partitions: &mut Partitions) {
+pub(crate) fn apply_edges(edges: &[Edge], partitions: &mut Partitions) {
     for edge in edges {
         let Some(partition) = partitions.by_key_mut(edge.partition) else { continue };
         match edge.end {
@@ -115,7 +119,7 @@ pub fn apply_edges(edges: &[Edge], partitions: &mut Partitions) {
 ///
 /// # Errors
 /// Why a record can't be decoded. Those before it are applied.
-pub fn apply_records(
+pub(crate) fn apply_records(
     data: &[u8],
     store: &mut Store,
     consumer_groups: &mut coordinator::Store,
@@ -135,7 +139,7 @@ pub fn apply_records(
 ///
 /// # Errors
 /// Why a record can't be decoded. Those before it are applied.
-pub fn apply_group_records(
+pub(crate) fn apply_group_records(
     data: &[u8],
     store: &Store,
     consumer_groups: &mut coordinator::Store,

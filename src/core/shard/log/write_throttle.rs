@@ -33,7 +33,7 @@ impl WriteThrottle {
     }
 
     /// An entry of this size was appended.
-    pub fn charge(&mut self, bytes: usize, now: Time) {
+    pub(crate) fn charge(&mut self, bytes: usize, now: Time) {
         if let Some(rate) = self.rate {
             let price = Duration::from_nanos(bytes as u64 * 1_000_000_000 / rate);
             self.paid_at = self.paid_at.max(now) + price;

@@ -14,7 +14,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The shards of other nodes that this shard connects to.
 #[derive(Debug, Default)]
-pub struct Dials {
+pub(crate) struct Dials {
     places: BTreeMap<Place, Dial>,
 }
 
@@ -49,7 +49,7 @@ impl Dials {
     }
 
     /// Dials a shard once, unless it is already being dialed or kept connected.
-    pub fn want_once(&mut self, place: Place, now: Time) {
+    pub(crate) fn want_once(&mut self, place: Place, now: Time) {
         let resting = Dial { state: State::Resting, failures: 0, is_once: true };
         let dial = self.places.entry(place).or_insert(resting);
         if dial.state == State::Resting {
@@ -58,7 +58,7 @@ impl Dials {
     }
 
     /// Stops dialing all nodes except these.
-    pub fn forget_all_but(&mut self, nodes: &[NodeId]) {
+    pub(crate) fn forget_all_but(&mut self, nodes: &[NodeId]) {
         self.places.retain(|place, _| nodes.contains(&place.node));
     }
 

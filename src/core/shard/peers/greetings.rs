@@ -22,7 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The nodes that should have dialed this one but aren't connected.
 #[derive(Debug, Default)]
-pub struct Missed {
+pub(crate) struct Missed {
     /// When this node dials each of them.
     dial_at: BTreeMap<NodeId, Time>,
     next_look: Time,

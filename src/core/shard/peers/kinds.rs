@@ -17,7 +17,7 @@ mod tests;
 
 /// Who may send a request, after a hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Senders {
+pub(crate) enum Senders {
     /// Only nodes of the cluster.
     Nodes,
     /// Tools, and nodes that aren't open yet, as well.
@@ -51,7 +51,7 @@ macro_rules! requests {
             pub const ALL: &[RequestKind] = &[$(RequestKind::$kind,)*];
 
             /// The kind with this number.
-            pub fn from_number(number: u8) -> Option<RequestKind> {
+            pub(crate) fn from_number(number: u8) -> Option<RequestKind> {
                 match number {
                     $($number => Some(RequestKind::$kind),)*
                     _ => None,
@@ -66,7 +66,7 @@ macro_rules! requests {
             }
 
             /// Who may send it.
-            pub fn senders(self) -> Senders {
+            pub(crate) fn senders(self) -> Senders {
                 match self {
                     $(RequestKind::$kind => Senders::$senders,)*
                 }

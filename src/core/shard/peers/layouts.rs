@@ -22,7 +22,7 @@ impl<P> Peers<P> {
     ///
     /// Nodes that have been silent get a request as well. Their answers show that they still run,
     /// which matters when another process connects with the same id.
-    pub fn compare_layouts(&mut self, now: Time) {
+    pub(crate) fn compare_layouts(&mut self, now: Time) {
         let own = self.epoch;
         let places: Vec<Place> = self.up.keys().copied().collect();
         let mut newest = None;

@@ -153,7 +153,7 @@ impl<P> Link<P> {
 
     /// Why the connection must be closed, if it must. The text continues a sentence that begins
     /// with the name of the other side.
-    pub fn why_given_up(&mut self, now: Time) -> Option<String> {
+    pub(crate) fn why_given_up(&mut self, now: Time) -> Option<String> {
         match self.outstanding.is_empty() {
             true => self.waits_since = None,
             false => _ = self.waits_since.get_or_insert(now),
@@ -179,7 +179,7 @@ impl<P> Link<P> {
     }
 
     /// Whether the socket is so far behind that no further requests are sent for now.
-    pub fn is_choked(&self) -> bool {
+    pub(crate) fn is_choked(&self) -> bool {
         self.unsent_bytes > self.unsent_bytes_max
     }
 
@@ -190,7 +190,7 @@ impl<P> Link<P> {
     }
 
     /// The number of answers that wait to be sent.
-    pub fn answers_unsent(&self) -> usize {
+    pub(crate) fn answers_unsent(&self) -> usize {
         self.answers
     }
 
@@ -222,7 +222,7 @@ impl<P> Link<P> {
     }
 
     /// Takes everything that is to be sent now.
-    pub fn take_parts(&mut self) -> Vec<ResponseSlice<P>> {
+    pub(crate) fn take_parts(&mut self) -> Vec<ResponseSlice<P>> {
         self.flush_tail();
         self.answers = 0;
         std::mem::take(&mut self.parts)

@@ -226,17 +226,17 @@ impl<P> Peers<P> {
     }
 
     /// Whether this is a connection to another node or a tool.
-    pub fn is_link(&self, connection: ConnectionId) -> bool {
+    pub(crate) fn is_link(&self, connection: ConnectionId) -> bool {
         self.links.contains_key(&connection)
     }
 
     /// Whether there is any such connection.
-    pub fn has_links(&self) -> bool {
+    pub(crate) fn has_links(&self) -> bool {
         !self.links.is_empty()
     }
 
     /// A dialed connection is open. Sends the hello.
-    pub fn on_opened(&mut self, connection: ConnectionId, now: Time) {
+    pub(crate) fn on_opened(&mut self, connection: ConnectionId, now: Time) {
         let Some(place) = self.dials.opened(connection) else {
             // The shard doesn't need to be dialed any more.
             return self.closing.push((connection, Vec::new()));
@@ -256,7 +256,7 @@ impl<P> Peers<P> {
     }
 
     /// A dial has failed.
-    pub fn on_dial_failed(&mut self, connection: ConnectionId, reason: &str, now: Time) {
+    pub(crate) fn on_dial_failed(&mut self, connection: ConnectionId, reason: &str, now: Time) {
         if let Some(place) = self.dials.failed(connection, now) {
             // It may come back with another release.
             self.of_oldest.remove(&place);
@@ -271,7 +271,13 @@ impl<P> Peers<P> {
     }
 
     /// Another node or a tool has connected. `frame` is its first frame.
-    pub fn adopt(&mut self, connection: ConnectionId, frame: Bytes, trust: Trust, now: Time) {
+    pub(crate) fn adopt(
+        &mut self,
+        connection: ConnectionId,
+        frame: Bytes,
+        trust: Trust,
+        now: Time,
+    ) {
         let mut link = Link::new(None, self.unsent_bytes_max, now);
         link.trust = trust;
         self.metrics.received_bytes += frame.len() as u64;
@@ -281,7 +287,7 @@ impl<P> Peers<P> {
     }
 
     /// Frames have arrived on a connection.
-    pub fn on_frames(&mut self, connection: ConnectionId, frames: Bytes, now: Time) {
+    pub(crate) fn on_frames(&mut self, connection: ConnectionId, frames: Bytes, now: Time) {
         if let Some(link) = self.links.get_mut(&connection) {
             link.last_heard = now;
             self.metrics.received_bytes += frames.len() as u64;
@@ -291,7 +297,7 @@ impl<P> Peers<P> {
     }
 
     /// The socket has accepted this many bytes.
-    pub fn on_sent(&mut self, connection: ConnectionId, bytes: usize) {
+    pub(crate) fn on_sent(&mut self, connection: ConnectionId, bytes: usize) {
         if let Some(link) = self.links.get_mut(&connection) {
             link.sent(bytes);
             self.metrics.sent_bytes += bytes as u64;
@@ -299,7 +305,7 @@ impl<P> Peers<P> {
     }
 
     /// A connection was closed. Frames that arrived before are still handled.
-    pub fn on_closed(&mut self, connection: ConnectionId) {
+    pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
         if self.links.contains_key(&connection) {
             self.gone.push(connection);
         }
@@ -334,17 +340,17 @@ impl<P> Peers<P> {
     }
 
     /// The release of a node, if it is connected.
-    pub fn program_of(&self, node: NodeId) -> Option<&Release> {
+    pub(crate) fn program_of(&self, node: NodeId) -> Option<&Release> {
         self.programs.get(&node).filter(|_| self.is_up(node))
     }
 
     /// A node's number of shards, if it is connected.
-    pub fn shards_of(&self, node: NodeId) -> Option<u16> {
+    pub(crate) fn shards_of(&self, node: NodeId) -> Option<u16> {
         self.shards.get(&node).copied().filter(|_| self.is_up(node))
     }
 
     /// Whether a connection is that of a tool which doesn't speak this version of the protocol.
-    pub fn is_visitor_before(&self, connection: ConnectionId, version: u16) -> bool {
+    pub(crate) fn is_visitor_before(&self, connection: ConnectionId, version: u16) -> bool {
         let visitor = self.links.get(&connection).and_then(|link| link.visitor);
         visitor.is_some_and(|speaks| speaks < version)
     }
@@ -357,12 +363,12 @@ impl<P> Peers<P> {
     }
 
     /// This node's data directory couldn't be marked. Returns whether that is news.
-    pub fn mark_failed(&mut self) -> bool {
+    pub(crate) fn mark_failed(&mut self) -> bool {
         !std::mem::replace(&mut self.mark_fails, true)
     }
 
     /// The cluster is at this level, so all data directories are marked for it.
-    pub fn at_level(&mut self, level: FeatureLevel) {
+    pub(crate) fn at_level(&mut self, level: FeatureLevel) {
         let levels = &mut self.hello.levels;
         (levels.marked, levels.current) = (level.max(levels.marked), level);
     }
@@ -374,14 +380,14 @@ impl<P> Peers<P> {
 
     /// The connected nodes that have accepted this one, with the random numbers of their data
     /// directories.
-    pub fn seen_directories(&self) -> impl Iterator<Item = (NodeId, u128)> {
+    pub(crate) fn seen_directories(&self) -> impl Iterator<Item = (NodeId, u128)> {
         let links = self.up.values().filter_map(|connection| self.links.get(connection));
         let peers = links.filter(|link| link.has_accepted).filter_map(|link| link.peer);
         peers.map(|peer| (peer.place.node, peer.directory))
     }
 
     /// Whether all other nodes of the cluster have accepted this one.
-    pub fn has_heard_all(&self) -> bool {
+    pub(crate) fn has_heard_all(&self) -> bool {
         let heard: BTreeSet<NodeId> = self.seen_directories().map(|(node, _)| node).collect();
         self.members.iter().all(|node| *node == self.hello.node || heard.contains(node))
     }
@@ -397,17 +403,17 @@ impl<P> Peers<P> {
     }
 
     /// The number of connected shards of other nodes.
-    pub fn count_up(&self) -> usize {
+    pub(crate) fn count_up(&self) -> usize {
         self.up.len()
     }
 
     /// The number of requests to other nodes that wait for an answer.
-    pub fn count_unanswered(&self) -> usize {
+    pub(crate) fn count_unanswered(&self) -> usize {
         self.links.values().map(|link| link.outstanding.len()).sum()
     }
 
     /// When a node last sent something on one of its current connections to this shard.
-    pub fn last_heard(&self, node: NodeId) -> Option<Time> {
+    pub(crate) fn last_heard(&self, node: NodeId) -> Option<Time> {
         let places = self.up.iter().filter(|(place, _)| place.node == node);
         let links = places.filter_map(|(_, connection)| self.links.get(connection));
         links.map(|link| link.last_heard).max()
@@ -465,12 +471,12 @@ impl<P> Peers<P> {
     }
 
     /// Takes the events since the last call.
-    pub fn take_events(&mut self) -> Vec<PeerEvent> {
+    pub(crate) fn take_events(&mut self) -> Vec<PeerEvent> {
         std::mem::take(&mut self.events)
     }
 
     /// Adds the outputs that send all pending data, one write per connection.
-    pub fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
         for connection in std::mem::take(&mut self.dirty) {
             let Some(link) = self.links.get_mut(&connection) else { continue };
             let parts = link.take_parts();
@@ -492,17 +498,17 @@ impl<P> Peers<P> {
     }
 
     /// The connected shards of a node.
-    pub fn places_of(&self, node: NodeId) -> impl Iterator<Item = Place> {
+    pub(crate) fn places_of(&self, node: NodeId) -> impl Iterator<Item = Place> {
         self.up.keys().copied().filter(move |place| place.node == node)
     }
 
     /// Whether a connection's socket is so far behind that it gets nothing large now.
-    pub fn is_choked(&self, connection: ConnectionId) -> bool {
+    pub(crate) fn is_choked(&self, connection: ConnectionId) -> bool {
         self.links.get(&connection).is_none_or(Link::is_choked)
     }
 
     /// All connected nodes.
-    pub fn nodes_up(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn nodes_up(&self) -> impl Iterator<Item = NodeId> {
         let nodes: BTreeSet<NodeId> = self.up.keys().map(|place| place.node).collect();
         nodes.into_iter()
     }

@@ -5,7 +5,7 @@ use crate::shard::peers::wire::{NotUnderstood, PeerFields};
 /// The stages of a produce request that a pulse has. The first three add up to the last.
 pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
 /// How many buckets a stage has. Bucket n ends at 2^(n/4) µs, so the last one at over a minute.
-pub const BUCKETS: usize = 105;
+pub(crate) const BUCKETS: usize = 105;
 
 /// The numbers of a shard, or the sums of several. Counters begin at the start of the process.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -54,7 +54,7 @@ impl Refusal {
 }
 
 /// The newest version of the peer protocol that both sides speak, if there is one.
-pub fn common_version(own: &Hello, other: &Hello) -> Option<u16> {
+pub(crate) fn common_version(own: &Hello, other: &Hello) -> Option<u16> {
     let version = own.version.min(other.version);
     // Nodes of the oldest version know no other, and close connections that name one.
     let is_alone = own.version == PEER_PROTOCOL_OLDEST && other.version != own.version;

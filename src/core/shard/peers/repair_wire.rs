@@ -157,7 +157,7 @@ pub fn held(payload: &[u8]) -> Result<Result<Vec<u8>, NotHeld>, NotUnderstood> {
 }
 
 /// Appends the answer to `Damaged`.
-pub fn put_damaged(places: &[JournalPlace], out: &mut Vec<u8>) {
+pub(crate) fn put_damaged(places: &[JournalPlace], out: &mut Vec<u8>) {
     places.iter().for_each(|place| place.encode(out));
 }
 

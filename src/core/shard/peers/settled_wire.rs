@@ -16,7 +16,7 @@ use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
 /// Offsets of a partition.
-pub type Wanted = (PartitionKey, Range<Offset>);
+pub(crate) type Wanted = (PartitionKey, Range<Offset>);
 
 /// A question to another member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +171,7 @@ fn items<T>(
 
 impl<P> Peers<P> {
     /// Asks another member. The answer comes with `number`. Returns whether the request was sent.
-    pub fn ask_settled(
+    pub(crate) fn ask_settled(
         &mut self,
         to: NodeId,
         group: RaftGroupId,

@@ -193,7 +193,7 @@ fn chain(reader: &mut Fields<'_, NotUnderstood>) -> Result<Chain, NotUnderstood>
 impl<P> Peers<P> {
     /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
     /// whether the offer was sent.
-    pub fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
+    pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
         let request = Request::Offer { group, offer };
         let place = self.place_of(to, group);
         self.ask(place, Asked::Where { group }, &request)
@@ -201,7 +201,7 @@ impl<P> Peers<P> {
 
     /// Sends a part of a snapshot. The member answers with its standing once the part is on its
     /// disk. Returns whether the part was sent.
-    pub fn send_part(
+    pub(crate) fn send_part(
         &mut self,
         to: NodeId,
         group: RaftGroupId,
@@ -214,7 +214,12 @@ impl<P> Peers<P> {
     }
 
     /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
-    pub fn tell_standing(&mut self, to: NodeId, group: RaftGroupId, standing: Standing) -> bool {
+    pub(crate) fn tell_standing(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        standing: Standing,
+    ) -> bool {
         let request = Request::Standing { group, standing };
         let place = self.place_of(to, group);
         self.ask(place, Asked::Nothing, &request)

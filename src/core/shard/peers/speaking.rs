@@ -15,7 +15,7 @@ impl<P> Peers<P> {
     /// Sends a Raft message for a group, with the pages of its entries. `at_once` asks for an
     /// immediate answer. It is needed if somebody here waits until the receiver has the entries in
     /// memory. Returns whether the message was sent.
-    pub fn send_raft(
+    pub(crate) fn send_raft(
         &mut self,
         to: NodeId,
         group: RaftGroupId,
@@ -37,14 +37,14 @@ impl<P> Peers<P> {
     }
 
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
-    pub fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
+    pub(crate) fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Where { group };
         self.ask(place, Asked::Where { group }, &request)
     }
 
     /// Asks a node for a journal entry. Returns whether the request was sent.
-    pub fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
+    pub(crate) fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
         let JournalPlace { group, at, .. } = place;
         let to = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Journal(JournalQuestion::Entry(place));
@@ -52,14 +52,14 @@ impl<P> Peers<P> {
     }
 
     /// Asks the leader of a group for the group's members.
-    pub fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
+    pub(crate) fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Members { group };
         self.ask(place, Asked::Members { group }, &request)
     }
 
     /// Tells all connected nodes that this one leads a group.
-    pub fn tell_leads(&mut self, group: RaftGroupId, term: Term) {
+    pub(crate) fn tell_leads(&mut self, group: RaftGroupId, term: Term) {
         let places: Vec<Place> = self.up.keys().copied().collect();
         for place in places {
             self.tell_leads_to(place, group, term);
@@ -67,34 +67,34 @@ impl<P> Peers<P> {
     }
 
     /// Tells all connected nodes that this one stops, and needn't linger.
-    pub fn tell_leaves(&mut self) {
+    pub(crate) fn tell_leaves(&mut self) {
         for place in self.up.keys().copied().collect::<Vec<Place>>() {
             self.ask(place, Asked::Nothing, &Request::Leaves);
         }
     }
 
     /// Tells one shard of another node that this one leads a group.
-    pub fn tell_leads_to(&mut self, place: Place, group: RaftGroupId, term: Term) {
+    pub(crate) fn tell_leads_to(&mut self, place: Place, group: RaftGroupId, term: Term) {
         let request = Request::Leads { group, term };
         self.ask(place, Asked::Nothing, &request);
     }
 
     /// Tells another member of a group that this node can't write to its disk now, because it
     /// `is_full` or too slow.
-    pub fn tell_unfit(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
+    pub(crate) fn tell_unfit(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         let request = Request::Unfit { group, is_full };
         self.ask(place, Asked::Nothing, &request);
     }
 
     /// Sends messages about transactions to the leader of a group.
-    pub fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
+    pub(crate) fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
         let place = Place { node: to, shard: self.shard_of(to, group) };
         self.ask(place, Asked::Nothing, &Request::Transact { group, messages });
     }
 
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
-    pub fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
+    pub(crate) fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
         let place = Place { node: to, shard: ShardId(0) };
         let request = Request::Mark { level };
         self.ask(place, Asked::Mark, &request)
@@ -112,7 +112,7 @@ impl<P> Peers<P> {
     }
 
     /// Sends all answers that are still held back.
-    pub fn send_held(&mut self) {
+    pub(crate) fn send_held(&mut self) {
         let held = self.links.iter().filter(|(_, link)| link.answers_unsent() > 0);
         self.dirty.extend(held.map(|(connection, _)| *connection));
     }

@@ -27,7 +27,7 @@ impl Trust {
     pub const FULL: Trust = Trust { as_node: true, operations: u16::MAX };
 
     /// Whether this allows everything that `other` does.
-    pub fn includes(self, other: Trust) -> bool {
+    pub(crate) fn includes(self, other: Trust) -> bool {
         (self.as_node || !other.as_node) && other.operations & !self.operations == 0
     }
 
@@ -79,7 +79,7 @@ impl<P> Peers<P> {
     }
 
     /// Closes a connection that has lost its rights, if it is one of the peer protocol.
-    pub fn dismiss(&mut self, connection: ConnectionId, now: Time) {
+    pub(crate) fn dismiss(&mut self, connection: ConnectionId, now: Time) {
         if self.is_link(connection) {
             self.close(connection, now);
         }

@@ -260,7 +260,7 @@ fn put_node(kind: u8, node: NodeId, out: &mut Vec<u8>) {
 
 /// Appends the answer to a visitor: the requested data, which may be empty, or the reason for the
 /// refusal.
-pub fn put_answer(answer: &Result<Vec<u8>, String>, out: &mut Vec<u8>) {
+pub(crate) fn put_answer(answer: &Result<Vec<u8>, String>, out: &mut Vec<u8>) {
     match answer {
         Ok(bytes) => {
             out.push(0);

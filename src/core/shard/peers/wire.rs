@@ -174,7 +174,7 @@ impl Request<'_> {
     }
 
     /// Whether a node that speaks this version of the protocol knows the request.
-    pub fn is_known_in(&self, version: u16) -> bool {
+    pub(crate) fn is_known_in(&self, version: u16) -> bool {
         self.kind().is_none_or(|kind| kind.since() <= version)
     }
 
@@ -310,7 +310,7 @@ impl Request<'_> {
 }
 
 /// Appends the answer to a Raft message: the last entry that the receiver has in memory.
-pub fn put_received(term: Term, index: LogIndex, out: &mut Vec<u8>) {
+pub(crate) fn put_received(term: Term, index: LogIndex, out: &mut Vec<u8>) {
     out.extend(term.0.to_le_bytes());
     out.extend(index.0.to_le_bytes());
 }
@@ -323,14 +323,14 @@ pub fn received(payload: &[u8]) -> Result<(Term, LogIndex), NotUnderstood> {
 
 /// Appends the answer to a proposal: the catalog's version after the command. `None` if this node
 /// isn't the leader.
-pub fn put_proposed(version: Option<u64>, out: &mut Vec<u8>) {
+pub(crate) fn put_proposed(version: Option<u64>, out: &mut Vec<u8>) {
     if let Some(version) = version {
         out.extend(version.to_le_bytes());
     }
 }
 
 /// Reads the answer to a proposal.
-pub fn proposed(payload: &[u8]) -> Result<Option<u64>, NotUnderstood> {
+pub(crate) fn proposed(payload: &[u8]) -> Result<Option<u64>, NotUnderstood> {
     match payload {
         [] => Ok(None),
         bytes => Ok(Some(PeerFields::new(bytes).u64()?)),
@@ -339,7 +339,7 @@ pub fn proposed(payload: &[u8]) -> Result<Option<u64>, NotUnderstood> {
 
 /// Appends the answer to `Mark`: the level that the data directory is marked for, or why it can't
 /// be marked.
-pub fn put_marked(marked: &Result<FeatureLevel, String>, out: &mut Vec<u8>) {
+pub(crate) fn put_marked(marked: &Result<FeatureLevel, String>, out: &mut Vec<u8>) {
     match marked {
         Ok(level) => out.extend(level.0.to_le_bytes()),
         Err(why) => {
@@ -369,7 +369,7 @@ pub struct MembersTold {
 }
 
 /// Appends the answer to `Members`. It is empty if this node doesn't lead the group.
-pub fn put_members(told: Option<&MembersTold>, out: &mut Vec<u8>) {
+pub(crate) fn put_members(told: Option<&MembersTold>, out: &mut Vec<u8>) {
     if let Some(told) = told {
         out.extend(told.epoch.to_le_bytes());
         out.extend(told.term.0.to_le_bytes());
@@ -389,7 +389,7 @@ pub fn members(payload: &[u8]) -> Result<Option<MembersTold>, NotUnderstood> {
 }
 
 /// Appends the answer to `Layout`. It is empty if this node has no layout.
-pub fn put_layout(layout: Option<&Layout>, out: &mut Vec<u8>) {
+pub(crate) fn put_layout(layout: Option<&Layout>, out: &mut Vec<u8>) {
     if let Some(layout) = layout {
         layout.encode(out);
     }

@@ -52,7 +52,7 @@ impl Repairs {
 
 impl<P: Page> Repair<'_, P> {
     /// Answers a node that asks where entries of a group are damaged.
-    pub fn tell_damaged(&mut self, group: RaftGroupId, reply: ReplyTo) {
+    pub(crate) fn tell_damaged(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let places = self.repairs.damaged_everywhere(self.groups, group);
         self.peers.answer(reply, |out| put_damaged(&places, out));
     }

@@ -14,7 +14,7 @@ use hutong_protocol::model::position::Position;
 
 /// One search, which may take several reads.
 #[derive(Clone, Copy, Debug)]
-pub struct Look {
+pub(crate) struct Look {
     pub place: JournalPlace,
     /// Where the current read begins.
     reading: Position,
@@ -25,7 +25,7 @@ pub struct Look {
 
 /// The result of a step of a [`Look`].
 #[derive(Debug)]
-pub enum Looked<P> {
+pub(crate) enum Looked<P> {
     /// It needs this read, which lies within one segment.
     Read { position: Position, bytes: usize },
     /// The intact entries that follow, from the front of the page to `end`. Each continues the
@@ -67,7 +67,7 @@ impl Look {
     }
 
     /// Continues with the page that was read, or with `None` if the disk failed to read it.
-    pub fn on_read<P: Page>(
+    pub(crate) fn on_read<P: Page>(
         &mut self,
         journal: &Journal<P>,
         limit: Position,

@@ -50,7 +50,7 @@ pub fn gives_snapshot<P: Page>(group: &RaftGroup<P>, place: &JournalPlace) -> bo
 
 impl<P: Page> Repair<'_, P> {
     /// A question arrived.
-    pub fn on_journal_question(&mut self, question: JournalQuestion, reply: ReplyTo) {
+    pub(crate) fn on_journal_question(&mut self, question: JournalQuestion, reply: ReplyTo) {
         let (mut place, wanted) = match question {
             JournalQuestion::Entry(place) => (place, Wanted::Entry),
             JournalQuestion::Held(place) => (place, Wanted::Held),

@@ -111,7 +111,7 @@ impl Repairs {
     }
 
     /// Takes the repairs that ended since the last call.
-    pub fn take_outcomes(&mut self) -> Vec<Outcome> {
+    pub(crate) fn take_outcomes(&mut self) -> Vec<Outcome> {
         std::mem::take(&mut self.outcomes)
     }
 
@@ -226,7 +226,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// A repair has ended. The scrub and followers that waited for it go on.
-    pub fn on_outcome(&mut self, outcome: &Outcome) {
+    pub(crate) fn on_outcome(&mut self, outcome: &Outcome) {
         let Outcome { group, at, repaired } = *outcome;
         self.repairs.scrub.on_outcome(group, at, repaired);
         if let Some(own) = self.groups.get_mut(group).filter(|_| repaired) {
@@ -272,7 +272,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// Another node answered. `None` means that it doesn't have the entry.
-    pub fn on_entry(
+    pub(crate) fn on_entry(
         &mut self,
         from: NodeId,
         group: RaftGroupId,
@@ -353,7 +353,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// The write of a repaired entry is done.
-    pub fn on_repaired(&mut self, group: RaftGroupId, write: WriteId) {
+    pub(crate) fn on_repaired(&mut self, group: RaftGroupId, write: WriteId) {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.log.journal.on_repaired(write);
         let found = self.repairs.places.iter().find_map(|((of, at), damage)| match damage.state {
@@ -377,7 +377,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// A read that this module asked for is done.
-    pub fn on_repair_read(&mut self, read: ReadId, page: Option<P>, now: Now) {
+    pub(crate) fn on_repair_read(&mut self, read: ReadId, page: Option<P>, now: Now) {
         match self.repairs.reads.remove(&read) {
             Some(Reading::Compare { group, at }) => self.on_compared(group, at, page, now),
             Some(Reading::Behind { look, at }) => self.on_behind_read(look, at, page),

@@ -17,7 +17,7 @@ use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
 /// The pause between two rounds through all journals.
-pub const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
+pub(crate) const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
 
 /// If a round takes longer than this, a start begins somewhere in the middle of it. Otherwise a
 /// node that is restarted regularly would never read its last journals.

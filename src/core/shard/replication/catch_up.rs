@@ -192,7 +192,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Damaged entries were repaired. The members that needed them are asked anew.
-    pub fn catch_ups_repaired(&mut self) {
+    pub(crate) fn catch_ups_repaired(&mut self) {
         self.catch_ups.members.retain(|_, up| up.state != State::Damaged);
         self.snapshots_repaired();
     }
@@ -203,7 +203,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A member reports again because it has received a snapshot, or refuses one.
-    pub fn ask_again(&mut self, member: NodeId) {
+    pub(crate) fn ask_again(&mut self, member: NodeId) {
         if let Some(up) = self.catch_ups.members.get_mut(&member)
             && up.state == State::Trimmed
         {
@@ -212,7 +212,12 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A member reports how far its journal reaches.
-    pub fn on_reach(&mut self, from: NodeId, reach: Reach, now: Time) -> Vec<CatchUpWork<P>> {
+    pub(crate) fn on_reach(
+        &mut self,
+        from: NodeId,
+        reach: Reach,
+        now: Time,
+    ) -> Vec<CatchUpWork<P>> {
         self.lead_in_this_term();
         let Some(up) = self.catch_ups.members.get_mut(&from) else { return Vec::new() };
         if up.state != State::Asked {
@@ -315,7 +320,7 @@ impl<P: Page> RaftGroup<P> {
     /// older than what was committed. The member is sent an entry of this journal by which it finds
     /// that out. It gets nothing else. Above all it gets no snapshot, as it would give up its own
     /// journal for that.
-    pub fn contradict(&self, node: NodeId, reach: &Reach) -> Option<CatchUpWork<P>> {
+    pub(crate) fn contradict(&self, node: NodeId, reach: &Reach) -> Option<CatchUpWork<P>> {
         let Chain { index, term, .. } = reach.applied;
         let (index, term) = self.log.replica.contradiction(index, term)?;
         self.append_nothing(node, Chain { index, term, ..Chain::default() })
@@ -375,7 +380,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A member has received a message. Returns whether the message was sent from here.
-    pub fn on_caught_up(&mut self, from: NodeId, index: LogIndex, now: Time) -> bool {
+    pub(crate) fn on_caught_up(&mut self, from: NodeId, index: LogIndex, now: Time) -> bool {
         let Some(up) = self.catch_ups.members.get_mut(&from) else { return false };
         if index.0 > 0 && up.in_flight.front().is_some_and(|first| *first <= index) {
             up.heard = now;
@@ -389,7 +394,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A read for a member is done. `page` is `None` if the disk failed.
-    pub fn on_catch_up_read(
+    pub(crate) fn on_catch_up_read(
         &mut self,
         read: ReadId,
         page: Option<P>,

@@ -52,7 +52,7 @@ impl fmt::Display for Uncounted {
 
 /// How far a follower lags behind its leader.
 #[derive(Debug, Default)]
-pub struct Lag {
+pub(crate) struct Lag {
     is_in_sync: bool,
     /// This node's disk has everything that the leader had at this time.
     reached: Time,
@@ -90,7 +90,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Measures the lag, with each tick. Returns the leader if it must be asked now where its
     /// journal ends.
-    pub fn measure_lag(&mut self, now: Time) -> Option<NodeId> {
+    pub(crate) fn measure_lag(&mut self, now: Time) -> Option<NodeId> {
         if self.is_filling() {
             self.lag = Lag::default();
             return None;
@@ -132,7 +132,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Another node says what it has. That may be the leader's answer.
-    pub fn on_leaders_standing(&mut self, from: NodeId, standing: Standing) {
+    pub(crate) fn on_leaders_standing(&mut self, from: NodeId, standing: Standing) {
         if let Standing::Reaches(reach) = standing
             && self.log.replica.leader() == Some(from)
             && let Some(question) = &mut self.lag.question

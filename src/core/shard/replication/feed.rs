@@ -15,7 +15,7 @@ pub const IN_FLIGHT_MAX: usize = 4;
 
 /// Where the journal is read next for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Feed {
+pub(crate) struct Feed {
     at: Position,
     /// Without this size, one chunk is read.
     bytes: Option<usize>,
@@ -28,7 +28,7 @@ pub struct Feed {
 }
 
 /// What a read has brought.
-pub enum Fed {
+pub(crate) enum Fed {
     /// These entries, which fill the first `bytes` bytes of the page.
     Entries { heads: Vec<EntryHead>, last: Chain, bytes: usize },
     /// Another read is needed.
@@ -61,7 +61,7 @@ impl Feed {
     }
 
     /// Looks in the page for the entries that follow `sent`, up to `until`.
-    pub fn on_read<P: Page>(
+    pub(crate) fn on_read<P: Page>(
         &mut self,
         journal: &Journal<P>,
         page: &P,
@@ -102,7 +102,7 @@ fn with_next_head(entry_bytes: usize) -> usize {
 
 /// The intact entries at the front of `bytes`, which lie at `position` and follow `last`. Without
 /// `last`, the first entry is taken as it is. None of them ends behind `until`.
-pub fn following(
+pub(crate) fn following(
     bytes: &[u8],
     position: Position,
     mut last: Option<Chain>,

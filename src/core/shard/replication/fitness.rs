@@ -12,7 +12,7 @@ use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
 /// How often leaders and disks are checked.
-pub const BALANCE_INTERVAL: Duration = Duration::from_secs(3);
+pub(crate) const BALANCE_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk counts as stuck if writes were waiting at this many checks in a row and none of them
 /// finished.
 const STUCK_LOOKS: u32 = 2;
@@ -53,7 +53,7 @@ enum Trouble {
 
 impl Fitness {
     /// Notes that another node has reported a problem with its disk.
-    pub fn heard_of(&mut self, node: NodeId, is_full: bool, now: Time) {
+    pub(crate) fn heard_of(&mut self, node: NodeId, is_full: bool, now: Time) {
         self.others.insert(node, now);
         if is_full {
             self.full.insert(node, now);
@@ -61,7 +61,7 @@ impl Fitness {
     }
 
     /// Whether this node's disk took no writes at the last check, or too few.
-    pub fn has_trouble(&self) -> bool {
+    pub(crate) fn has_trouble(&self) -> bool {
         self.trouble.is_some() || self.pace.is_slow() || self.pace.is_recovering()
     }
 
@@ -70,7 +70,7 @@ impl Fitness {
     }
 
     /// Whether another node's disk takes writes, as far as this node knows.
-    pub fn is_fit(&self, node: NodeId, now: Time) -> bool {
+    pub(crate) fn is_fit(&self, node: NodeId, now: Time) -> bool {
         self.others.get(&node).is_none_or(|heard| *heard + UNFIT_FOR <= now)
     }
 
@@ -82,7 +82,7 @@ impl Fitness {
 impl<P: Page> RaftGroup<P> {
     /// Checks whether this node's disk accepts writes. Returns a line for the log if that has
     /// changed.
-    pub fn look_at_disk(&mut self) -> Option<(LogLevel, String)> {
+    pub(crate) fn look_at_disk(&mut self) -> Option<(LogLevel, String)> {
         let flushed = self.log.journal.flush_position();
         let waits = flushed < self.log.journal.append_position() && flushed == self.fitness.flushed;
         let fitness = &mut self.fitness;
@@ -113,7 +113,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Whether the other members must be told now that this node's disk is full.
-    pub fn must_tell_of_full_disk(&mut self, now: Time) -> bool {
+    pub(crate) fn must_tell_of_full_disk(&mut self, now: Time) -> bool {
         // A report makes the leader refuse records if it has no other member, so it must be fresh.
         let was_refused = self.space.refused.is_some_and(|at| now.since(at) < FULL_INTERVAL);
         let is_full = match self.is_filling() {
@@ -130,7 +130,7 @@ impl<P: Page> RaftGroup<P> {
     /// Whether this node leads and so many disks are full that no majority has room for more
     /// records. New records would wait here forever. Entries that free space would have to wait
     /// behind them.
-    pub fn lacks_majority(&self, now: Time, is_up: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn lacks_majority(&self, now: Time, is_up: impl Fn(NodeId) -> bool) -> bool {
         let (own, voters) = (self.log.replica.node(), self.log.replica.voters());
         let is_full = |node: &NodeId| match *node == own {
             true => self.is_disk_filling_up(),

@@ -128,7 +128,7 @@ impl Following {
     }
 
     /// Whether this member no longer takes part in its group.
-    pub fn is_withdrawn(&self) -> bool {
+    pub(crate) fn is_withdrawn(&self) -> bool {
         self.withdrawn
     }
 
@@ -152,7 +152,7 @@ struct Staged {
 
 impl<P: Page> RaftGroup<P> {
     /// Handles a message of another member. If it has entries, it waits for the writer.
-    pub fn on_peer_message(
+    pub(crate) fn on_peer_message(
         &mut self,
         incoming: Incoming,
         payload: Bytes,
@@ -187,7 +187,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Takes no further part in the group until the node is started again, and keeps its journal.
-    pub fn withdraw(&mut self) {
+    pub(crate) fn withdraw(&mut self) {
         self.following.withdrawn = true;
         self.log.replica.step_down(self.log.replica.term());
     }

@@ -63,7 +63,7 @@ impl<P> RaftGroups<P> {
     }
 
     /// The same as `at`, but mutable.
-    pub fn at_mut(&mut self, index: usize) -> &mut RaftGroup<P> {
+    pub(crate) fn at_mut(&mut self, index: usize) -> &mut RaftGroup<P> {
         &mut self.groups[index]
     }
 

@@ -109,14 +109,14 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Asks again for a segment that the disk had no space for, and does what frees space.
-    pub fn retry_space(&mut self, now: Time) {
+    pub(crate) fn retry_space(&mut self, now: Time) {
         if self.log.retry_space(now) && !self.is_filling() {
             self.log.hurry_checkpoint(now);
         }
     }
 
     /// Whether this node may keep the group from having a leader, as its disk is full.
-    pub fn has_nothing_left(&self) -> bool {
+    pub(crate) fn has_nothing_left(&self) -> bool {
         !self.is_filling() && self.log.has_nothing_left()
     }
 
@@ -129,7 +129,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Whether the group has other members, or keeps its journal for a snapshot.
-    pub fn minds_others(&self) -> bool {
+    pub(crate) fn minds_others(&self) -> bool {
         let members = self.replica.group_members();
         let mut all = members.voters.iter().chain(&members.learners);
         all.any(|node| *node != self.replica.node()) || !self.snapshots.is_idle()

@@ -72,7 +72,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
-    pub fn look_at_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
+    pub(crate) fn look_at_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
         let (is_stuck, commit) = (self.fitness.is_stuck(), self.progress().commit);
         let (id, journal, pace) = (self.log.id, &self.log.journal, &mut self.fitness.pace);
         let (flushed, appended) = (journal.flush_position(), journal.append_position());

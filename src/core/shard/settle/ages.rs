@@ -15,7 +15,7 @@ use hutong_protocol::model::time::Wallclock;
 
 /// One record of each partition, with its time.
 #[derive(Debug, Default)]
-pub struct Ages(BTreeMap<PartitionKey, (Offset, i64)>);
+pub(crate) struct Ages(BTreeMap<PartitionKey, (Offset, i64)>);
 
 impl Ages {
     /// The age in milliseconds of the record at this offset, if there is one.

@@ -35,7 +35,7 @@ pub struct Scrub {
 
 impl<P: Page> Settle<'_, P> {
     /// A block couldn't be read, or its checksum was wrong.
-    pub fn on_rotten(&mut self, key: PartitionKey, block: &Block) {
+    pub(crate) fn on_rotten(&mut self, key: PartitionKey, block: &Block) {
         let settled = &mut self.group.log.settled;
         if !settled.manifest.set_flaw(key, block, Flaw::Rotten) {
             return;

@@ -21,7 +21,7 @@ use hutong_protocol::model::position::Offset;
 
 /// The questions that have no answer yet.
 #[derive(Debug, Default)]
-pub struct Questions {
+pub(crate) struct Questions {
     waiting: VecDeque<(NodeId, Vec<Wanted>, ReplyTo)>,
     /// The question whose blocks are being read, and where its answer ends.
     current: Option<(ReplyTo, u32, Offset)>,

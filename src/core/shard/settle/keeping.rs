@@ -27,7 +27,7 @@ const NO_COPIES_FOR: Duration = Duration::from_secs(60);
 
 /// The state of a group's choice.
 #[derive(Debug, Default)]
-pub struct Keeping {
+pub(crate) struct Keeping {
     no_copies_until: Time,
     /// The end of the last segment that couldn't be kept.
     refused: Position,
@@ -36,7 +36,7 @@ pub struct Keeping {
 
 impl Keeping {
     /// The journal is so long that the disk's spare time isn't enough for copies.
-    pub fn fell_behind(&mut self, now: Time) {
+    pub(crate) fn fell_behind(&mut self, now: Time) {
         self.no_copies_until = now + NO_COPIES_FOR;
     }
 }

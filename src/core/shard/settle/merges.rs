@@ -34,7 +34,7 @@ const PERIODS: i64 = 8;
 
 /// The state of a group's rewrites.
 #[derive(Debug, Default)]
-pub struct Merges {
+pub(crate) struct Merges {
     not_before: Time,
     sparse_since: BTreeMap<DenseId, Time>,
     /// The free space that the last rewrite has asked for.

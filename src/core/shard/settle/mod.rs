@@ -81,7 +81,7 @@ pub struct Plan {
 
 impl Plan {
     /// Whether no job is under way.
-    pub fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         self.running.is_empty()
     }
 }
@@ -171,7 +171,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// A job is over, or a piece of it.
-    pub fn on_report(&mut self, report: Report) {
+    pub(crate) fn on_report(&mut self, report: Report) {
         if report.is_last() {
             self.plan.running.remove(&report.lane);
         }
@@ -251,7 +251,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// Another member asks something.
-    pub fn on_question(&mut self, from: NodeId, question: SettledQuestion, reply: ReplyTo) {
+    pub(crate) fn on_question(&mut self, from: NodeId, question: SettledQuestion, reply: ReplyTo) {
         match question {
             SettledQuestion::Records(wanted) => self.on_records_wanted(from, wanted, reply),
             SettledQuestion::Cleaned(asked) => self.tell_cleaned(&asked, reply),
@@ -259,7 +259,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// Another member has answered the question with this number.
-    pub fn on_answer(&mut self, from: NodeId, number: u64, answer: SettledAnswer) {
+    pub(crate) fn on_answer(&mut self, from: NodeId, number: u64, answer: SettledAnswer) {
         match answer {
             SettledAnswer::Cleaned(told) => self.on_cleaned(from, told),
             answer => self.on_records(from, number, answer),

@@ -28,7 +28,7 @@ const URGENT_TIMES: u64 = 4;
 
 /// The state of a group's settling.
 #[derive(Debug, Default)]
-pub struct Passes {
+pub(crate) struct Passes {
     pub not_before: Time,
     /// The end of a segment with a lost entry. No member can be brought up while it is there.
     pub doomed: Position,
@@ -98,7 +98,7 @@ impl Passes {
 
 impl<P: Page> Settle<'_, P> {
     /// How many bytes the group's journal keeps.
-    pub fn journal_size(&self) -> u64 {
+    pub(crate) fn journal_size(&self) -> u64 {
         let share = self.config.journal_bytes / self.group_count as u64;
         share.max(self.config.segment_bytes)
     }

@@ -28,7 +28,7 @@ const NEXT_TRY: Duration = Duration::from_millis(300);
 
 /// The state of a group's search for missing records.
 #[derive(Debug, Default)]
-pub struct Pull {
+pub(crate) struct Pull {
     pub not_before: Time,
     visit: Option<Visit>,
     /// Set while a job stores the parcels of a visit: whether that was a refetch.
@@ -59,18 +59,18 @@ struct Visit {
 }
 
 impl Pull {
-    pub fn is_asking(&self) -> bool {
+    pub(crate) fn is_asking(&self) -> bool {
         self.visit.is_some()
     }
 
-    pub fn is_storing(&self) -> bool {
+    pub(crate) fn is_storing(&self) -> bool {
         self.storing.is_some()
     }
 }
 
 impl<P: Page> Settle<'_, P> {
     /// The repair of a journal entry has succeeded or failed.
-    pub fn on_journal_repair(&mut self, at: Position, is_repaired: bool) {
+    pub(crate) fn on_journal_repair(&mut self, at: Position, is_repaired: bool) {
         let segment = |position| self.group.journal.locate(position).0;
         let has_others = !self.other_members().is_empty();
         let (lost, doomed) = (&mut self.plan.pull.lost_entry, &mut self.plan.passes.doomed);
@@ -296,7 +296,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     /// The disk may have room again, so a pull doesn't wait for its whole backoff.
-    pub fn on_room(&mut self) {
+    pub(crate) fn on_room(&mut self) {
         self.plan.pull.not_before = self.plan.pull.not_before.min(self.now.time + PAUSE);
     }
 

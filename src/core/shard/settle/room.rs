@@ -14,7 +14,7 @@ use hutong_protocol::model::time::Time;
 
 /// The state of a group's refetches.
 #[derive(Debug, Default)]
-pub struct Refetch {
+pub(crate) struct Refetch {
     /// The files take turns. This one is next, or the first one behind it.
     next: u32,
     not_before: Time,
@@ -23,7 +23,7 @@ pub struct Refetch {
 
 impl Refetch {
     /// A refetch has freed space, so the next one needn't wait.
-    pub fn on_stored(&mut self) {
+    pub(crate) fn on_stored(&mut self) {
         *self = Refetch { next: self.next, ..Refetch::default() };
     }
 }

@@ -23,7 +23,7 @@ const ANSWER_LIFE: Duration = Duration::from_secs(15);
 
 /// What the members have said to each other.
 #[derive(Debug, Default)]
-pub struct Tombstones {
+pub(crate) struct Tombstones {
     next_question: Time,
     heard: BTreeMap<NodeId, (Time, BTreeMap<PartitionKey, Offset>)>,
     urged: BTreeMap<PartitionKey, Offset>,
@@ -31,7 +31,7 @@ pub struct Tombstones {
 
 impl Tombstones {
     /// How far another member needs this one to compact a partition.
-    pub fn urged(&self, key: PartitionKey) -> Offset {
+    pub(crate) fn urged(&self, key: PartitionKey) -> Offset {
         self.urged.get(&key).copied().unwrap_or_default()
     }
 }

@@ -56,7 +56,7 @@ impl fmt::Display for Loss {
 ///
 /// # Errors
 /// The last vote that is known. The node may have given later ones.
-pub fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
+pub(crate) fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
     let copy = VoteFile::of_copy(&files.vote_copy);
     match VoteFile::decode(&files.vote) {
         Ok(own) if copy.is_none_or(|copy| !own.is_older_than(&copy)) => Ok(own),

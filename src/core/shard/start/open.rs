@@ -44,7 +44,7 @@ pub struct Opened<P> {
 ///
 /// # Errors
 /// A message with the group, segment and position of what can't be trusted.
-pub fn open_group<P: Page>(
+pub(crate) fn open_group<P: Page>(
     config: &ShardConfig,
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
@@ -274,7 +274,7 @@ pub struct Replayed {
 
 impl Replayed {
     /// Whether a checkpoint was read. Each one has the members.
-    pub fn has_checkpoint(&self) -> bool {
+    pub(crate) fn has_checkpoint(&self) -> bool {
         self.applied.index.0 > 0 || !self.members.voters.is_empty()
     }
 }

@@ -25,7 +25,7 @@ const FIRST_USER_PAUSE: Duration = Duration::from_millis(200);
 
 /// What a shard has done about the catalog's users, ACLs and quotas.
 #[derive(Debug, Default)]
-pub struct AccessUpkeep {
+pub(crate) struct AccessUpkeep {
     /// Their version when the sessions were last compared with them.
     followed: Option<u64>,
     /// The warning that was logged last.

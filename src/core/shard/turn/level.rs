@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(4);
 
 /// This shard's state of a change of the cluster's level.
 #[derive(Debug, Default)]
-pub struct LevelChanges {
+pub(crate) struct LevelChanges {
     rise: Option<Rise>,
     /// Nodes that wait until this node's data directory is marked.
     asked: Vec<ReplyTo>,

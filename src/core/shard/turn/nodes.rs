@@ -27,7 +27,7 @@ use hutong_protocol::model::time::{Now, Time};
 
 /// How often Raft's clock ticks. A leader sends a message every tick. A follower that hears nothing
 /// for 10 to 20 ticks becomes a candidate.
-pub const RAFT_TICK: Duration = Duration::from_millis(30);
+pub(crate) const RAFT_TICK: Duration = Duration::from_millis(30);
 
 /// The groups that run on this shard, no matter which nodes hold them.
 pub(crate) fn groups_of_shard(layout: &Layout, shard: ShardId, shards: u16) -> Vec<RaftGroupId> {

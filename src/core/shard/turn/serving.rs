@@ -15,7 +15,7 @@ const OTHERS_MAX: Duration = Duration::from_secs(5);
 
 /// How long clients wait for a shard that doesn't serve yet. A start or an election takes less
 /// time. After that, clients should ask another node.
-pub const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
+pub(crate) const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
 
 impl<P: Page> Shard<P> {
     /// Begins to serve clients when everything is ready, and stops when everything is finished.

@@ -25,7 +25,7 @@ pub struct ListenerSecurity {
 
 impl ListenerSecurity {
     /// Whether every client must prove who it is.
-    pub fn needs_login(&self) -> bool {
+    pub(crate) fn needs_login(&self) -> bool {
         self.protocol.has_sasl()
             || self.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
     }

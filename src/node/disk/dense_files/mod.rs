@@ -86,18 +86,18 @@ impl DenseFiles {
     }
 
     /// Forgets what was read ahead for a job that is over.
-    pub fn end_job(&mut self) {
+    pub(crate) fn end_job(&mut self) {
         self.ahead = Default::default();
     }
 
     /// Frees the memory that was kept for the next job.
-    pub fn free_memory(&mut self) {
+    pub(crate) fn free_memory(&mut self) {
         self.sort_memory = Vec::new();
     }
 
     /// Does a step of work, which gives way to journals if it has a pace. Returns the rest that is
     /// due after it.
-    pub fn at_pace(&mut self, pace: Option<Pace>, step: impl FnOnce(&mut Self)) -> Duration {
+    pub(crate) fn at_pace(&mut self, pace: Option<Pace>, step: impl FnOnce(&mut Self)) -> Duration {
         self.pace = pace;
         step(self);
         self.pace.take().map_or(Duration::ZERO, |mut pace| pace.owed())
@@ -112,17 +112,17 @@ impl DenseFiles {
     }
 
     /// Notes that a file may have been removed, also by another thread.
-    pub fn note_removed(&mut self) {
+    pub(crate) fn note_removed(&mut self) {
         self.removed.note_more();
     }
 
     /// Whether removed files still take space.
-    pub fn has_removed(&self) -> bool {
+    pub(crate) fn has_removed(&self) -> bool {
         !self.removed.is_empty()
     }
 
     /// Frees some of the space of removed files, or all of it if the disk is short of room.
-    pub fn free_removed(&mut self) {
+    pub(crate) fn free_removed(&mut self) {
         if !self.has_removed() {
             return;
         }

@@ -17,7 +17,7 @@ const ROW_BYTES: u64 = 4 << 20;
 
 /// Follows the reads of a job. It must be dropped with the job, since files change between jobs.
 #[derive(Default)]
-pub struct ReadAhead {
+pub(crate) struct ReadAhead {
     /// The file of the last read, and the bytes that were read of it in a row.
     path: PathBuf,
     row: Range<u64>,

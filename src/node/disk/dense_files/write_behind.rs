@@ -11,10 +11,10 @@ use crate::os::aligned::AlignedMemory;
 /// for the disk.
 const PIECE_BYTES: usize = 4 << 20;
 /// The most bytes that wait: one piece is written while the other one is filled.
-pub const BEHIND_BYTES: u64 = 2 * PIECE_BYTES as u64;
+pub(crate) const BEHIND_BYTES: u64 = 2 * PIECE_BYTES as u64;
 
 /// A thread that appends to a file. It ends at the first failure, or when this is dropped.
-pub struct WriteBehind {
+pub(crate) struct WriteBehind {
     filled: flume::Sender<(AlignedMemory, usize)>,
     empty: flume::Receiver<AlignedMemory>,
     /// The piece that is being filled, and how much it has.

@@ -166,7 +166,7 @@ impl Connection {
     }
 
     /// Shows each page that the responses for a client keep alive. Nodes have their own limit.
-    pub fn unread_pages(&self, mut show: impl FnMut(&JournalPage)) {
+    pub(crate) fn unread_pages(&self, mut show: impl FnMut(&JournalPage)) {
         for part in self.queue.borrow().iter().filter(|_| !self.to_node.get()) {
             if let ResponseSlice::Page { page, .. } = part {
                 show(page);
@@ -187,14 +187,14 @@ impl Connection {
     }
 
     /// Reads again.
-    pub fn resume(&self) {
+    pub(crate) fn resume(&self) {
         self.paused.set(false);
         wake(&self.reader);
     }
 
     /// Ends the connection if it has made no progress for too long. If it is making progress with a
     /// frame, tells the core so.
-    pub fn sweep(&self, now: Time, io: &ShardIo) {
+    pub(crate) fn sweep(&self, now: Time, io: &ShardIo) {
         let over =
             |since: &Cell<Option<Time>>, limit| since.get().is_some_and(|t| now.since(t) >= limit);
         let half_frame_timeout =

@@ -17,10 +17,10 @@ pub enum DiskRequest {
 }
 
 /// The key of an operation, and its result. A negative result is an error number.
-pub type Completion = (usize, i32);
+pub(crate) type Completion = (usize, i32);
 
 /// Carries out operations. Each one has exactly one completion, even if it is cancelled.
-pub enum Backend {
+pub(crate) enum Backend {
     Ring(Box<Ring>),
     Poller(Box<Poller>),
 }
@@ -51,7 +51,7 @@ impl Backend {
     }
 
     /// Makes a wait complete soon. Its descriptor may be closed already.
-    pub fn cancel(&mut self, key: usize, fd: RawFd) {
+    pub(crate) fn cancel(&mut self, key: usize, fd: RawFd) {
         match self {
             Backend::Ring(ring) => ring.cancel(key),
             Backend::Poller(poller) => poller.cancel(key, fd),
@@ -70,7 +70,7 @@ impl Backend {
 
     /// Exchanges an empty list for the completions since the last call.
     #[inline]
-    pub fn take_completions(&mut self, empty: &mut Vec<Completion>) {
+    pub(crate) fn take_completions(&mut self, empty: &mut Vec<Completion>) {
         let completed = match self {
             Backend::Ring(ring) => ring.collect(),
             Backend::Poller(poller) => poller.collect(),

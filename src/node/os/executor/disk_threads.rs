@@ -28,7 +28,7 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 
 /// The disk threads of one executor. They end after this is dropped.
-pub struct DiskThreads {
+pub(crate) struct DiskThreads {
     readers: Pool,
     writers: Pool,
     outbox: Arc<Outbox>,
@@ -89,7 +89,7 @@ impl DiskThreads {
     }
 
     /// Is signalled when there are completions to take.
-    pub fn bell(&self) -> &EventFd {
+    pub(crate) fn bell(&self) -> &EventFd {
         &self.outbox.bell
     }
 
@@ -107,7 +107,7 @@ impl DiskThreads {
     }
 
     /// Adds the results of finished requests to a list.
-    pub fn take_completions(&self, into: &mut Vec<Completion>) {
+    pub(crate) fn take_completions(&self, into: &mut Vec<Completion>) {
         into.append(&mut self.outbox.completed.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }

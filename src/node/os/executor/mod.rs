@@ -290,7 +290,7 @@ pub async fn let_io_in() {
 ///
 /// # Errors
 /// If the system refuses a thread.
-pub async fn spawn_blocking<T: Send + 'static>(
+pub(crate) async fn spawn_blocking<T: Send + 'static>(
     name: &str,
     act: impl FnOnce() -> T + Send + 'static,
 ) -> std::io::Result<T> {

@@ -55,7 +55,7 @@ impl Operations {
     }
 
     /// Wakes the tasks whose operations are complete.
-    pub fn wake_done(&self) {
+    pub(crate) fn wake_done(&self) {
         let mut completed = self.spare.take();
         self.backend.borrow_mut().take_completions(&mut completed);
         for (key, result) in completed.drain(..) {

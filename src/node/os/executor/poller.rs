@@ -90,7 +90,7 @@ impl Poller {
     }
 
     /// Completes a wait at once. The descriptor stays armed, which costs one event at most.
-    pub fn cancel(&mut self, key: usize, fd: RawFd) {
+    pub(crate) fn cancel(&mut self, key: usize, fd: RawFd) {
         if let Some(watched) = self.watched.get_mut(&fd)
             && let Some(at) = watched.waits.iter().position(|(other, _)| *other == key)
         {

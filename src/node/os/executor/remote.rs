@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
 /// The part of an executor that other threads use.
-pub struct Remote {
+pub(crate) struct Remote {
     /// Nobody sleeps on this queue, so it takes no lock.
     woken: mpsc::Sender<Runnable>,
     /// Whether the executor's thread sleeps, or is about to.
@@ -46,18 +46,18 @@ impl Remote {
     }
 
     /// Marks the executor as sleeping. It must check for woken tasks once more after this.
-    pub fn falls_asleep(&self) {
+    pub(crate) fn falls_asleep(&self) {
         self.asleep.store(true, Ordering::SeqCst);
         fence(Ordering::SeqCst);
     }
 
     /// Marks the executor as awake.
-    pub fn is_awake(&self) {
+    pub(crate) fn is_awake(&self) {
         self.asleep.store(false, Ordering::SeqCst);
     }
 
     /// Resets the eventfd after each signal. The signal itself has already woken the thread.
-    pub async fn answer_bell(&self) {
+    pub(crate) async fn answer_bell(&self) {
         use std::os::fd::AsRawFd;
         loop {
             let (rung, ()) = super::ready(self.bell.as_fd().as_raw_fd(), nix::libc::POLLIN).await;

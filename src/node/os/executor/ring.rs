@@ -46,7 +46,7 @@ impl Ring {
     ///
     /// # Errors
     /// The system's error.
-    pub fn probe() -> io::Result<()> {
+    pub(crate) fn probe() -> io::Result<()> {
         build(2, 4).map(drop)
     }
 
@@ -79,7 +79,7 @@ impl Ring {
     }
 
     /// Requests the end of a wait.
-    pub fn cancel(&mut self, key: usize) {
+    pub(crate) fn cancel(&mut self, key: usize) {
         self.push(&opcode::AsyncCancel::new(key as u64).build().user_data(UNHEARD));
     }
 

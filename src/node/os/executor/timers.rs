@@ -11,7 +11,7 @@ use super::with_executor;
 
 /// All timers of one executor, ordered by the time at which they expire.
 #[derive(Default)]
-pub struct Timers {
+pub(crate) struct Timers {
     set: RefCell<BTreeMap<(Instant, u64), Waker>>,
     made: Cell<u64>,
 }
@@ -23,7 +23,7 @@ impl Timers {
     }
 
     /// Wakes the tasks whose timers have expired.
-    pub fn wake_due(&self, now: Instant) {
+    pub(crate) fn wake_due(&self, now: Instant) {
         loop {
             let mut set = self.set.borrow_mut();
             match set.first_entry() {

@@ -33,7 +33,10 @@ fn splice(frame: &FetchFrame, records: &[&[u8]]) -> Vec<u8> {
         at = splice.at;
     }
     out.extend_from_slice(&frame.bytes[at..]);
-    assert_eq!(out.len(), frame.wire_bytes());
+    assert_eq!(
+        out.len(),
+        frame.bytes.len() + frame.splices.iter().map(|it| it.bytes).sum::<usize>()
+    );
     out
 }
 

@@ -15,7 +15,7 @@ use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::audit::AuditEvent;
 
 /// The action of a login with a certificate.
-pub const BY_CERTIFICATE: &str = "certificate";
+pub(crate) const BY_CERTIFICATE: &str = "certificate";
 
 /// For how long the repetitions of a failure are only counted.
 const REPETITIONS_TIME: Duration = Duration::from_secs(10);
@@ -72,13 +72,13 @@ impl<P> Audit<'_, P> {
     }
 
     /// Reports a failed login.
-    pub fn login_failed(&mut self, client: &Client, mechanism: &str, why: &str) {
+    pub(crate) fn login_failed(&mut self, client: &Client, mechanism: &str, why: &str) {
         self.metrics.logins_failed += 1;
         self.failed(self.event("login", client, mechanism), "can't log in by", why);
     }
 
     /// Reports a refused certificate. The node's log has its line from the runtime.
-    pub fn certificate_refused(&mut self, client: &Client, why: &str) {
+    pub(crate) fn certificate_refused(&mut self, client: &Client, why: &str) {
         self.metrics.logins_failed += 1;
         self.record(self.event("login", client, BY_CERTIFICATE), why);
     }

@@ -172,7 +172,7 @@ impl<P> Login<'_, P> {
 
     /// Forgets a closed connection. A client that doesn't wait for its check has failed: the wait
     /// alone may have told it that its password is wrong.
-    pub fn on_closed(&mut self, connection: ConnectionId) {
+    pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
         if let Some(Proof::Checking { token, user, .. }) = self.take_proof(connection) {
             self.checks.waiting.retain(|waiting| *waiting != connection);
             self.refuse(token, user.as_deref(), "it has left before its login was checked");
@@ -185,7 +185,7 @@ impl<P> Login<'_, P> {
     }
 
     /// Handles the result of a check.
-    pub fn on_checked(&mut self, connection: ConnectionId, verdict: Verdict) {
+    pub(crate) fn on_checked(&mut self, connection: ConnectionId, verdict: Verdict) {
         self.checks.under_way -= 1;
         if let Some(Proof::Checking { token, user, check }) = self.take_proof(connection) {
             self.decide(token, user.as_deref(), check, verdict);

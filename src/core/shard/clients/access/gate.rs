@@ -26,7 +26,7 @@ impl Sessions {
     }
 
     /// The connections of the peer protocol that have lost a right since they began.
-    pub fn distrusted(&self, control: &CatalogControl, now: Time) -> Vec<ConnectionId> {
+    pub(crate) fn distrusted(&self, control: &CatalogControl, now: Time) -> Vec<ConnectionId> {
         let sessions = self.slots.iter().map(|(_, session)| session);
         let has_lost = |session: &&Session| {
             session.link.is_some_and(|had| !self.trust(session, control, now).includes(had))

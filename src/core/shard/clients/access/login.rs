@@ -89,7 +89,7 @@ pub struct Login<'a, P> {
 
 impl<P> Login<'_, P> {
     /// Whether a frame may be handled as a request. If not, it has been dealt with.
-    pub fn admits(&mut self, request_id: RequestId, frame: &[u8]) -> bool {
+    pub(crate) fn admits(&mut self, request_id: RequestId, frame: &[u8]) -> bool {
         let Some(session) = self.sessions.get_mut(request_id.connection) else {
             self.connections.close(request_id.connection);
             return false;
@@ -173,7 +173,12 @@ impl<P> Login<'_, P> {
     }
 
     /// Handles a SaslAuthenticate request.
-    pub fn authenticate(&mut self, request_id: RequestId, header: RequestHeader, bytes: &[u8]) {
+    pub(crate) fn authenticate(
+        &mut self,
+        request_id: RequestId,
+        header: RequestHeader,
+        bytes: &[u8],
+    ) {
         if let Some(&mut Exchange { mechanism, .. }) = self.exchange(request_id.connection) {
             return self.on_token(Token { request_id, header: Some(header), mechanism }, bytes);
         }
@@ -272,7 +277,7 @@ impl<P> Login<'_, P> {
     }
 
     /// Ends the sessions of users whose credentials were deleted.
-    pub fn end_deleted_users(&mut self) {
+    pub(crate) fn end_deleted_users(&mut self) {
         let mut ended = Vec::new();
         for (_, session) in &mut self.sessions.slots {
             let user = session.client.user();
@@ -295,7 +300,7 @@ impl<P> Login<'_, P> {
     }
 
     /// Closes the next connection whose time is up, and returns it.
-    pub fn expire_next(&mut self) -> Option<ConnectionId> {
+    pub(crate) fn expire_next(&mut self) -> Option<ConnectionId> {
         self.sessions.next_deadline().filter(|deadline| *deadline <= self.audit.now.time)?;
         let (_, connection) = self.sessions.deadlines.pop_first()?;
         match self.sessions.get(connection)?.step {

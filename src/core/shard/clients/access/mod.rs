@@ -206,19 +206,19 @@ impl Sessions {
     }
 
     /// Who is at the other end of a connection, unless its first login is still to come.
-    pub fn known_client(&self, connection: ConnectionId) -> Option<&Rc<Client>> {
+    pub(crate) fn known_client(&self, connection: ConnectionId) -> Option<&Rc<Client>> {
         let is_known = |it: &&Session| matches!(it.step, Step::Done) || it.logged_in.is_some();
         self.get(connection).filter(is_known).map(|session| &session.client)
     }
 
     /// Whether there are denials to report.
     #[inline]
-    pub fn has_denials(&mut self) -> bool {
+    pub(crate) fn has_denials(&mut self) -> bool {
         !self.denials.get_mut().is_empty()
     }
 
     /// Takes the denials since the last call.
-    pub fn take_denials(&mut self) -> Vec<Denial> {
+    pub(crate) fn take_denials(&mut self) -> Vec<Denial> {
         self.denials.take()
     }
 

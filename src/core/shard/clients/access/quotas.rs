@@ -98,7 +98,13 @@ impl Meter {
 
 impl Quotas {
     /// Finds the quotas for a connection's next request.
-    pub fn meter(&mut self, connection: ConnectionId, client: &Client, id: &str, access: &Access) {
+    pub(crate) fn meter(
+        &mut self,
+        connection: ConnectionId,
+        client: &Client,
+        id: &str,
+        access: &Access,
+    ) {
         let id = &id[..id.floor_char_boundary(USER_NAME_BYTES_MAX)];
         let meter = self.meters.entry(connection).or_default();
         if meter.version != access.version || meter.client_id != id {
@@ -108,7 +114,12 @@ impl Quotas {
     }
 
     /// Looks up a connection's quotas again. Returns whether they have changed.
-    pub fn has_changed(&mut self, id: ConnectionId, client: &Client, access: &Access) -> bool {
+    pub(crate) fn has_changed(
+        &mut self,
+        id: ConnectionId,
+        client: &Client,
+        access: &Access,
+    ) -> bool {
         self.meters.get_mut(&id).is_some_and(|meter| {
             let before = meter.budgets;
             meter.look_up(access, client);
@@ -127,26 +138,32 @@ impl Quotas {
     }
 
     /// The most that a Fetch response should have. Small responses make short pauses.
-    pub fn fetch_bytes_max(&self, connection: ConnectionId) -> usize {
+    pub(crate) fn fetch_bytes_max(&self, connection: ConnectionId) -> usize {
         let budget = self.budget(connection, QuotaKey::FetchedBytes);
         budget.map_or(usize::MAX, |budget| (budget.rate / 4.0).ceil() as usize)
     }
 
     /// Whether this is a connection's first fetch, and its budget is spent. It must wait for its
     /// turn then, or a client could get around its pauses with new connections.
-    pub fn must_wait_to_fetch(&mut self, connection: ConnectionId, now: Time) -> bool {
+    pub(crate) fn must_wait_to_fetch(&mut self, connection: ConnectionId, now: Time) -> bool {
         let meter = self.meters.get_mut(&connection);
         meter.is_some_and(|meter| !std::mem::replace(&mut meter.has_fetched, true))
             && !self.debt(connection, QuotaKey::FetchedBytes, now).is_zero()
     }
 
     /// How long a connection would have to wait until its budget has something left.
-    pub fn debt(&self, connection: ConnectionId, key: QuotaKey, now: Time) -> Duration {
+    pub(crate) fn debt(&self, connection: ConnectionId, key: QuotaKey, now: Time) -> Duration {
         self.budget(connection, key).map_or(Duration::ZERO, |budget| self.debt_of(budget, now))
     }
 
     /// Spends a connection's budget. Returns whether it has had its share since its last pause.
-    pub fn spend(&mut self, id: ConnectionId, key: QuotaKey, amount: usize, now: Time) -> bool {
+    pub(crate) fn spend(
+        &mut self,
+        id: ConnectionId,
+        key: QuotaKey,
+        amount: usize,
+        now: Time,
+    ) -> bool {
         let Some(meter) = self.meters.get_mut(&id).filter(|_| amount > 0) else { return false };
         let Some(budget) = meter.budgets[key as usize] else { return false };
         let cost = budget.cost(amount);
@@ -160,7 +177,7 @@ impl Quotas {
     }
 
     /// Pauses a connection for as long as its budget is spent.
-    pub fn throttle<P>(
+    pub(crate) fn throttle<P>(
         &mut self,
         connection: ConnectionId,
         key: QuotaKey,
@@ -188,7 +205,7 @@ impl Quotas {
     }
 
     /// Notes what a shard has spent of a budget.
-    pub fn note_spent(&mut self, budget: u64, cost: Duration, now: Time) {
+    pub(crate) fn note_spent(&mut self, budget: u64, cost: Duration, now: Time) {
         if self.sweep_at <= now {
             self.sweep_at = now + SWEEP_INTERVAL;
             self.spent_until.retain(|_, until| *until > now);
@@ -198,7 +215,7 @@ impl Quotas {
     }
 
     /// Takes what the other shards must be told now.
-    pub fn take_untold(&mut self, now: Time) -> Option<Vec<(u64, Duration)>> {
+    pub(crate) fn take_untold(&mut self, now: Time) -> Option<Vec<(u64, Duration)>> {
         self.tell_at.take_if(|at| *at <= now)?;
         Some(std::mem::take(&mut self.untold).into_iter().collect())
     }

@@ -24,7 +24,7 @@ pub struct Asker {
 
 /// Something that a client wasn't allowed to do.
 #[derive(Debug)]
-pub struct Denial {
+pub(crate) struct Denial {
     pub client: Rc<Client>,
     pub action: String,
     pub why: String,
@@ -53,7 +53,7 @@ impl<'a> Rights<'a> {
     }
 
     /// The rights that the same client has with another API.
-    pub fn for_api(self, api: ApiKey) -> Rights<'a> {
+    pub(crate) fn for_api(self, api: ApiKey) -> Rights<'a> {
         Rights { asker: self.asker.map(|asker| Asker { api: api as i16, ..asker }), ..self }
     }
 
@@ -94,12 +94,12 @@ impl<'a> Rights<'a> {
     }
 
     /// Whether the client may know of a topic.
-    pub fn sees_topic(self, name: &str) -> bool {
+    pub(crate) fn sees_topic(self, name: &str) -> bool {
         self.for_api(ApiKey::Metadata).has(ResourceKind::Topic, name)
     }
 
     /// Whether the client may know of a transactional id.
-    pub fn may_describe_transaction(self, id: &str) -> bool {
+    pub(crate) fn may_describe_transaction(self, id: &str) -> bool {
         self.for_api(ApiKey::DescribeTransactions).has(ResourceKind::TransactionalId, id)
     }
 
@@ -117,13 +117,13 @@ impl<'a> Rights<'a> {
     }
 
     /// Those of the operations `possible` that the client may do, as Kafka's responses have them.
-    pub fn authorized(self, possible: i32, kind: ResourceKind, name: &str) -> i32 {
+    pub(crate) fn authorized(self, possible: i32, kind: ResourceKind, name: &str) -> i32 {
         let allowed = self.operations(kind, name);
         if allowed & Operation::Describe.bit() == 0 { 0 } else { possible & i32::from(allowed) }
     }
 
     /// Whether there is any topic name to which the client may write.
-    pub fn writes_any_topic(self) -> bool {
+    pub(crate) fn writes_any_topic(self) -> bool {
         let acls = &self.access.acls;
         self.operations(ResourceKind::Topic, WILDCARD) & Operation::Write.bit() != 0
             || self.client().is_some_and(|it| acls.allows_any_write(&it.principal, &it.host))
@@ -138,7 +138,7 @@ impl<'a> Rights<'a> {
     }
 
     /// Whether the client's connection is fit for secrets.
-    pub fn is_private(self) -> bool {
+    pub(crate) fn is_private(self) -> bool {
         self.client().is_some_and(|client| {
             let address = client.host.parse::<IpAddr>();
             self.sessions.config.insecure

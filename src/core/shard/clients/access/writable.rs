@@ -49,7 +49,7 @@ impl Writable {
 impl Sessions {
     /// Whether the entered session is known to have the right to write to the topic in this slot.
     #[inline]
-    pub fn is_writable(&self, slot: u32) -> bool {
+    pub(crate) fn is_writable(&self, slot: u32) -> bool {
         (slot < 64 && self.entered_writable >> slot & 1 == 1)
             || self.slots.get(self.entered).is_some_and(|session| session.writable.contains(slot))
     }

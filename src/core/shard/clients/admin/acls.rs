@@ -64,7 +64,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Answers a DescribeAcls request.
-    pub fn describe_acls(
+    pub(crate) fn describe_acls(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -106,7 +106,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Handles a DeleteAcls request. All ACLs that its filters find are one command.
-    pub fn delete_acls(
+    pub(crate) fn delete_acls(
         &mut self,
         now: Time,
         request_id: RequestId,

@@ -180,7 +180,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Handles an IncrementalAlterConfigs request.
-    pub fn incremental_alter_configs(
+    pub(crate) fn incremental_alter_configs(
         &mut self,
         now: Time,
         request_id: RequestId,

@@ -254,7 +254,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Answers a DescribeCluster request.
-    pub fn describe_cluster(
+    pub(crate) fn describe_cluster(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -291,7 +291,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Answers a DescribeTopicPartitions request with as many partitions as fit.
-    pub fn describe_topic_partitions(
+    pub(crate) fn describe_topic_partitions(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,

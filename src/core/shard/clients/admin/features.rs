@@ -37,7 +37,7 @@ enum Step {
 impl<P: Page> Admin<'_, P> {
     /// Takes an UpdateFeatures request. Returns the level that it asks for, if that is to be
     /// raised, and who waits for it.
-    pub fn update_features(
+    pub(crate) fn update_features(
         &mut self,
         now: Time,
         request_id: RequestId,
@@ -163,7 +163,7 @@ fn refuse_all_or_none(results: &mut [UpdatableFeatureResult]) -> bool {
 }
 
 /// Which nodes keep the cluster from a level, as a sentence. `None` if all can follow.
-pub fn held_up<P>(
+pub(crate) fn held_up<P>(
     config: &ShardConfig,
     catalog: &Catalog,
     peers: &Peers<P>,

@@ -18,7 +18,7 @@ use hutong_protocol::kafka::header::RequestHeader;
 
 impl<P: Page> Admin<'_, P> {
     /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
-    pub fn describe_log_dirs(
+    pub(crate) fn describe_log_dirs(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -38,7 +38,7 @@ impl<P: Page> Admin<'_, P> {
 
     /// Answers all requests that wait for the size of the disk. `space` is `None` if the system
     /// doesn't know it.
-    pub fn disk_measured(&mut self, space: Option<DiskSpace>) {
+    pub(crate) fn disk_measured(&mut self, space: Option<DiskSpace>) {
         for (request_id, header, request) in std::mem::take(&mut self.requests.log_dirs) {
             let mut result = self.log_dir(&request);
             if let Some(DiskSpace { total, free }) = space {

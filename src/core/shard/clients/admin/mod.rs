@@ -159,7 +159,7 @@ impl AdminRequests {
     }
 
     /// Notes that the command for a part is done.
-    pub fn command_done<P>(
+    pub(crate) fn command_done<P>(
         &mut self,
         id: usize,
         part: usize,
@@ -173,7 +173,7 @@ impl AdminRequests {
     }
 
     /// Notes that a partition's log start has moved for a part.
-    pub fn log_start_done<P>(
+    pub(crate) fn log_start_done<P>(
         &mut self,
         id: usize,
         part: usize,
@@ -188,7 +188,12 @@ impl AdminRequests {
     }
 
     /// Notes that this node can't move a partition's log start any more.
-    pub fn log_start_lost<P>(&mut self, id: usize, part: usize, connections: &mut Connections<P>) {
+    pub(crate) fn log_start_lost<P>(
+        &mut self,
+        id: usize,
+        part: usize,
+        connections: &mut Connections<P>,
+    ) {
         self.done(id, connections, |response| {
             if let Response::DeleteRecords(response) = response {
                 records::fail(response, part, ErrorCode::NOT_LEADER_OR_FOLLOWER);

@@ -42,7 +42,7 @@ const NODES_FROM: i16 = 2;
 
 /// Requests that wait for other shards of this node.
 #[derive(Debug, Default)]
-pub struct QuorumRequests {
+pub(crate) struct QuorumRequests {
     /// Each request has a number that is never used again. A client has one request at a time.
     waiting: BTreeMap<u64, QuorumRequest>,
     next: u64,
@@ -59,7 +59,7 @@ struct QuorumRequest {
 
 impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeQuorum request, either at once or when other shards have replied.
-    pub fn describe_quorum(
+    pub(crate) fn describe_quorum(
         &mut self,
         now: Now,
         request_id: RequestId,
@@ -104,14 +104,20 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Another shard of this node asks what this shard knows about its groups.
-    pub fn tell_quorum(&mut self, to: ShardId, request: u64, groups: &[RaftGroupId], now: Now) {
+    pub(crate) fn tell_quorum(
+        &mut self,
+        to: ShardId,
+        request: u64,
+        groups: &[RaftGroupId],
+        now: Now,
+    ) {
         let told = groups.iter().map(|group| self.describe_known(group.0 as i32, now)).collect();
         let message = ShardMessage::Quorum { request, told };
         self.outputs.push_back(Output::SendShard { to, message });
     }
 
     /// Another shard has replied.
-    pub fn on_quorum(&mut self, request: u64, told: &[PartitionData]) {
+    pub(crate) fn on_quorum(&mut self, request: u64, told: &[PartitionData]) {
         let requests = &mut self.requests.quorum.waiting;
         let Some(waiting) = requests.get_mut(&request) else { return };
         let topics = waiting.topics.iter_mut().filter(|it| &**it.topic_name == GROUPS_TOPIC);

@@ -34,7 +34,7 @@ const REQUEST_PERCENTAGE: &str = "request_percentage";
 
 impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeClientQuotas request.
-    pub fn describe_quotas(
+    pub(crate) fn describe_quotas(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -63,7 +63,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Handles an AlterClientQuotas request. Each entity is one command.
-    pub fn alter_quotas(
+    pub(crate) fn alter_quotas(
         &mut self,
         now: Time,
         request_id: RequestId,

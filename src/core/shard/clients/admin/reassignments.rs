@@ -10,7 +10,7 @@ use hutong_protocol::kafka::header::RequestHeader;
 
 impl<P> Admin<'_, P> {
     /// Answers a ListPartitionReassignments request.
-    pub fn list_reassignments(&mut self, request_id: RequestId, header: RequestHeader) {
+    pub(crate) fn list_reassignments(&mut self, request_id: RequestId, header: RequestHeader) {
         let code = self.rights().cluster().err().unwrap_or_default();
         let none = ListPartitionReassignmentsResponse::default().with_error_code(code.code());
         self.connections.respond(request_id, &header, &none);

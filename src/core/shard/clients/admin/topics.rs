@@ -176,7 +176,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// The command that creates a missing topic because a client asked for its metadata.
-    pub fn auto_create(&mut self, name: &str) -> Command {
+    pub(crate) fn auto_create(&mut self, name: &str) -> Command {
         Command::CreateTopic {
             name: name.to_string(),
             id: TopicId(self.random.uuid()),
@@ -327,7 +327,7 @@ fn describe_created(
 }
 
 /// Fills in the result of a command.
-pub fn fill_created(
+pub(crate) fn fill_created(
     response: &mut CreateTopicsResponse,
     part: usize,
     result: &Result<Applied, CatalogError>,

@@ -30,7 +30,7 @@ type Asked<'a> = (Vec<i8>, Vec<&'a ScramCredentialUpsertion>);
 
 impl<P: Page> Admin<'_, P> {
     /// Answers a DescribeUserScramCredentials request. The response has no salts and no keys.
-    pub fn describe_users(
+    pub(crate) fn describe_users(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -67,7 +67,7 @@ impl<P: Page> Admin<'_, P> {
     }
 
     /// Handles an AlterUserScramCredentials request. Each user is one command.
-    pub fn alter_users(
+    pub(crate) fn alter_users(
         &mut self,
         now: Time,
         request_id: RequestId,

@@ -181,7 +181,7 @@ impl<P> Connections<P> {
     }
 
     /// How long responses waited for those of earlier requests, in nanoseconds.
-    pub fn order_stage(&self) -> &Histogram<u64> {
+    pub(crate) fn order_stage(&self) -> &Histogram<u64> {
         &self.order.waited
     }
 
@@ -260,7 +260,7 @@ impl<P> Connections<P> {
     }
 
     /// Notes that a part of a request has arrived.
-    pub fn receiving(&mut self, id: ConnectionId) {
+    pub(crate) fn receiving(&mut self, id: ConnectionId) {
         if let Some(connection) = self.find(id) {
             connection.is_sending = true;
         }
@@ -272,13 +272,13 @@ impl<P> Connections<P> {
     }
 
     /// Whether a connection may handle its backlog.
-    pub fn has_runnable(&self) -> bool {
+    pub(crate) fn has_runnable(&self) -> bool {
         !self.runnable.is_empty()
     }
 
     /// Takes the oldest received bytes of a connection, if they may be handled now. Whatever is
     /// left of them must be put back.
-    pub fn take_read(&mut self, id: ConnectionId) -> Option<Read> {
+    pub(crate) fn take_read(&mut self, id: ConnectionId) -> Option<Read> {
         let connection = self.find(id)?;
         if !connection.may_go_on() {
             return None;
@@ -316,7 +316,7 @@ impl<P> Connections<P> {
 
     /// The place of the next request in the received bytes. The request isn't taken, so it needs no
     /// response yet.
-    pub fn peek_frame(read: &Read) -> Option<Range<usize>> {
+    pub(crate) fn peek_frame(read: &Read) -> Option<Range<usize>> {
         frame_at(&read.bytes, read.at)
     }
 
@@ -363,7 +363,7 @@ impl<P> Connections<P> {
     }
 
     /// Stops reading from the socket while there is a backlog, and resumes it afterwards.
-    pub fn update_pause(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn update_pause(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output<P>>) {
         let Some(connection) = self.find(id) else { return };
         let wanted = !connection.backlog.is_empty();
         if wanted != connection.paused {
@@ -382,7 +382,7 @@ impl<P> Connections<P> {
     }
 
     /// Answers a SASL token that came without a header.
-    pub fn answer_bare(&mut self, request_id: RequestId, token: &[u8]) {
+    pub(crate) fn answer_bare(&mut self, request_id: RequestId, token: &[u8]) {
         self.answer_of(SASL_AUTHENTICATE_INDEX, request_id, |out| {
             out.extend((token.len() as u32).to_be_bytes());
             out.extend(token);
@@ -439,13 +439,13 @@ impl<P> Connections<P> {
     }
 
     /// Responses that couldn't be encoded since the last call. These are bugs in the broker.
-    pub fn take_faults(&mut self) -> Vec<String> {
+    pub(crate) fn take_faults(&mut self) -> Vec<String> {
         std::mem::take(&mut self.faults)
     }
 
     /// Answers a Fetch request with these parts. Without any parts, it ends a Produce request that
     /// gets no response.
-    pub fn answer_parts(&mut self, request_id: RequestId, parts: Vec<ResponseSlice<P>>) {
+    pub(crate) fn answer_parts(&mut self, request_id: RequestId, parts: Vec<ResponseSlice<P>>) {
         let Some(slot) = self.slot_of(request_id.connection) else { return };
         let connection = &mut self.slots[slot];
         self.traffic.response(FETCH_INDEX, parts.iter().map(ResponseSlice::len).sum());
@@ -486,12 +486,12 @@ impl<P> Connections<P> {
     }
 
     /// Takes the connections that may handle their backlog now.
-    pub fn take_runnable(&mut self) -> Vec<ConnectionId> {
+    pub(crate) fn take_runnable(&mut self) -> Vec<ConnectionId> {
         std::mem::take(&mut self.runnable)
     }
 
     /// Takes back the list of `take_runnable`, so that the next turn needn't allocate one.
-    pub fn reuse(&mut self, mut list: Vec<ConnectionId>) {
+    pub(crate) fn reuse(&mut self, mut list: Vec<ConnectionId>) {
         if self.runnable.is_empty() {
             list.clear();
             self.runnable = list;
@@ -499,7 +499,7 @@ impl<P> Connections<P> {
     }
 
     /// Sends all responses that are next in order.
-    pub fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
+    pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output<P>>) {
         let mut closed = Vec::new();
         for id in self.dirty.drain(..) {
             let Some(slot) = self.by_id.get(&id) else { continue };

@@ -13,7 +13,7 @@ pub fn throttle_ms(pause: Duration) -> i32 {
 
 impl<P> Connections<P> {
     /// Handles no more requests of a connection before this time. Responses still leave.
-    pub fn throttle(&mut self, id: ConnectionId, until: Time) {
+    pub(crate) fn throttle(&mut self, id: ConnectionId, until: Time) {
         let Some(connection) = self.find(id) else { return };
         if let Some(old) = connection.throttled_until.replace(until) {
             self.throttled.remove(&(old, id));
@@ -22,7 +22,7 @@ impl<P> Connections<P> {
     }
 
     /// Lets a connection go on.
-    pub fn end_throttle(&mut self, id: ConnectionId) {
+    pub(crate) fn end_throttle(&mut self, id: ConnectionId) {
         if let Some(until) = self.find(id).and_then(|it| it.throttled_until.take()) {
             self.throttled.remove(&(until, id));
             self.runnable.push(id);

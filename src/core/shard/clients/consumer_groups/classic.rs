@@ -39,7 +39,7 @@ const ID_SUFFIX_BYTES: usize = 37;
 
 impl<P: Page> Coordination<'_, P> {
     /// Handles a JoinGroup request.
-    pub fn join_group(
+    pub(crate) fn join_group(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -107,7 +107,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Handles a SyncGroup request.
-    pub fn sync_group(
+    pub(crate) fn sync_group(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -174,7 +174,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Handles a LeaveGroup request.
-    pub fn leave_group(
+    pub(crate) fn leave_group(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,

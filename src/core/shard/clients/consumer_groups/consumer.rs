@@ -32,7 +32,7 @@ const JOIN_EPOCH: i32 = 0;
 
 impl<P: Page> Coordination<'_, P> {
     /// Handles a ConsumerGroupHeartbeat request.
-    pub fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -70,7 +70,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Answers a ConsumerGroupDescribe request from the recorded state.
-    pub fn describe_consumer_groups(
+    pub(crate) fn describe_consumer_groups(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,

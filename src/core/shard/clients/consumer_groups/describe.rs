@@ -34,7 +34,7 @@ const DEAD: &str = "Dead";
 
 impl<P: Page> Coordination<'_, P> {
     /// Answers a DescribeGroups request.
-    pub fn describe_groups(
+    pub(crate) fn describe_groups(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -85,7 +85,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Answers a ListGroups request with the groups that this shard coordinates.
-    pub fn list_groups(
+    pub(crate) fn list_groups(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -146,7 +146,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Handles a DeleteGroups request.
-    pub fn delete_groups(
+    pub(crate) fn delete_groups(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,

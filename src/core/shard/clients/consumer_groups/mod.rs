@@ -99,7 +99,7 @@ enum Reply {
 }
 
 /// The parts of the shard that the handlers need.
-pub struct Coordination<'a, P> {
+pub(crate) struct Coordination<'a, P> {
     pub now: Now,
     /// What the node was started with. A setting of the cluster overrides it.
     pub initial_rebalance_delay_ms: u32,
@@ -152,7 +152,7 @@ impl ConsumerGroups {
 impl<P: Page> Coordination<'_, P> {
     /// Creates coordinators for groups that this shard leads now, and drops those of groups that it
     /// no longer leads.
-    pub fn follow_leadership(&mut self) {
+    pub(crate) fn follow_leadership(&mut self) {
         let groups = &*self.groups;
         let led = |group: &RaftGroup<P>| group.is_serving().then(|| group.replica.term());
         let known = self.state.leading.iter();

@@ -39,7 +39,7 @@ type Refused = Result<(), ErrorCode>;
 
 impl<P: Page> Coordination<'_, P> {
     /// Handles an OffsetCommit request.
-    pub fn commit_offsets(
+    pub(crate) fn commit_offsets(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,

@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 impl ConsumerGroups {
     /// Whether it is time for `apply_offset_retention`.
-    pub fn is_retention_due(&self, now: Time) -> bool {
+    pub(crate) fn is_retention_due(&self, now: Time) -> bool {
         now >= self.next_retention
     }
 }
@@ -32,7 +32,7 @@ impl ConsumerGroups {
 impl<P: Page> Coordination<'_, P> {
     /// Records that old offsets have expired. Nothing expires while this node's clock is far from
     /// the others' (`is_astray`).
-    pub fn apply_offset_retention(&mut self, is_astray: bool) {
+    pub(crate) fn apply_offset_retention(&mut self, is_astray: bool) {
         self.state.next_retention = self.now.time + CHECK_INTERVAL;
         if is_astray {
             return;

@@ -31,7 +31,7 @@ impl<P: Page> Coordination<'_, P> {
     ///
     /// # Errors
     /// If the client lacks a right, has asked the wrong shard, or names an outdated member.
-    pub fn may_stage(
+    pub(crate) fn may_stage(
         &mut self,
         version: i16,
         request: &TxnOffsetCommitRequest,
@@ -62,7 +62,7 @@ impl<P: Page> Coordination<'_, P> {
 
     /// Answers a TxnOffsetCommit request, at once or when its offsets are recorded. `admitted` has
     /// the Raft group and the number of the producer's open transaction, or the request's error.
-    pub fn stage_offsets(
+    pub(crate) fn stage_offsets(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,

@@ -46,7 +46,7 @@ impl Behind {
     }
 
     /// Takes the part that is furthest behind, out of those that needn't wait for a read.
-    pub fn furthest(&mut self) -> Option<usize> {
+    pub(crate) fn furthest(&mut self) -> Option<usize> {
         self.moving.pop().map(|Reverse((_, _, part))| part)
     }
 
@@ -58,7 +58,7 @@ impl Behind {
 
     /// Whether a fetch that has some records should be answered now, and not wait for another
     /// chunk.
-    pub fn is_enough(&self, chunks_max: u32) -> bool {
+    pub(crate) fn is_enough(&self, chunks_max: u32) -> bool {
         self.is_full || self.chunks_read >= chunks_max
     }
 

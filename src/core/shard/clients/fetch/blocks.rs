@@ -21,7 +21,7 @@ pub struct BlockOf {
 type Place = (RaftGroupId, (DenseId, u64));
 
 /// A job, and the index of its part.
-pub type Waiter = (usize, usize);
+pub(crate) type Waiter = (usize, usize);
 
 impl BlockOf {
     fn place(&self) -> Place {
@@ -112,7 +112,7 @@ impl<P: Page> Blocks<P> {
     }
 
     /// A read is over. Returns the blocks that it completes, each with its bytes if it is intact.
-    pub fn on_read(
+    pub(crate) fn on_read(
         &mut self,
         read: u64,
         page: Option<P>,
@@ -135,7 +135,7 @@ impl<P: Page> Blocks<P> {
     }
 
     /// Keeps a block that was read. Returns who has waited for it.
-    pub fn arrive(&mut self, of: &BlockOf, page: Option<P>) -> Vec<Waiter> {
+    pub(crate) fn arrive(&mut self, of: &BlockOf, page: Option<P>) -> Vec<Waiter> {
         if let Some(page) = page {
             self.kept_bytes += page.bytes().len();
             while self.kept_bytes > self.kept_bytes_max

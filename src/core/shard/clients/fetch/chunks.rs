@@ -58,7 +58,7 @@ pub struct Damaged {
 }
 
 /// The job of a reader that waits for a chunk.
-pub type JobId = usize;
+pub(crate) type JobId = usize;
 
 /// The chunks in a shard's memory, and the reads in progress.
 #[derive(Debug)]
@@ -139,13 +139,13 @@ impl<P: Page> Chunks<P> {
     }
 
     /// Takes a chunk that should be read ahead.
-    pub fn next_ahead(&mut self) -> Option<Ahead> {
+    pub(crate) fn next_ahead(&mut self) -> Option<Ahead> {
         self.wanted.pop()
     }
 
     /// How many bytes a chunk at `position` must have to hold a complete entry, as far as that is
     /// known.
-    pub fn bytes_needed(&self, group: RaftGroupId, position: Position) -> usize {
+    pub(crate) fn bytes_needed(&self, group: RaftGroupId, position: Position) -> usize {
         let before = |chunk: &&Chunk<P>| chunk.group == group && chunk.end == position;
         match self.kept.iter().rev().find(before).map(|chunk| chunk.then) {
             Some(Then::More { bytes }) => bytes,
@@ -207,7 +207,7 @@ impl<P: Page> Chunks<P> {
 
     /// Handles a finished read and returns the readers that waited for it. If it failed, it also
     /// returns where the read began and the system's error.
-    pub fn on_read(
+    pub(crate) fn on_read(
         &mut self,
         group: RaftGroupId,
         read: ReadId,

@@ -49,7 +49,7 @@ pub struct Job<P> {
 
 /// What the records are read for.
 #[derive(Debug)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     Fetch(Fetch),
     ListOffsets(ListOffsets),
 }
@@ -72,7 +72,7 @@ pub struct Fetch {
 
 /// A topic as a fetch names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Named {
+pub(crate) enum Named {
     Name(Rc<str>),
     Id(TopicId),
 }
@@ -110,12 +110,12 @@ impl Named {
 }
 
 /// Nodes never fetch like Kafka's followers. A client that does needs their right.
-pub fn is_follower(request: &FetchRequest) -> bool {
+pub(crate) fn is_follower(request: &FetchRequest) -> bool {
     request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0
 }
 
 /// Counts one more partition of a topic, at the end of a list like [`Fetch::topics`].
-pub fn push_partition(topics: &mut Vec<(Named, usize)>, named: &Named) {
+pub(crate) fn push_partition(topics: &mut Vec<(Named, usize)>, named: &Named) {
     match topics.last_mut() {
         Some((last, count)) if last == named => *count += 1,
         _ => topics.push((named.clone(), 1)),
@@ -124,7 +124,7 @@ pub fn push_partition(topics: &mut Vec<(Named, usize)>, named: &Named) {
 
 /// The fields of a partition in a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
+pub(crate) struct Wanted {
     offset: Offset,
     bytes_max: i32,
     leader_epoch: i32,
@@ -200,7 +200,7 @@ impl<P: Page> FetchPartition<P> {
     }
 
     /// A partition of a ListOffsets request, where records are searched from `offset` on.
-    pub fn of_lookup(
+    pub(crate) fn of_lookup(
         placement: PartitionPlacement,
         goal: Goal,
         offset: Offset,
@@ -220,7 +220,7 @@ impl<P: Page> FetchPartition<P> {
     }
 
     /// Its partition, if this shard has that.
-    pub fn partition_in<'a>(&self, groups: &'a RaftGroups<P>) -> Option<&'a Partition> {
+    pub(crate) fn partition_in<'a>(&self, groups: &'a RaftGroups<P>) -> Option<&'a Partition> {
         groups.get(self.group?)?.partitions.by_key(self.asked.key)
     }
 
@@ -254,7 +254,7 @@ impl<P: Page> FetchPartition<P> {
 }
 
 /// The offset behind the last record that a client of this isolation level may see.
-pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
+pub(crate) fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
     if committed_only { partition.stable_offset() } else { partition.high_watermark() }
 }
 
@@ -296,7 +296,7 @@ impl<P> Job<P> {
 impl<P: Page> Job<P> {
     /// Takes back the records of the other parts if the first one has filled the response. They may
     /// have come from the cache while the disk was read for it.
-    pub fn make_way_for_first(&mut self) {
+    pub(crate) fn make_way_for_first(&mut self) {
         if !matches!(&self.purpose, Purpose::Fetch(fetch) if self.taken > fetch.bytes_max) {
             return;
         }
@@ -309,7 +309,7 @@ impl<P: Page> Job<P> {
     }
 
     /// The job of a Fetch request, still without partitions.
-    pub fn of_fetch(
+    pub(crate) fn of_fetch(
         now: Time,
         request_id: RequestId,
         header: RequestHeader,
@@ -350,7 +350,7 @@ impl<P: Page> Job<P> {
     }
 
     /// Checks partitions of one topic, and adds them to a fetch.
-    pub fn add_topic(
+    pub(crate) fn add_topic(
         &mut self,
         named: Named,
         partitions: impl ExactSizeIterator<Item = (i32, Wanted)>,

@@ -78,7 +78,7 @@ enum Found {
 }
 
 /// Answers a ListOffsets request, either at once or after reading batches.
-pub fn on_list_offsets<P: Page>(
+pub(crate) fn on_list_offsets<P: Page>(
     now: Time,
     request_id: RequestId,
     header: RequestHeader,
@@ -313,7 +313,7 @@ fn largest(records: &[u8], from: i64, bytes_left: &mut u64) -> Option<(i64, i64,
 }
 
 /// Answers an OffsetForLeaderEpoch request.
-pub fn on_leader_epoch<P: Page>(
+pub(crate) fn on_leader_epoch<P: Page>(
     request_id: RequestId,
     header: RequestHeader,
     request: &OffsetForLeaderEpochRequest,

@@ -14,7 +14,7 @@ use hutong_protocol::model::time::Time;
 
 /// A job that waits for a partition, and its first part that names the partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Waiter {
+pub(crate) struct Waiter {
     job: usize,
     part: usize,
 }
@@ -125,7 +125,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Notes that a partition has new records.
-    pub fn on_committed(&mut self, key: PartitionKey, bytes: u32) {
+    pub(crate) fn on_committed(&mut self, key: PartitionKey, bytes: u32) {
         self.rouse(key);
         let Some(parked) = self.parked_on.get(&key) else { return };
         for waiter in parked {
@@ -147,7 +147,7 @@ impl<P: Page> Fetches<P> {
 
     /// Notes that a partition's log start has moved. It may have passed a fetch that waits at the
     /// stable offset.
-    pub fn on_log_start(&mut self, key: PartitionKey) {
+    pub(crate) fn on_log_start(&mut self, key: PartitionKey) {
         self.rouse(key);
         self.stirred.extend(self.parked_on.get(&key).into_iter().flatten());
     }
@@ -164,21 +164,21 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Notes that a partition was deleted. The long polls that wait for it get an answer.
-    pub fn on_deleted(&mut self, key: PartitionKey) {
+    pub(crate) fn on_deleted(&mut self, key: PartitionKey) {
         self.rouse(key);
         self.ready.extend(self.parked_on.get(&key).into_iter().flatten().map(|waiter| waiter.job));
     }
 
     /// Notes that another node leads a group. The clients that wait here for its records are sent
     /// to that node.
-    pub fn on_led_elsewhere(&mut self, group: RaftGroupId) {
+    pub(crate) fn on_led_elsewhere(&mut self, group: RaftGroupId) {
         let moved = self.refuse(group);
         self.ready.extend(moved);
     }
 
     /// Notes that this node no longer leads a group, but doesn't know who does. The clients that
     /// wait for its records get an answer as soon as that is known, and at `by` at the latest.
-    pub fn on_resigned(&mut self, group: RaftGroupId, by: Time) {
+    pub(crate) fn on_resigned(&mut self, group: RaftGroupId, by: Time) {
         for id in self.refuse(group) {
             self.end_by(id, by);
         }
@@ -225,7 +225,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Drops the long poll of a client that is gone, if it had one.
-    pub fn on_connection_closed(&mut self, connection: ConnectionId) {
+    pub(crate) fn on_connection_closed(&mut self, connection: ConnectionId) {
         if let Some(id) = self.parked_of.get(&connection).copied() {
             self.unpark(id);
             let job = self.jobs.remove(id);

@@ -63,7 +63,7 @@ mod sweeps;
 
 /// All jobs of a shard.
 #[derive(Debug)]
-pub struct Fetches<P> {
+pub(crate) struct Fetches<P> {
     jobs: Slab<Job<P>>,
     chunks: Chunks<P>,
     blocks: Blocks<P>,
@@ -95,7 +95,7 @@ type Cursors = FxHashMap<(PartitionKey, Offset), Cursor>;
 const CURSORS_MAX: usize = 4096;
 
 /// The parts of the shard that jobs need.
-pub struct FetchContext<'a, P> {
+pub(crate) struct FetchContext<'a, P> {
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
@@ -131,7 +131,7 @@ impl<P> Fetches<P> {
 
 impl<P: Page> Fetches<P> {
     /// Handles a Fetch request.
-    pub fn on_fetch(
+    pub(crate) fn on_fetch(
         &mut self,
         now: Time,
         request_id: RequestId,
@@ -166,7 +166,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Begins a ListOffsets request that must read batches.
-    pub fn on_list_offsets(
+    pub(crate) fn on_list_offsets(
         &mut self,
         now: Time,
         request_id: RequestId,
@@ -354,7 +354,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Notes that a group's journal was cut off.
-    pub fn on_truncated(&mut self, group: RaftGroupId, cut: Position) {
+    pub(crate) fn on_truncated(&mut self, group: RaftGroupId, cut: Position) {
         self.chunks.truncate(group, cut);
         self.blocks.forget();
         self.cursors.clear();
@@ -372,7 +372,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Notes that a damaged entry has been repaired, or that no node has a good copy.
-    pub fn on_repair(
+    pub(crate) fn on_repair(
         &mut self,
         now: Time,
         group: RaftGroupId,
@@ -408,7 +408,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Notes that a read of the journal is done.
-    pub fn on_read(
+    pub(crate) fn on_read(
         &mut self,
         now: Time,
         group: RaftGroupId,
@@ -533,7 +533,7 @@ pub fn place(topic: &Topic, partition: i32) -> Option<PartitionPlacement> {
 
 /// Checks that this shard leads a partition, and in the epoch that the client expects. -1 means
 /// that the client doesn't know the epoch.
-pub fn check_leader<P: Page>(
+pub(crate) fn check_leader<P: Page>(
     placement: PartitionPlacement,
     epoch: i32,
     context: &FetchContext<'_, P>,

@@ -121,7 +121,7 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// Drops everything that was read, and begins again at `offset`.
-    pub fn begin_again(&mut self, offset: Offset) {
+    pub(crate) fn begin_again(&mut self, offset: Offset) {
         *self = PartitionReader::new(self.key, self.goal, offset, None);
     }
 
@@ -132,13 +132,13 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// The offset of the next record to read.
-    pub fn next_offset(&self) -> Offset {
+    pub(crate) fn next_offset(&self) -> Offset {
         self.next
     }
 
     /// Leaves out the aborted batches among those that it has just taken, from an offset on. That
     /// can't wait for the answer, because the partition may forget their transactions until then.
-    pub fn sift(&mut self, from: Offset, partition: &Partition) {
+    pub(crate) fn sift(&mut self, from: Offset, partition: &Partition) {
         let meets_aborted = || {
             partition.aborted_count() > 0
                 && partition.aborted_by_marker(from, self.next).next().is_some()
@@ -150,12 +150,12 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// The size of the records in the answer.
-    pub fn answer_bytes(&self) -> usize {
+    pub(crate) fn answer_bytes(&self) -> usize {
         self.sieve.as_ref().map_or(self.bytes, |sieve| sieve.bytes())
     }
 
     /// Whether some of the records weren't in the journal cache.
-    pub fn needed_disk(&self) -> bool {
+    pub(crate) fn needed_disk(&self) -> bool {
         self.scan.is_some() || self.used_chunks
     }
 
@@ -322,7 +322,7 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// Takes the wanted batches from the extent of a block. Returns whether it goes on behind it.
-    pub fn take_block(&mut self, page: &P, block: &Block) -> bool {
+    pub(crate) fn take_block(&mut self, page: &P, block: &Block) -> bool {
         self.used_chunks = true;
         let block = block.within(self.next..self.end);
         let place = block.batches(page.bytes());
@@ -348,7 +348,7 @@ impl<P: Page> PartitionReader<P> {
     }
 
     /// Whether it has all that it looks for.
-    pub fn is_satisfied(&self) -> bool {
+    pub(crate) fn is_satisfied(&self) -> bool {
         match self.goal {
             Goal::Batches if self.bytes == 0 && self.first_at_any_size => false,
             Goal::Batches => self.bytes >= self.bytes_max,

@@ -15,7 +15,7 @@ use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
 
 /// Answers a fetch without any partition.
-pub fn answer_empty<P>(
+pub(crate) fn answer_empty<P>(
     request_id: RequestId,
     header: &RequestHeader,
     code: ErrorCode,
@@ -80,7 +80,7 @@ pub fn fetch_response<P: Page>(
 }
 
 /// The fields of a part in the response.
-pub fn partition_header<P: Page>(
+pub(crate) fn partition_header<P: Page>(
     part: &FetchPartition<P>,
     context: &FetchContext<'_, P>,
 ) -> FetchPartitionHeader {

@@ -25,7 +25,7 @@ use hutong_protocol::model::time::Time;
 pub type Name = (Named, i32);
 
 /// The sleeping partitions of all sessions with their groups, by partition and session id.
-pub type Sleepers = BTreeMap<(PartitionKey, i32), (Name, RaftGroupId)>;
+pub(crate) type Sleepers = BTreeMap<(PartitionKey, i32), (Name, RaftGroupId)>;
 
 /// A session. Its maps are trees, because a client chooses their keys.
 #[derive(Debug)]
@@ -147,12 +147,12 @@ impl FetchSession {
     }
 
     /// The partitions that a fetch must look at, in their order.
-    pub fn awake(&self) -> impl Iterator<Item = (&Name, Wanted)> {
+    pub(crate) fn awake(&self) -> impl Iterator<Item = (&Name, Wanted)> {
         self.awake.values().map(|name| (name, self.partitions[name].wanted))
     }
 
     /// Wakes a partition that has changed. Returns its part, for a job that began without it.
-    pub fn rouse<P: Page>(
+    pub(crate) fn rouse<P: Page>(
         &mut self,
         name: &Name,
         placement: PartitionPlacement,
@@ -164,7 +164,7 @@ impl FetchSession {
     }
 
     /// Wakes all partitions, so that `sleepers` has nothing of this session.
-    pub fn wake_all(&mut self, sleepers: &mut Sleepers) {
+    pub(crate) fn wake_all(&mut self, sleepers: &mut Sleepers) {
         for (name, cached) in &mut self.partitions {
             if let Some(key) = cached.asleep.take() {
                 sleepers.remove(&(key, self.id));
@@ -183,7 +183,7 @@ impl FetchSession {
     }
 
     /// Takes the partitions without news out of a finished job, and notes what the client is told.
-    pub fn keep_news<P: Page>(
+    pub(crate) fn keep_news<P: Page>(
         &mut self,
         topics: &mut Vec<(Named, usize)>,
         job_parts: &mut Vec<FetchPartition<P>>,

@@ -16,7 +16,7 @@ use hutong_protocol::model::time::Time;
 
 /// All fetch sessions of a shard.
 #[derive(Debug)]
-pub struct SessionCache {
+pub(crate) struct SessionCache {
     sessions: FxHashMap<i32, FetchSession>,
     pub sleepers: Sleepers,
     by_use: BTreeSet<(Time, i32)>,
@@ -54,7 +54,7 @@ impl SessionCache {
     }
 
     /// An id for a new session. It is random, so that an id from before a restart finds nothing.
-    pub fn new_id(&mut self) -> i32 {
+    pub(crate) fn new_id(&mut self) -> i32 {
         loop {
             let id = (self.random.next_u64() >> 33) as i32;
             if id != 0 && !self.sessions.contains_key(&id) {

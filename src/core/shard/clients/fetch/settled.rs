@@ -16,7 +16,7 @@ use hutong_protocol::model::time::Time;
 
 /// The blocks of one job.
 #[derive(Debug, Default)]
-pub struct Reads {
+pub(crate) struct Reads {
     /// How many parts wait for a block.
     pub waiting: usize,
     /// The size of all blocks that it has used or waits for.
@@ -95,7 +95,7 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Notes that a read is over. Returns the blocks that were found damaged.
-    pub fn on_block_read(
+    pub(crate) fn on_block_read(
         &mut self,
         now: Time,
         read: u64,

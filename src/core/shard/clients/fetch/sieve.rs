@@ -69,7 +69,7 @@ impl<P: Page> Sieve<P> {
     ///
     /// A client goes on behind the last batch that it gets. The true marker may be gigabytes away,
     /// or behind the stable offset. An empty batch wouldn't do, since kafkajs stays in front of it.
-    pub fn stand_in(&self) -> Option<[u8; MARKER_BYTES]> {
+    pub(crate) fn stand_in(&self) -> Option<[u8; MARKER_BYTES]> {
         let (batch, _) = self.omitted_end?;
         let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
         let marker = Marker { producer_id, epoch, commit: false, coordinator_epoch: -1 };

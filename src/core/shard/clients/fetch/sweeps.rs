@@ -14,7 +14,7 @@ type Name = (RaftGroupId, DenseId);
 
 /// The sweeps of a shard, and the blocks that wait for one.
 #[derive(Debug)]
-pub struct Sweeps<P> {
+pub(crate) struct Sweeps<P> {
     /// How many lists of each file are still to come.
     expected: BTreeMap<Name, usize>,
     /// The blocks whose lists have come, oldest first, and their size.
@@ -55,7 +55,7 @@ impl<P: Page> Sweeps<P> {
     }
 
     /// The list of a block has arrived, or is damaged.
-    pub fn on_list(&mut self, of: BlockOf, list: Option<P>) {
+    pub(crate) fn on_list(&mut self, of: BlockOf, list: Option<P>) {
         self.expected.entry(name(&of)).and_modify(|count| *count -= 1);
         self.expected.retain(|_, count| *count > 0);
         self.listed_bytes += list.as_ref().map_or(0, |_| of.block.read_bytes());
@@ -103,7 +103,7 @@ impl<P: Page> Sweeps<P> {
 
     /// A read is over. If it was the last one of its sweep, returns the blocks, each with its
     /// batches if they are intact.
-    pub fn on_read(
+    pub(crate) fn on_read(
         &mut self,
         number: u64,
         read: &Read,

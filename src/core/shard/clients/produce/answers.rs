@@ -40,7 +40,7 @@ impl LastTemplate {
 
 /// Encodes the response to a request whose only batch was appended.
 #[inline(always)]
-pub fn encode_appended(
+pub(crate) fn encode_appended(
     out: &mut Vec<u8>,
     templates: &mut LastTemplate,
     single: &SingleProduce,
@@ -63,7 +63,7 @@ fn success(appended: Appended) -> PartitionOutcome<'static> {
 }
 
 /// Encodes the response to a request with one batch, for a client of this listener.
-pub fn encode_outcome(
+pub(crate) fn encode_outcome(
     out: &mut Vec<u8>,
     cluster: &Cluster,
     single: &SingleProduce,
@@ -84,7 +84,7 @@ pub fn encode_outcome(
 }
 
 /// Encodes the response to a request whose only batch was refused at once.
-pub fn encode_refusal(
+pub(crate) fn encode_refusal(
     out: &mut Vec<u8>,
     cluster: &Cluster,
     header: &RequestHeader,
@@ -103,7 +103,7 @@ pub fn encode_refusal(
 
 /// Encodes the response to a request with several batches. The topics are read from the request's
 /// frame again, which was already decoded without an error.
-pub fn encode_multi(
+pub(crate) fn encode_multi(
     out: &mut Vec<u8>,
     cluster: &Cluster,
     multi: &MultiProduce,
@@ -183,7 +183,7 @@ fn wire_outcome<'m>(
 }
 
 /// Kafka's error code for an outcome.
-pub fn error_of(outcome: &ProduceOutcome) -> ErrorCode {
+pub(crate) fn error_of(outcome: &ProduceOutcome) -> ErrorCode {
     match outcome {
         ProduceOutcome::Appended(_) => ErrorCode::NONE,
         ProduceOutcome::TimedOut => ErrorCode::REQUEST_TIMED_OUT,

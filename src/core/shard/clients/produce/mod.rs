@@ -62,7 +62,7 @@ pub struct Produce<'a, P> {
 }
 
 /// The result of a Produce request's first step.
-pub enum Taken {
+pub(crate) enum Taken {
     /// Its batches are queued or refused.
     Done,
     /// Nothing yet, because its groups must be enrolled in its transaction first.
@@ -113,7 +113,7 @@ impl<'a, P: Page> Produce<'a, P> {
     /// # Errors
     /// The request can't be decoded. Or it has an error, but its client wants no response. In both
     /// cases the connection must be closed.
-    pub fn on_request(
+    pub(crate) fn on_request(
         &mut self,
         now: Now,
         request_id: RequestId,
@@ -499,7 +499,7 @@ impl<'a, P: Page> Produce<'a, P> {
 
 /// The topic of a request's partition. `last` is as for [`Catalog::topic_again`].
 #[inline(always)]
-pub fn find_topic<'c>(
+pub(crate) fn find_topic<'c>(
     catalog: &'c Catalog,
     by_id: bool,
     partition: &ProducePartition<'_>,

@@ -28,7 +28,7 @@ impl<P: Page> Produce<'_, P> {
     ///
     /// # Errors
     /// As for [`Produce::on_request`].
-    pub fn on_enrolled(
+    pub(crate) fn on_enrolled(
         &mut self,
         now: Now,
         request_id: RequestId,

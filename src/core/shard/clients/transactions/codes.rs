@@ -42,7 +42,7 @@ pub fn code_of(fault: Fault, header: &RequestHeader) -> ErrorCode {
 }
 
 /// The sentence for a producer whose batch is refused.
-pub fn sentence_of(fault: Fault) -> &'static str {
+pub(crate) fn sentence_of(fault: Fault) -> &'static str {
     match fault {
         Fault::UnknownProducer => {
             "the transactional id has expired, or has another producer id: start a new producer"

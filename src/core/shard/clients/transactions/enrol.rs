@@ -55,7 +55,7 @@ impl Transactions {
 impl<P: Page> Transacting<'_, P> {
     /// Enrols the groups of a Produce request that names a transactional id. Returns whether it may
     /// go on. If not, it is parked. Whatever is wrong with the request is left to its handler.
-    pub fn enrol_records(
+    pub(crate) fn enrol_records(
         &mut self,
         request_id: RequestId,
         header: RequestHeader,
@@ -86,7 +86,7 @@ impl<P: Page> Transacting<'_, P> {
 
     /// Enrols the group that stores the offsets of a TxnOffsetCommit request. Returns the number
     /// of the transaction, or `None` if the request is parked.
-    pub fn enrol_offsets(
+    pub(crate) fn enrol_offsets(
         &mut self,
         (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
         request: &TxnOffsetCommitRequest,

@@ -33,7 +33,7 @@ mod waiting;
 pub use waiting::{Parked, Transactions};
 
 /// The parts of the shard that the handlers need.
-pub struct Transacting<'a, P> {
+pub(crate) struct Transacting<'a, P> {
     pub now: Now,
     pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,

@@ -18,13 +18,13 @@ use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
 
 impl Transactions {
     /// Takes messages for a group from another shard of this node.
-    pub fn on_shard_messages(&mut self, group: RaftGroupId, messages: Bytes) {
+    pub(crate) fn on_shard_messages(&mut self, group: RaftGroupId, messages: Bytes) {
         self.is_used = true;
         self.inbox.push((group, messages, Hop::ThisNode));
     }
 
     /// Takes messages for a group from another node.
-    pub fn on_node_messages(&mut self, group: RaftGroupId, messages: Bytes) {
+    pub(crate) fn on_node_messages(&mut self, group: RaftGroupId, messages: Bytes) {
         self.is_used = true;
         self.inbox.push((group, messages, Hop::OtherNode));
     }

@@ -109,7 +109,7 @@ impl Transactions {
     }
 
     /// The requests that wait for a group now will get no answer from it.
-    pub fn on_group_lost(&mut self, group: RaftGroupId) {
+    pub(crate) fn on_group_lost(&mut self, group: RaftGroupId) {
         if self.terms.remove(&group).is_some() {
             self.deposed.push((group, Caller(self.next_caller)));
         }

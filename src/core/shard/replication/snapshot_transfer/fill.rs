@@ -215,12 +215,12 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// The node that has offered it.
-    pub fn snapshot_sender(&self) -> Option<NodeId> {
+    pub(crate) fn snapshot_sender(&self) -> Option<NodeId> {
         Some(self.filling.as_ref()?.offered?.from)
     }
 
     /// What this member has, as it tells the leader.
-    pub fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> Standing {
         if self.following.is_withdrawn() {
             return Standing::Absent;
         }
@@ -237,7 +237,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// The group's leader offers a snapshot. Returns what can be answered at once.
-    pub fn on_offer(
+    pub(crate) fn on_offer(
         &mut self,
         from: NodeId,
         offer: Offer,
@@ -307,7 +307,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A part has arrived. `fill` answers it.
-    pub fn on_part(
+    pub(crate) fn on_part(
         &mut self,
         head: PartHead,
         bytes: Bytes,
@@ -439,13 +439,13 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Whether parts of a snapshot wait for a segment for which the disk has no space.
-    pub fn snapshot_lacks_segment(&self) -> bool {
+    pub(crate) fn snapshot_lacks_segment(&self) -> bool {
         let waits = self.filling.as_ref().is_some_and(|filling| !filling.waiting.is_empty());
         waits && self.space_deadline().is_some()
     }
 
     /// Whether the log says that the disk has no space for the snapshot.
-    pub fn has_told_of_room(&self) -> bool {
+    pub(crate) fn has_told_of_room(&self) -> bool {
         self.filling.as_ref().is_some_and(|filling| filling.is_told)
     }
 
@@ -577,7 +577,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// The write of the marker, or of the snapshot's checkpoint, has succeeded or failed.
-    pub fn on_fill_checkpoint(
+    pub(crate) fn on_fill_checkpoint(
         &mut self,
         result: Result<(), IoFailure>,
         now: Time,
@@ -617,7 +617,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Returns what to tell the leader if this member has heard nothing for a while and has nothing
     /// to do.
-    pub fn nudge(&mut self, now: Time) -> Option<Standing> {
+    pub(crate) fn nudge(&mut self, now: Time) -> Option<Standing> {
         let at_rest = self.log.journal.is_at_rest();
         let filling = self.filling.as_mut()?;
         let lacks = !filling.has_journal() || self.log.settled.may_lack;
@@ -635,7 +635,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// The group leaves this node. Returns the requests that still wait for an answer.
-    pub fn give_up_filling(&mut self) -> Vec<ReplyTo> {
+    pub(crate) fn give_up_filling(&mut self) -> Vec<ReplyTo> {
         let Some(mut filling) = self.filling.take() else { return Vec::new() };
         filling.drop_parts();
         filling.answers
@@ -643,7 +643,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Takes out what the open group is made from: the checkpoint, the requests of the leader that
     /// still wait for an answer, and a line for the log.
-    pub fn take_filled(&mut self, now: Time) -> Option<(Checkpoint, Vec<ReplyTo>, String)> {
+    pub(crate) fn take_filled(&mut self, now: Time) -> Option<(Checkpoint, Vec<ReplyTo>, String)> {
         let mut filling = self.filling.take()?;
         let took = now.since(filling.began);
         let offered = filling.offered?;

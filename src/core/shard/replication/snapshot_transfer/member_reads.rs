@@ -24,7 +24,7 @@ const WINDOW: Duration = Duration::from_millis(250);
 
 /// The reads of a shard that other nodes wait for.
 #[derive(Debug)]
-pub struct MemberReads<P> {
+pub(crate) struct MemberReads<P> {
     under_way: usize,
     waiting: VecDeque<(Output<P>, usize)>,
     pace: Pace,

@@ -39,7 +39,7 @@ use hutong_protocol::model::position::Chain;
 /// has at least the term of the snapshot's last entry. So the member loses nothing that counts in
 /// two cases: it has no entry behind the snapshot, or its entries there are of earlier terms. Those
 /// were never committed and never will be.
-pub fn helps(until: &Chain, reach: &Reach) -> bool {
+pub(crate) fn helps(until: &Chain, reach: &Reach) -> bool {
     let loses_nothing = reach.last.index <= until.index || reach.last.term < until.term;
     reach.applied.index < until.index && loses_nothing
 }

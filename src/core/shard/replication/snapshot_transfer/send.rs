@@ -22,7 +22,7 @@ impl<P: Page> RaftGroup<P> {
     /// it for dead. But it votes for no other candidate either. A leader that has a majority only
     /// with this member must go on leading until the member has its snapshot. Otherwise there may
     /// be no leader at all.
-    pub fn on_answer(&mut self, from: NodeId, term: Term) {
+    pub(crate) fn on_answer(&mut self, from: NodeId, term: Term) {
         if self.snapshots.is_filling(from) {
             self.log.replica.hear(from, term);
         }
@@ -43,7 +43,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// Continues all snapshot transfers.
-    pub fn send_snapshots(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
+    pub(crate) fn send_snapshots(&mut self, now: Time) -> Vec<CatchUpWork<P>> {
         self.snapshots.watch_disk(self.log.space_deadline().is_some(), now);
         self.snapshots.prune(&self.log.journal, self.log.replica.group_members(), now);
         if self.snapshots.members.is_empty() {
@@ -104,7 +104,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A member reports what it has, in answer to an offer or a part, or `unasked`.
-    pub fn on_standing(
+    pub(crate) fn on_standing(
         &mut self,
         from: NodeId,
         standing: Standing,
@@ -287,7 +287,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// A read for a snapshot is done. `page` is `None` if the disk failed.
-    pub fn on_snapshot_read(
+    pub(crate) fn on_snapshot_read(
         &mut self,
         read: ReadId,
         page: Option<P>,
@@ -349,7 +349,7 @@ impl<P: Page> RaftGroup<P> {
     }
 
     /// The damage was repaired, so the transfers that met it go on.
-    pub fn snapshots_repaired(&mut self) {
+    pub(crate) fn snapshots_repaired(&mut self) {
         for sending in self.snapshots.members.values_mut() {
             if matches!(sending.stage, Stage::Damaged(_)) {
                 let at = next_place(&self.log.journal, sending);

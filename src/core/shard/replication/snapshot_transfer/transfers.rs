@@ -192,7 +192,7 @@ impl Snapshots {
     }
 
     /// A member can't be reached. It may come back with less than it has reported.
-    pub fn forget_wish(&mut self, node: NodeId) {
+    pub(crate) fn forget_wish(&mut self, node: NodeId) {
         self.members.retain(|of, it| *of != node || !matches!(it.stage, Stage::Wanting(_)));
     }
 
@@ -228,7 +228,7 @@ impl Snapshots {
     }
 
     /// Whether there is no transfer, and no checkpoint is kept for one.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.members.is_empty() && self.kept.is_none()
     }
 
@@ -272,7 +272,7 @@ impl Snapshots {
     }
 
     /// A member fetches settled records, which may be the rest of its snapshot.
-    pub fn gives_settled(&mut self, node: NodeId, bytes: usize) {
+    pub(crate) fn gives_settled(&mut self, node: NodeId, bytes: usize) {
         if let Some(sending) = self.members.get_mut(&node) {
             sending.settled_bytes += bytes as u64;
         }
