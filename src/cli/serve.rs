@@ -9,7 +9,7 @@ use hutong_node::start::node;
 /// Runs a node.
 ///
 /// # Errors
-/// The error contains a [`hutong_node::config::ConfigError`] if the settings are wrong (exit code 2). Any
+/// The error contains a [`crate::config::ConfigError`] if the settings are wrong (exit code 2). Any
 /// other error is what went wrong while the node started or ran.
 pub fn run(args: ServeArgs) -> anyhow::Result<()> {
     let config = Config::from_args(&args)?;

@@ -4,7 +4,7 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// An aligned buffer that is shared by handle and never copied.
 ///
-/// `runtime` uses disk buffers, and the simulator plain memory. It is the only type parameter of
+/// A node uses disk buffers, and the simulator plain memory. It is the only type parameter of
 /// the core.
 pub trait Page: Clone + 'static {
     /// A page of `bytes` bytes, which must be a multiple of [`ENTRY_ALIGN_BYTES`]. `fill` writes

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use crate::config::Config;
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, NEW_COPY};
 use crate::net::node_connection::{NodeConnection, is_tls_mistake};
 use crate::os::aligned::sync_dir;
 use crate::start::last_node::fence_copy;
@@ -15,9 +15,6 @@ use hutong_core::shard::peers::hello::Hello;
 use hutong_tls::NodeTls;
 use hutong_tls::dialer::Dialer;
 
-/// The file that marks a backup on which no node was started yet. Release 0.1.0 starts on a backup
-/// as well, but leaves this file there.
-pub(crate) const NEW_COPY: &str = "copy";
 /// How long to wait for the answer of one node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -32,11 +32,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::data_dir::{
-    DirFacts, GONE, group_dir, group_files, known_nodes, names_in, random, read_facts, vote_copies,
+    DirFacts, GONE, NEW_COPY, group_dir, group_files, known_nodes, names_in, random, read_facts,
+    vote_copies,
 };
 use crate::disk::segment_source::DirSource;
 use dense_copy::DenseCopy;
-use first_start::NEW_COPY;
 use hutong_core::dense::Manifest;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;

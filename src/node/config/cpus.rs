@@ -3,7 +3,7 @@
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 
-use super::{ConfigError, within};
+use super::checks::{ConfigError, within};
 use hutong_protocol::limits::SHARDS_MAX;
 
 /// Which CPUs the shards run on.

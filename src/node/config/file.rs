@@ -8,9 +8,10 @@ use serde::de::DeserializeOwned;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
+use super::checks::ConfigError;
+use super::options::RawConfig;
 use super::security::{LoginOptions, SecurityOptions};
 use super::text_file::{self, line_at};
-use super::{ConfigError, RawConfig};
 
 /// The prefix of a single listener's settings, as in Kafka.
 const LISTENER_PREFIX: &str = "listener.name.";

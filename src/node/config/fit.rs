@@ -6,8 +6,10 @@
 
 use std::num::NonZero;
 
+use super::byte_size::ByteSize;
 use super::memory::{Demand, MIB};
-use super::{ByteSize, Config, ContainerLimits, CpuPlacement, RawConfig};
+use super::options::RawConfig;
+use super::{Config, ContainerLimits, CpuPlacement};
 use hutong_protocol::limits::{ALLOCATOR_KEPT_BYTES_MAX, COMPACTION_KEY_BYTES};
 use hutong_protocol::model::release::FeatureLevel;
 

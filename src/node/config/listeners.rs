@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::ConfigError;
+use super::checks::ConfigError;
 use super::peers::Peer;
 use super::reach::{Reach, Typed};
 use hutong_protocol::limits::LISTENERS_MAX;

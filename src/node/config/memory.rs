@@ -5,7 +5,6 @@
 //! is for the things that grow with use: partitions, connections, the kernel's socket buffers, and
 //! gaps in the heap. The limits that only unusual load reaches are each set to that quarter.
 
-use super::JOURNAL_CACHE_BYTES_MIN;
 use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES,
     JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PARTITIONS_FRAME_BYTES_MAX, READ_CHUNK_BYTES,
@@ -13,6 +12,8 @@ use hutong_protocol::limits::{
 };
 
 pub(super) const MIB: usize = 1 << 20;
+/// The smallest journal cache. It must have room for the entries that are being written.
+pub(super) const JOURNAL_CACHE_BYTES_MIN: u64 = 8 << 20;
 /// The memory of the program and its threads, and that of each shard without its caches.
 const NODE_BYTES: usize = 10 * MIB;
 const SHARD_BYTES: usize = 4 * MIB;

@@ -10,19 +10,20 @@
 //! node. `reach` says where one of them listens, and which address its clients are told. `peers`
 //! reads the list of the cluster's nodes. `text_file` reads text in the encodings in which people
 //! save it, also for the tools. `security/` has the options about TLS, logins and the audit log,
-//! and finds what they leave open.
+//! and finds what they leave open. `checks` has the error, and the checks that they all share.
 //!
 //! `cgroups` reads the limits of the node's container. `fit` applies them to the settings that no
 //! option has set, once the data directory is known. `memory` divides a memory limit among caches,
 //! queues and jobs.
 
-use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::config::checks::{http_address, within};
 use crate::config::cpus::placement;
 use crate::config::listeners::{Listener, ListenerOptions, listeners};
+use crate::config::memory::JOURNAL_CACHE_BYTES_MIN;
 use crate::config::peers::Peer;
 use crate::config::security::{PASSWORD_VARIABLE, Security};
 use crate::config::settling::Settling;
@@ -37,6 +38,7 @@ use hutong_protocol::security::secret::Secret;
 
 mod byte_size;
 mod cgroups;
+mod checks;
 mod cpus;
 mod file;
 mod fit;
@@ -53,6 +55,7 @@ pub mod text_file;
 
 pub use byte_size::ByteSize;
 pub use cgroups::ContainerLimits;
+pub use checks::ConfigError;
 pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
 pub use fit::Given;
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
@@ -64,8 +67,6 @@ const CONNECTIONS_MAX_DEFAULT: u32 = 20_000;
 const CONNECTIONS_MAX_IDLE_MS_DEFAULT: i64 = 600_000;
 /// The default for how long an empty consumer group waits for more members, as with Kafka.
 const REBALANCE_DELAY_MS_DEFAULT: u32 = 3000;
-/// The smallest journal cache. It must have room for the entries that are being written.
-const JOURNAL_CACHE_BYTES_MIN: u64 = 8 << 20;
 
 /// The validated meaning of all settings.
 #[derive(Clone, Debug)]
@@ -118,11 +119,6 @@ pub struct Config {
     pub log_format: LogFormat,
     pub log_level: LogLevel,
 }
-
-/// An invalid setting. The command line exits with code 2 for these.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct ConfigError(pub String);
 
 impl Config {
     /// Reads the file that `args` names, if any, and validates the settings of both.
@@ -230,23 +226,6 @@ impl Config {
     }
 }
 
-/// Returns `value` or the default, if it is within the limits.
-fn within<T: PartialOrd + fmt::Display>(
-    flag: &str,
-    value: Option<T>,
-    default: T,
-    min: T,
-    max: T,
-) -> Result<T, ConfigError> {
-    let value = value.unwrap_or(default);
-    if value < min || value > max {
-        return Err(ConfigError(format!(
-            "{flag} is {value}; it must be from {min} to {max}: choose a number in between."
-        )));
-    }
-    Ok(value)
-}
-
 fn segment_bytes(size: Option<ByteSize>) -> Result<Option<u64>, ConfigError> {
     let Some(ByteSize(bytes)) = size else { return Ok(None) };
     if !(SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&bytes)
@@ -304,18 +283,6 @@ fn joins(join: Option<bool>, peers: &[Peer]) -> Result<bool, ConfigError> {
         ));
     }
     Ok(join == Some(true))
-}
-
-/// Reads the address of an HTTP server. An error shows `port` in its examples.
-fn http_address(flag: &str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
-    let wrong = |why: String| {
-        ConfigError(format!(
-            "{flag} {text} is not an address to listen on: {why}. Write it as 127.0.0.1:{port}, \
-             [::1]:{port} or name:{port}."
-        ))
-    };
-    let mut found = text.to_socket_addrs().map_err(|error| wrong(error.to_string()))?;
-    found.next().ok_or_else(|| wrong("the name has no address".to_string()))
 }
 
 #[cfg(test)]

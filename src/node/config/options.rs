@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
 
-use super::ByteSize;
+use super::byte_size::ByteSize;
 use super::peers::PeerList;
 use super::security::SecurityOptions;
 

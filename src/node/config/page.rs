@@ -2,7 +2,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use super::{ConfigError, RawConfig, http_address};
+use super::checks::{ConfigError, http_address};
+use super::options::RawConfig;
 
 pub(super) const PORT_DEFAULT: u16 = 9088;
 

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::Deserialize;
 
-use super::ConfigError;
+use super::checks::ConfigError;
 use hutong_protocol::limits::NODE_ID_MAX;
 use hutong_protocol::model::ids::NodeId;
 
@@ -189,8 +189,9 @@ impl<'de> Deserialize<'de> for PeerList {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Config, RawConfig};
+    use super::super::Config;
     use super::*;
+    use crate::config::options::RawConfig;
 
     fn raw(node: u32, peers: &str) -> RawConfig {
         RawConfig {

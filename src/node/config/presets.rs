@@ -1,7 +1,9 @@
 //! Other defaults for tests and for containers. Whatever a person has set overrides them.
 
+use super::byte_size::ByteSize;
+use super::options::RawConfig;
 use super::page::PORT_DEFAULT as PAGE_PORT;
-use super::{ByteSize, JOURNAL_CACHE_BYTES_MIN, JournalSync, RawConfig};
+use super::{JOURNAL_CACHE_BYTES_MIN, JournalSync};
 
 /// The container image sets this variable to 1.
 pub(crate) const CONTAINER_VARIABLE: &str = "HUTONG_CONTAINER";

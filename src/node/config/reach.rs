@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
-use super::ConfigError;
+use super::checks::ConfigError;
 use super::peers::{Peer, host_and_port};
 
 /// Where a node listens if it is alone.

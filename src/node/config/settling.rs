@@ -1,6 +1,8 @@
 //! The settings for records that stay: when they leave the journals, and the memory of compaction.
 
-use super::{ByteSize, ConfigError, RawConfig, within};
+use super::byte_size::ByteSize;
+use super::checks::{ConfigError, within};
+use super::options::RawConfig;
 use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, JOURNAL_BYTES_DEFAULT,
 };

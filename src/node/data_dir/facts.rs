@@ -7,7 +7,8 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
-use super::{names_in, random, replace_file};
+use super::files::{names_in, replace_file};
+use super::random;
 use crate::config::Config;
 use crate::disk::disk_room;
 use crate::os::program;

@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::{Context, Result, bail};
 
+use super::files::{NEW_COPY, group_dir, names_in};
 use super::vote_copies::{self, VoteCopies, own_vote};
-use super::{DataDir, group_dir, names_in, prepare_group};
-use crate::backup::first_start::NEW_COPY;
+use super::{DataDir, prepare_group};
 use hutong_core::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use hutong_core::shard::start::loss::CURE_ALONE;
 use hutong_protocol::model::ids::RaftGroupId;

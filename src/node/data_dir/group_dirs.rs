@@ -10,7 +10,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::{GONE, group_dir, group_files, names_in, prepare_group, remove_if_there, replace_file};
+use super::files::{GONE, group_dir, names_in, remove_if_there, replace_file};
+use super::{group_files, prepare_group};
 use crate::disk::failure::failure;
 use crate::os::aligned::sync_dir;
 use hutong_core::journal::source::GroupFiles;

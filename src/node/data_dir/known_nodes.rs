@@ -8,7 +8,8 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow};
 use serde::{Deserialize, Serialize};
 
-use super::{directory_text, replace_file};
+use super::directory_text;
+use super::files::replace_file;
 use crate::config::peers::Peer;
 use hutong_core::shard::NodeAddress;
 use hutong_protocol::model::ids::NodeId;

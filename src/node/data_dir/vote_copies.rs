@@ -12,7 +12,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::group_dir;
+use super::files::group_dir;
 use crate::os::aligned::sync_dir;
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VoteFile};
 use hutong_protocol::limits::GROUPS_MAX;

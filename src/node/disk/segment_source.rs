@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use nix::libc;
 
 use super::disk_room;
-use crate::data_dir::{dense_path, segment_path};
+use crate::data_dir::files::{dense_path, segment_path};
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::source::SegmentSource;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;

@@ -1,5 +1,5 @@
 //! Measurements of the runtime alone:
-//! `cargo test --release --lib measure -- --ignored --nocapture`.
+//! `cargo test --release -p hutong-node measure -- --ignored --nocapture`.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

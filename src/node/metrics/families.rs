@@ -268,7 +268,7 @@ families! {
     OLDEST_TRANSACTION "hutong_transactions_longest_open_time_seconds" Gauge ["shard", "group"]
         "How long the oldest of them has been open, or 0."
     TRANSACTIONS_HANGING "hutong_transactions_hanging" Gauge ["shard", "group"]
-        "Transactions of any coordinator that are still open in this group 10 s after their time-out."
+        "Transactions that are still open in this group 10 s after their time-out."
     TRANSACTIONS_UNCONFIRMED "hutong_transactions_unconfirmed_outcomes" Gauge ["shard", "group"]
         "Commits and aborts that other groups haven't confirmed to this coordinator yet."
     ABORTED_KEPT "hutong_transactions_aborted_kept" Gauge ["shard", "group"]

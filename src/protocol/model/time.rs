@@ -1,4 +1,4 @@
-//! Times as values. Only `runtime/clock` and the simulator create them.
+//! Times as values. Only a node's clock and the simulator create them.
 
 use std::ops::Add;
 use std::time::Duration;

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{LoginOptions, SecurityOptions, items, one_of};
+use super::{LoginOptions, SecurityOptions};
+use crate::config::checks::{ConfigError, items, one_of, within};
 use crate::config::listeners::{Listener, protocol_option};
-use crate::config::{ConfigError, within};
 use hutong_protocol::security::names::{Mechanism, Protocol};
 use hutong_protocol::security::scram::Hash;
 use hutong_tls::settings::{ClientAuth, ListenerTls};

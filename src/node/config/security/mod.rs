@@ -6,8 +6,9 @@
 
 use std::path::PathBuf;
 
+use super::checks::{ConfigError, within};
+use crate::config::checks::{items, one_of};
 use crate::config::listeners::Listener;
-use crate::config::{ConfigError, within};
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 use hutong_protocol::security::names::{
     ANONYMOUS, Mechanism, PeerSecurity, Protocol, USER_PREFIX, is_user_name,
@@ -196,22 +197,4 @@ fn bootstrap_user(options: &SecurityOptions) -> Result<Option<BootstrapUser>, Co
         }
     };
     Ok(Some(BootstrapUser { name, password }))
-}
-
-/// The items of a list, without the spaces around them.
-fn items(list: &str, divider: char) -> impl Iterator<Item = &str> {
-    list.split(divider).map(str::trim).filter(|item| !item.is_empty())
-}
-
-/// The choice with this name, in any letter case.
-fn one_of<T: Copy, const N: usize>(
-    flag: &str,
-    typed: &str,
-    choices: [(&str, T); N],
-) -> Result<T, ConfigError> {
-    let found = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(typed.trim()));
-    found.map(|(_, choice)| *choice).ok_or_else(|| {
-        let names = choices.map(|(name, _)| name).join(", ");
-        ConfigError(format!("{flag} {typed:?} isn't offered: choose from {names}."))
-    })
 }

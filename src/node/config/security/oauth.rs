@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use ureq::http::Uri;
 
-use super::{SecurityOptions, items};
-use crate::config::{ConfigError, within};
+use super::SecurityOptions;
+use crate::config::checks::{ConfigError, items, within};
 use hutong_protocol::security::token::TokenRules;
 
 const URL: &str = "--sasl-oauthbearer-jwks-endpoint-url";

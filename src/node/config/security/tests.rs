@@ -4,7 +4,8 @@ use clap::{Args, FromArgMatches};
 
 use super::exposure::{Exposure, Risk};
 use super::*;
-use crate::config::{Config, RawConfig};
+use crate::config::Config;
+use crate::config::options::RawConfig;
 
 const TLS: &str = "--ssl-certificate c --ssl-key k";
 const PEER: &str = "--peer-certificate c --peer-key k --peer-ca a";

@@ -68,8 +68,8 @@ impl Connection {
         if let Some(other) = must_go.and_then(|id| io.connection(id)) {
             io.counters.strangers_dropped.up();
             let why = format!(
-                "more than {UNAUTHENTICATED_MAX} connections are in their handshake or login, and this \
-                 address has the most of them"
+                "more than {UNAUTHENTICATED_MAX} connections are in their handshake or login, and \
+                 this address has the most of them"
             );
             other.complain(io, &why);
             other.kill();
