@@ -4,54 +4,34 @@
 //! comments, except for the rules about comments. Each failure names the rule, the place and the
 //! reason. Exemptions are listed here with their reasons.
 
+#[path = "tidy/circles.rs"]
+mod circles;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// The modules that each module may import from this crate. The first matching line counts. An
-/// entry with `::` allows only one part of a module.
+/// The modules of the protocol and the core that the files below each path may import. The first
+/// matching line counts. An entry with `::` allows only one part of a module. Cargo keeps the order
+/// of the crates.
 ///
-/// The core comes first, in order from the lowest layer to the highest. Modules of the same layer
-/// don't import each other. `shard` connects them.
+/// Modules of the same layer don't import each other. `shard` connects them.
 const IMPORTS: &[(&str, &[&str])] = &[
-    ("model", &[]),
-    ("limits", &[]),
-    ("kafka", &["limits", "model"]),
-    ("duplex", &["limits", "model"]),
-    ("journal", &["limits", "model"]),
-    ("partition", &["limits", "model"]),
-    ("dense", &["journal", "kafka", "limits", "model", "partition"]),
-    ("replica", &["journal", "limits", "model"]),
-    ("coordinator", &["limits", "model"]),
-    ("transactions", &["limits", "model"]),
-    ("security", &["limits", "model"]),
-    ("metadata", &["limits", "model", "security"]),
+    ("protocol/model", &[]),
+    ("protocol/limits", &[]),
+    ("protocol/", &["limits", "model"]),
+    ("core/dense", &["journal", "kafka", "limits", "model", "partition"]),
+    ("core/replica", &["journal", "limits", "model"]),
+    ("core/metadata", &["limits", "model", "security"]),
+    ("core/shard", CORE),
+    ("core/", &["limits", "model"]),
+    // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
+    // takes complete frames. From `metadata`, only the nodes and groups are needed. `duplex` is
+    // needed by a shard that must ask other nodes before it can start. From `replica`, a backup
+    // needs the vote files, and its tests the members of a group.
     (
-        "shard",
+        "node/",
         &[
-            "coordinator",
-            "dense",
-            "duplex",
-            "journal",
-            "kafka",
-            "limits",
-            "metadata",
-            "model",
-            "partition",
-            "replica",
-            "security",
-            "transactions",
-        ],
-    ),
-    // `limits` and `model` have the common types, `journal` has pages and sources, and `shard` its
-    // boundary. From `kafka`, only the end of a frame is needed, because sockets deliver bytes and
-    // a shard takes complete frames. From `metadata`, only the nodes and groups are needed.
-    // `duplex` is needed by a shard that must ask other nodes before it can start. From `replica`,
-    // a backup needs the vote files, and its tests the members of a group.
-    (
-        "runtime",
-        &[
-            "config",
             "dense",
             "duplex",
             "journal",
@@ -66,43 +46,14 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "shard",
         ],
     ),
-    ("config", &["limits", "model", "security"]),
     // It reads the files of a stopped node, so it must know their contents and recover them like a
     // start.
-    (
-        "cli/journal",
-        &[
-            "config",
-            "coordinator",
-            "dense",
-            "journal",
-            "kafka",
-            "limits",
-            "metadata",
-            "model",
-            "partition",
-            "replica",
-            "runtime",
-            "shard",
-            "transactions",
-        ],
-    ),
+    ("cli/journal", CORE),
     // It sends requests to nodes that Kafka clients can't send.
-    (
-        "cli/cluster_cmd",
-        &[
-            "config",
-            "kafka::snapshot_progress",
-            "metadata::layout",
-            "model",
-            "runtime",
-            "shard::peers",
-        ],
-    ),
-    // These tools are clients like any other. They only know how to start the broker.
-    ("cli", &["config", "kafka", "limits", "model", "runtime", "security"]),
-    ("lib", &[]),
-    ("main", &[]),
+    ("cli/cluster_cmd", &["kafka", "metadata::layout", "model", "shard::peers"]),
+    ("lib.rs", CORE),
+    // All others are clients like any other.
+    ("", &["kafka", "limits", "model", "security"]),
 ];
 
 /// The folders of `shard` that each folder may import. Each folder comes after all that it may
@@ -136,7 +87,8 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
     ("report", &["boundary", "counters", "log", "peers", "repair", "replication", "turn"]),
 ];
 
-/// The modules that also run in the simulator. They are plain Rust without I/O.
+/// The modules of the protocol and the core. They also run in the simulator, and are
+/// plain Rust without I/O.
 const CORE: &[&str] = &[
     "model",
     "limits",
@@ -153,33 +105,20 @@ const CORE: &[&str] = &[
     "transactions",
 ];
 
-/// Words that only some modules may use.
+/// Libraries that only some modules of the core may use.
 const ONLY_IN: &[(&str, &[&str], &str)] = &[
-    ("io_uring::", &["runtime"], "the core does no I/O"),
-    ("async_task", &["runtime"], "only the executor makes tasks"),
-    (
-        "std::fs",
-        &["runtime", "cli", "config"],
-        "the core does no I/O; config reads settings and limits",
-    ),
-    ("std::net", &["runtime", "cli", "config"], "the core has no sockets; config reads addresses"),
-    ("std::thread", &["runtime", "cli"], "the core runs on the thread that drives it"),
-    ("std::os", &["runtime", "cli"], "the core knows no system"),
-    ("Instant::now", &["runtime", "cli"], "the core is told the time"),
-    ("SystemTime", &["runtime"], "the core is told the time"),
-    ("nix::", &["runtime", "cli", "config"], "the core knows no system"),
-    ("unsafe", &["runtime", "cli"], "only calls into the system need it"),
     ("raft::", &["replica"], "Raft's types stop at replica"),
-    ("kafka_protocol", &["kafka", "shard", "cli"], "Kafka's types stop at shard; cli is a client"),
-    ("clap", &["config", "cli"], "nothing else reads arguments"),
-    ("tracing", &["runtime", "cli"], "the core says what is to be logged by Output::Log"),
-    // In `kafka`, a test helper returns the error of the crate's encoder.
-    ("anyhow", &["runtime", "cli", "kafka"], "the core's errors have types"),
+    ("kafka_protocol", &["kafka", "shard"], "the parts of a shard don't know Kafka's types"),
 ];
 
-/// Words that the core must not use.
+/// Words that the core must not use. Other libraries than `std` are kept out by its `Cargo.toml`.
 const NOT_IN_CORE: &[(&str, &str)] = &[
-    ("Rc<RefCell", "one owner for everything: borrow the part that changes"),
+    ("std::fs", "the core does no I/O"),
+    ("std::net", "the core has no sockets"),
+    ("std::thread", "the core runs on the thread that drives it"),
+    ("std::os", "the core knows no system"),
+    ("Instant::now", "the core is told the time"),
+    ("SystemTime", "the core is told the time"),
     ("RefCell", "one owner for everything: borrow the part that changes"),
     ("Arc<", "a shard shares nothing with another thread"),
     ("Mutex", "a shard takes no locks"),
@@ -187,7 +126,6 @@ const NOT_IN_CORE: &[(&str, &str)] = &[
     ("Atomic", "a shard shares nothing with another thread"),
     ("async fn", "the core is called, it never waits"),
     (".await", "the core is called, it never waits"),
-    ("flume", "shards talk by Output::SendShard and Input::FromShard"),
     ("mpsc", "shards talk by Output::SendShard and Input::FromShard"),
     (" HashMap", "its order is random, so a run could not be repeated: FxHashMap or BTreeMap"),
     ("RandomState", "randomness comes from the seed alone"),
@@ -205,6 +143,11 @@ const LEFT_BEHIND: &[&str] = &[concat!("todo", "!("), concat!("unimpl", "emented
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 const LINE_CHARS_MAX: usize = 100;
+const CIRCLE_FILES_MAX: usize = 8;
+
+/// Crates that may have larger circles of imports, with the reason.
+const LARGE_CIRCLES: &[(&str, &str)] =
+    &[("tools/sim/src/lib.rs", "the world holds the clients and faults, which all act on it")];
 
 /// Files that may be longer, with the reason. It is better to split a file than to add a line here.
 const LONG_FILES: &[(&str, &str)] = &[];
@@ -213,15 +156,18 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// line here.
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[
     ("tests/api_versions.rs", "body", "a list: one short arm for each API"),
-    ("src/shard/turn/nodes.rs", "on_peer_event", "a list: one short arm for each event"),
-    ("src/shard/turn/dispatch.rs", "dispatch", "a list: one short arm for each API"),
+    ("src/core/shard/turn/nodes.rs", "on_peer_event", "a list: one short arm for each event"),
+    ("src/core/shard/turn/dispatch.rs", "dispatch", "a list: one short arm for each API"),
 ];
 
 /// Files of the core that may have test code outside of a test module, with the reason.
 const TEST_CODE: &[(&str, &str)] = &[
-    ("src/kafka/api.rs", "made by the macro that knows all requests"),
-    ("src/kafka/bounds.rs", "tests must know where the walk found counts, to falsify them"),
-    ("src/kafka/error_code.rs", "made by the macro that knows all codes"),
+    ("src/protocol/kafka/api.rs", "made by the macro that knows all requests"),
+    (
+        "src/protocol/kafka/bounds.rs",
+        "tests must know where the walk found counts, to falsify them",
+    ),
+    ("src/protocol/kafka/error_code.rs", "made by the macro that knows all codes"),
 ];
 
 /// The headings of a kernel note, in order.
@@ -235,40 +181,47 @@ const NOTES_GONE: &[usize] = &[2];
 fn imports_go_only_where_the_table_allows() {
     let mut broken = Vec::new();
     for file in sources() {
-        let below = |module: &str| {
-            let rest = file.path["src/".len()..].strip_prefix(module);
-            rest.is_some_and(|rest| rest.starts_with(['/', '.']))
-        };
-        let Some((_, allowed)) = IMPORTS.iter().find(|(module, _)| below(module)) else {
-            broken.push(format!("{}: its module {} is not in IMPORTS", file.path, file.module));
-            continue;
-        };
+        let below = |(path, _): &&(&str, _)| file.path["src/".len()..].starts_with(path);
+        let (_, allowed) = IMPORTS.iter().find(below).expect("the last line has all paths");
+        let is_core = CORE.contains(&file.module.as_str());
+        let roots = &["hutong_protocol::", "hutong_core::", "crate::"][..2 + usize::from(is_core)];
         for (number, line) in file.code() {
-            for module in paths_behind(line, "crate::") {
-                let is_part = |entry: &&str| {
-                    let (of, part) = entry.split_once("::").unwrap_or_default();
-                    of == module && paths_behind(line, &format!("crate::{of}::")).all(|p| p == part)
-                };
-                let may = allowed.contains(&module) || allowed.iter().any(is_part);
-                if module != file.module && !may {
-                    broken.push(format!(
-                        "{}:{number}: {} imports crate::{module}; it may import {allowed:?} only",
-                        file.path, file.module
-                    ));
+            for root in roots {
+                for module in paths_behind(line, root) {
+                    let is_part = |entry: &&str| {
+                        let (of, part) = entry.split_once("::").unwrap_or_default();
+                        of == module
+                            && paths_behind(line, &format!("{root}{of}::")).all(|it| it == part)
+                    };
+                    let may = allowed.contains(&module) || allowed.iter().any(is_part);
+                    if module != file.module && !may {
+                        let path = &file.path;
+                        broken.push(format!("{path}:{number}: {module} is not in {allowed:?}"));
+                    }
+                }
+                if line.contains(&format!("{root}{{")) && file.path != "src/lib.rs" {
+                    broken.push(format!("{}:{number}: write one `use {root}` for each", file.path));
                 }
             }
-            if line.contains("crate::{") {
-                broken.push(format!("{}:{number}: write one `use crate::` for each", file.path));
-            }
-            if supers(line) > file.depth - 1 + usize::from(line.starts_with(' ')) {
-                broken.push(format!(
-                    "{}:{number}: `super` leaves the module: write crate::",
-                    file.path
-                ));
+            if is_core && supers(line) > file.depth - 1 + usize::from(line.starts_with(' ')) {
+                broken.push(format!("{}:{number}: `super` leaves the module", file.path));
             }
         }
     }
     report("modules import only what is below them, and never a sibling", &broken);
+}
+
+#[test]
+fn circles_of_imports_are_small() {
+    let mut broken = Vec::new();
+    for lib in ["src", "tools"].into_iter().flat_map(|folder| files(folder, "/lib.rs")) {
+        if !LARGE_CIRCLES.iter().any(|(path, _)| *path == lib) {
+            let large =
+                circles::of_crate(&lib).into_iter().filter(|it| it.len() > CIRCLE_FILES_MAX);
+            broken.extend(large.map(|circle| format!("{circle:?}")));
+        }
+    }
+    report(&format!("at most {CIRCLE_FILES_MAX} files import each other in a circle"), &broken);
 }
 
 #[test]
@@ -281,7 +234,7 @@ fn folders_of_the_shard_are_layers() {
         }
     }
     for file in sources().iter().filter(|file| file.module == "shard") {
-        let own = file.path["src/shard/".len()..].split(['/', '.']).next().unwrap_or_default();
+        let own = file.path["src/core/shard/".len()..].split(['/', '.']).next().unwrap_or_default();
         let own = if own == "mod" { "turn" } else { own };
         let Some((_, allowed)) = SHARD_IMPORTS.iter().find(|(folder, _)| *folder == own) else {
             broken.push(format!("{}: {own} is not in SHARD_IMPORTS", file.path));
@@ -307,40 +260,7 @@ fn folders_of_the_shard_are_layers() {
             }
         }
     }
-    report("folders of src/shard import only what is below them", &broken);
-}
-
-#[test]
-fn the_simulator_runs_the_core_alone() {
-    let mut broken = Vec::new();
-    for file in files("tools/sim", ".rs").into_iter().map(source) {
-        for (number, line) in file.code() {
-            for module in paths_behind(line, "hutong::") {
-                if !CORE.contains(&module) {
-                    broken.push(format!("{}:{number}: hutong::{module}", file.path));
-                }
-            }
-        }
-    }
-    report("what is simulated is the core, and nothing that does I/O", &broken);
-}
-
-#[test]
-fn words_stay_where_they_belong() {
-    let mut broken = Vec::new();
-    for file in sources() {
-        for (number, line) in file.code() {
-            for (word, allowed, why) in ONLY_IN {
-                if has_word(line, word) && !allowed.contains(&file.module.as_str()) {
-                    broken.push(format!(
-                        "{}:{number}: `{word}` belongs into {allowed:?} only: {why}",
-                        file.path
-                    ));
-                }
-            }
-        }
-    }
-    report("each kind of work has its module", &broken);
+    report("folders of src/core/shard import only what is below them", &broken);
 }
 
 #[test]
@@ -351,6 +271,11 @@ fn the_core_is_plain_rust() {
         for (at, (number, line)) in lines.iter().enumerate() {
             for (word, why) in NOT_IN_CORE {
                 if line.contains(word) {
+                    broken.push(format!("{}:{number}: no `{word}`: {why}", file.path));
+                }
+            }
+            for (word, allowed, why) in ONLY_IN {
+                if has_word(line, word) && !allowed.contains(&file.module.as_str()) {
                     broken.push(format!("{}:{number}: no `{word}`: {why}", file.path));
                 }
             }
@@ -428,7 +353,8 @@ fn files_and_functions_and_lines_are_short() {
 #[test]
 fn the_code_map_names_the_modules_there_are() {
     let map = read("docs/ARCHITECTURE.md");
-    let mut named = BTreeSet::from(["src/lib.rs", "src/main.rs"].map(String::from));
+    let libs = ["src/main.rs", "src/lib.rs", "src/protocol/lib.rs", "src/core/lib.rs"];
+    let mut named = BTreeSet::from(libs.map(String::from));
     let mut broken = Vec::new();
     for section in map.split("\n### `").skip(1) {
         let name = section.split('`').next().unwrap_or_default();
@@ -438,14 +364,12 @@ fn the_code_map_names_the_modules_there_are() {
             broken.push(format!("`{name}` has no invariant in the code map"));
         }
     }
-    let there: BTreeSet<String> = fs::read_dir(root().join("src"))
-        .expect("there is a src")
-        .map(|entry| entry.expect("it can be listed"))
-        .map(|entry| {
-            let slash = if entry.path().is_dir() { "/" } else { "" };
-            format!("src/{}{slash}", entry.file_name().display())
-        })
-        .collect();
+    let mut there = BTreeSet::new();
+    for path in files("src", ".rs") {
+        let depth =
+            if path.starts_with("src/protocol/") || path.starts_with("src/core/") { 3 } else { 2 };
+        there.insert(path.split_inclusive('/').take(depth).collect::<String>());
+    }
     broken.extend(there.difference(&named).map(|name| format!("`{name}` is not in the code map")));
     broken.extend(named.difference(&there).map(|name| format!("`{name}` is in the map only")));
     report("docs/ARCHITECTURE.md has a section `### `src/...`` for each module", &broken);
@@ -454,20 +378,20 @@ fn the_code_map_names_the_modules_there_are() {
 #[test]
 fn each_folder_of_the_shard_lists_its_files() {
     let mut broken = Vec::new();
-    for path in files("src/shard", ".rs") {
-        let mut parts = path["src/shard/".len()..].split('/');
+    for path in files("src/core/shard", ".rs") {
+        let mut parts = path["src/core/shard/".len()..].split('/');
         let (folder, Some(file)) = (parts.next().unwrap_or_default(), parts.next()) else {
             continue;
         };
-        let text = read(&format!("src/shard/{folder}/mod.rs"));
+        let text = read(&format!("src/core/shard/{folder}/mod.rs"));
         let comment = text.split("\n\n").next().unwrap_or_default();
         let name = file.trim_end_matches(".rs");
         let names = |it: &str| it.split('/').next() == Some(name);
         if name != "mod" && !quoted(comment).any(names) {
-            broken.push(format!("{path} isn't named in src/shard/{folder}/mod.rs"));
+            broken.push(format!("{path} isn't named in src/core/shard/{folder}/mod.rs"));
         }
     }
-    report("the first comment of a folder in src/shard says what each file holds", &broken);
+    report("the first comment of a folder in src/core/shard says what each file holds", &broken);
 }
 
 #[test]
@@ -573,7 +497,7 @@ fn filled_in(source: &str) -> String {
 struct Source {
     /// Relative to the root of the repository.
     path: String,
-    /// The folder or file directly in `src`.
+    /// The folder or file directly in `src`, `src/protocol` or `src/core`.
     module: String,
     /// The number of names in its module path.
     depth: usize,
@@ -632,8 +556,9 @@ fn all_rust() -> Vec<Source> {
 
 fn source(path: String) -> Source {
     let parts: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
-    let depth = parts.len() - 1 - usize::from(parts.last() == Some(&"mod"));
-    let module = parts[1].to_string();
+    let parts = &parts[1 + usize::from(matches!(parts[..2], ["src", "protocol" | "core"]))..];
+    let depth = parts.len() - usize::from(parts.last() == Some(&"mod"));
+    let module = parts[0].to_string();
     Source { text: read(&path), module, depth, path }
 }
 

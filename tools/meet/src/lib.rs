@@ -1,6 +1,6 @@
 //! Two old men, Zhang and Li, meet in a lane many times, over one TCP connection.
 //!
-//! A meeting has six sentences. Each is a message of its own, in a frame of `hutong_protocol::duplex`:
+//! A meeting has six sentences. Each is a message of its own, in a frame of `duplex`:
 //!
 //! ```text
 //! Zhang asks     吃了没，您吶?             Have you eaten, sir?
