@@ -50,7 +50,7 @@ fn a_quiet_topic_is_compacted_on_time_and_then_stays_quiet() {
     assert_eq!(offsets(&mut cluster), Vec::from_iter(1..=200));
     let state = |cluster: &mut Cluster| {
         let entries: Vec<_> =
-            cluster.shard(0).unwrap().groups().iter().map(|it| it.applied()).collect();
+            cluster.shard(0).unwrap().groups().iter().map(|it| it.log.applied()).collect();
         (entries, cluster.dense_files(0).keys().copied().collect::<Vec<_>>())
     };
     let before = state(&mut cluster);

@@ -59,7 +59,7 @@ fn put(cluster: &mut Cluster, topic: &str, key: usize) -> i64 {
 
 /// Whether the small node has applied all that the others have, in this group.
 fn has_all(cluster: &Cluster, group: RaftGroupId) -> bool {
-    let applied = |node| cluster.shard(node).unwrap().groups().get(group).unwrap().applied();
+    let applied = |node| cluster.shard(node).unwrap().groups().get(group).unwrap().log.applied();
     applied(SMALL) == applied(0)
 }
 

@@ -206,7 +206,7 @@ fn no_kept_segment_holds_on_to_the_values_of_a_compacted_topic() {
         (setting == "later").then(|| compact(&mut cluster));
         cluster.run_ms(25_000);
         let group = cluster.shard(0).unwrap().groups().get(RaftGroupId(0)).unwrap();
-        assert_eq!(group.settled.metrics.kept_bytes == 0, setting == "deadline");
+        assert_eq!(group.log.settled.metrics.kept_bytes == 0, setting == "deadline");
         // The small runs had left before the topic became a compacted one.
         assert_eq!(kept(&mut cluster, 0) == 0, setting != "later", "{setting}");
         read(&mut cluster, &["a", "b"], count);

@@ -15,7 +15,7 @@ fn send(cluster: &mut Cluster, id: i64, base_sequence: i32) -> Outcome {
 
 fn known(cluster: &Cluster, node: usize) -> Vec<i64> {
     let groups = cluster.shard(node).expect("it runs").groups().iter();
-    let partitions = groups.flat_map(|group| group.partitions.iter());
+    let partitions = groups.flat_map(|group| group.log.partitions.iter());
     partitions.flat_map(|it| it.producers.sorted()).map(|(id, _)| id).collect()
 }
 

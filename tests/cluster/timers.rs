@@ -49,7 +49,8 @@ fn offset_commits_that_wait_for_the_disk_do_not_put_off_retention() {
         cluster.skip_ms(10_000);
         cluster.run_ms(10);
     }
-    let waiting: usize = cluster.shard(0).unwrap().groups().iter().map(|it| it.control.len()).sum();
+    let waiting: usize =
+        cluster.shard(0).unwrap().groups().iter().map(|it| it.log.control.len()).sum();
     assert_eq!(waiting, 2, "a commit and a log start");
     cluster.stall_disk(0, false);
     cluster.run_ms(100);

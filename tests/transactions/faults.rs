@@ -92,7 +92,7 @@ impl Cluster {
     pub fn entries(&mut self, partition: Partition) -> u64 {
         let (node, group) = (self.leader_of(partition), self.group_of(partition));
         let groups = self.shard(node).expect("it leads").groups();
-        groups.get(group).expect("it leads").applied().index.0
+        groups.get(group).expect("it leads").log.applied().index.0
     }
 
     /// Checks that all replicas know the same about transactions.
@@ -101,7 +101,7 @@ impl Cluster {
         self.until(3000, |cluster| {
             (0..3).map(RaftGroupId).all(|group| {
                 let logs = cluster.shards().filter_map(|(_, shard)| shard.groups().get(group));
-                let stores: Vec<_> = logs.map(|log| &log.transactions.store).collect();
+                let stores: Vec<_> = logs.map(|log| &log.log.transactions.store).collect();
                 stores.windows(2).all(|pair| pair[0] == pair[1])
             })
         });

@@ -107,7 +107,7 @@ impl Cluster {
     pub fn leader_of_group(&mut self, group: RaftGroupId) -> usize {
         for _ in 0..20_000 {
             let serving = self.shards().filter_map(|(node, shard)| {
-                shard.groups().get(group)?.is_serving().then_some(node)
+                shard.groups().get(group)?.log.is_serving().then_some(node)
             });
             if let [node] = serving.collect::<Vec<_>>()[..] {
                 return node;

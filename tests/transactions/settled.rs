@@ -80,12 +80,12 @@ fn group(cluster: &Cluster, node: usize) -> &RaftGroup<MemoryPage> {
 }
 
 fn aborted_kept(cluster: &Cluster, node: usize) -> usize {
-    group(cluster, node).partitions.iter().map(|it| it.aborted_count()).sum()
+    group(cluster, node).log.partitions.iter().map(|it| it.aborted_count()).sum()
 }
 
 fn waits(cluster: &Cluster, node: usize) -> Option<Waits> {
     let key = cluster.catalog().topic(b"t").unwrap().partitions[NEAR.1 as usize].key;
-    group(cluster, node).settled.waits.get(&key).copied()
+    group(cluster, node).log.settled.waits.get(&key).copied()
 }
 
 /// Starts node 0, and waits until it has its lead back.

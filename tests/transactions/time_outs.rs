@@ -175,7 +175,7 @@ fn the_numbers_show_a_transaction_that_hangs_because_its_coordinator_is_not_hear
         let numbers = |cluster: &Cluster| {
             let [coordinator, member] = [COORDINATOR, MEMBER].map(|shard| {
                 let group = cluster.shard(shard).expect("it runs").groups().iter().next();
-                group.expect("a group").transaction_numbers(cluster.clocks().wallclock)
+                group.expect("a group").log.transaction_numbers(cluster.clocks().wallclock)
             });
             [
                 coordinator.open,

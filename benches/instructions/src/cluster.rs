@@ -64,7 +64,7 @@ impl Cluster {
             counted: None,
         };
         cluster.rest();
-        let leads = |node: &Node| node.shard.groups().iter().any(|group| group.is_serving());
+        let leads = |node: &Node| node.shard.groups().iter().any(|group| group.log.is_serving());
         cluster.leader = cluster.nodes.iter().position(leads).expect("a node leads");
         cluster
     }
@@ -118,7 +118,8 @@ impl Cluster {
         self.counted = None;
         self.rest();
         for node in &self.nodes {
-            let partitions = node.shard.groups().iter().flat_map(|group| group.partitions.iter());
+            let partitions =
+                node.shard.groups().iter().flat_map(|group| group.log.partitions.iter());
             let applied: i64 = partitions.map(|partition| partition.high_watermark().0).sum();
             assert_eq!(applied, records, "every node has every record");
         }

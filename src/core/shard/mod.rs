@@ -273,9 +273,10 @@ impl<P: Page> Shard<P> {
             return Some(Time(0));
         }
         let groups = self.groups.iter().flat_map(|group| {
-            let (queued, settling) = (group.queue.next_deadline(), group.settled.due);
-            let held = group.settled.write_throttle.deadline().filter(|_| !group.queue.is_empty());
-            [group.pending.next_deadline(), group.space_deadline(), queued, held, settling]
+            let (queued, settling) = (group.log.queue.next_deadline(), group.log.settled.due);
+            let held =
+                group.log.settled.write_throttle.deadline().filter(|_| !group.log.queue.is_empty());
+            [group.log.pending.next_deadline(), group.log.space_deadline(), queued, held, settling]
         });
         let others = [
             self.connections.next_deadline(),

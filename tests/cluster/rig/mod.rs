@@ -244,7 +244,7 @@ impl Cluster {
     pub fn members(&self) -> (Vec<u32>, Vec<u32>) {
         let leader = (0..self.nodes.len()).find(|node| self.leads(*node)).expect("one leads");
         let shard = self.nodes[leader].shard.as_ref().expect("it runs");
-        let members = shard.groups().iter().next().expect("group 0").replica.group_members();
+        let members = shard.groups().iter().next().expect("group 0").log.replica.group_members();
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
         (ids(&members.voters), ids(&members.learners))
     }
@@ -261,7 +261,7 @@ impl Cluster {
     pub fn leads(&self, node: usize) -> bool {
         let shard = self.nodes[node].shard.as_ref();
         let leads = |shard: &Shard<MemoryPage>| {
-            !shard.groups().is_empty() && shard.groups().iter().all(|group| group.is_serving())
+            !shard.groups().is_empty() && shard.groups().iter().all(|group| group.log.is_serving())
         };
         shard.is_some_and(leads)
     }

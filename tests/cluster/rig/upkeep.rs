@@ -137,7 +137,7 @@ impl Cluster {
     /// Whether a node was elected and hasn't heard of a later leader. It may not serve clients yet.
     pub fn is_elected(&self, node: usize) -> bool {
         let shard = self.nodes[node].shard.as_ref();
-        shard.is_some_and(|shard| shard.groups().iter().all(|group| group.replica.is_leader()))
+        shard.is_some_and(|shard| shard.groups().iter().all(|group| group.log.replica.is_leader()))
     }
 
     /// The leader, if there is one.

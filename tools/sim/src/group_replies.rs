@@ -165,7 +165,7 @@ impl World {
         let coordinator = coordinator
             .and_then(|coordinator| held(&self.hosts[place.node], RaftGroupId(coordinator)));
         let stored =
-            coordinator.and_then(|coordinator| coordinator.consumer_groups.group(&by.group));
+            coordinator.and_then(|coordinator| coordinator.log.consumer_groups.group(&by.group));
         by.group.starts_with(BOTH) && stored.is_some_and(|it| owners(it).all(|it| it != by.owner))
     }
 

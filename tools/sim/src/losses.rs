@@ -107,15 +107,15 @@ impl World {
         let host = &self.hosts[node];
         let groups: Vec<RaftGroupId> = host.disk.groups_here().collect();
         let group = (!groups.is_empty()).then(|| self.losses.random.pick(&groups))?;
-        let end = held(host, group)?.journal.append_position();
+        let end = held(host, group)?.log.journal.append_position();
         Some(Old { node, group, folder: host.disk.folder(group), end })
     }
 
     /// Whether the other replicas of a group can elect a leader without a snapshot.
     fn can_spare(&self, node: usize, group: RaftGroupId) -> bool {
         let replicas = || self.hosts.iter().filter_map(|host| held(host, group));
-        let applied = replicas().map(|it| it.applied().end).max();
-        let are_even = replicas().all(|it| Some(it.journal.flush_position()) >= applied);
+        let applied = replicas().map(|it| it.log.applied().end).max();
+        let are_even = replicas().all(|it| Some(it.log.journal.flush_position()) >= applied);
         let has_others = self.copies_at_rest(group) > 2 && are_even;
         held(&self.hosts[node], group).is_some() && (!self.is_cluster() || has_others)
     }

@@ -177,13 +177,14 @@ impl World {
         let has_it = |host: &Host| {
             let shards = host.node.iter().flat_map(|process| &process.shards);
             let mut groups = shards.flat_map(|running| running.shard.groups().iter());
-            groups.any(|group| group.is_serving() && group.replica.group_members().has(node))
+            groups
+                .any(|group| group.log.is_serving() && group.log.replica.group_members().has(node))
         };
         let host = &self.hosts[node.0 as usize];
         let holds_some = host.is_ready() && host.disk.groups_here().next().is_some();
         let all_led = groups_in(self.layout()).all(|group| {
             let mut held = self.hosts.iter().filter_map(|host| held(host, group));
-            held.any(|group| group.is_serving())
+            held.any(|group| group.log.is_serving())
         });
         all_led && !self.hosts.iter().any(has_it) && (self.is_loaded() || !holds_some)
     }
@@ -310,9 +311,10 @@ impl World {
     fn may_need_a_snapshot(&self) -> bool {
         let segment = |at: Position| at.0 / self.plan.segment_bytes;
         self.replicas().any(|(_, behind)| {
-            let mut others = self.replicas().filter(|(_, it)| it.id == behind.id);
-            others
-                .any(|(_, it)| segment(it.applied().end) > segment(behind.journal.flush_position()))
+            let mut others = self.replicas().filter(|(_, it)| it.log.id == behind.log.id);
+            others.any(|(_, it)| {
+                segment(it.log.applied().end) > segment(behind.log.journal.flush_position())
+            })
         })
     }
 
@@ -327,7 +329,7 @@ impl World {
         let holders = self.layout().holders(group);
         let agrees = |node: &NodeId| {
             let group = held(&self.hosts[node.0 as usize], group);
-            group.is_some_and(|group| are_members(holders, group.replica.group_members()))
+            group.is_some_and(|group| are_members(holders, group.log.replica.group_members()))
         };
         let is_at_rest = self.lost_node().is_none() && holders.iter().all(agrees);
         if is_at_rest { holders.len() } else { 0 }
@@ -404,16 +406,16 @@ impl World {
         for group in groups_in(layout) {
             let holders = layout.holders(group);
             let mut held = self.hosts.iter().filter_map(|host| held(host, group));
-            let Some(led) = held.find(|group| group.is_serving()) else {
+            let Some(led) = held.find(|group| group.log.is_serving()) else {
                 return Err(format!("membership: nobody leads group {group}"));
             };
-            let members = led.replica.group_members();
+            let members = led.log.replica.group_members();
             if !are_members(holders, members) {
                 return Err(format!(
                     "membership: group {group} shall be held by {holders:?}, and is by {members:?}"
                 ));
             }
-            let (leader, first) = (led.replica.node(), layout.first(group));
+            let (leader, first) = (led.log.replica.node(), layout.first(group));
             if first != Some(leader) {
                 return Err(format!(
                     "membership: group {group} shall be led by {first:?}, and is by {leader:?}"

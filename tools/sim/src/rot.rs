@@ -236,7 +236,7 @@ impl World {
             let shards = host.node.iter().flat_map(|node| &node.shards);
             let mut groups = shards.flat_map(|running| running.shard.groups().iter());
             if let Some(group) = groups.find(|group| group.is_filling()) {
-                let id = group.id;
+                let id = group.log.id;
                 return Err(format!(
                     "liveness: node {node} still waits for a snapshot of group {id}"
                 ));
@@ -285,8 +285,8 @@ fn needs_others(host: &Host) -> bool {
 fn reach(host: &Host, group: RaftGroupId) -> Option<(Position, Position)> {
     let node = host.node.as_ref()?;
     let group = node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)?;
-    let end = group.applied().end.min(group.journal.flush_position());
-    (!group.is_filling()).then(|| (group.journal.start(), end))
+    let end = group.log.applied().end.min(group.log.journal.flush_position());
+    (!group.is_filling()).then(|| (group.log.journal.start(), end))
 }
 
 /// A node that is asked for entries. It runs, or it waits to be repaired itself.
@@ -310,7 +310,7 @@ impl OtherNode for Asked<'_> {
             if gives_snapshot(group, &place) {
                 return Ok(Err(NotHeld::Trimmed));
             }
-            end = if group.is_filling() { Position(0) } else { group.journal.flush_position() };
+            end = if group.is_filling() { Position(0) } else { group.log.journal.flush_position() };
         } else if !self.host.disk.groups_here().any(|group| group == place.group) {
             return Ok(Err(NotHeld::Nothing));
         }
@@ -360,7 +360,7 @@ fn entry_led(host: &Host, place: JournalPlace, term: Term) -> Option<Vec<u8>> {
     let node = host.node.as_ref()?;
     let shard = &node.shards[usize::from(node.shard_of(place.group))].shard;
     let group = shard.groups().get(place.group)?;
-    let journal = &group.journal;
+    let journal = &group.log.journal;
     if leads_since(group, term) {
         end = journal.flush_position();
     }

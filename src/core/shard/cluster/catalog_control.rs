@@ -192,7 +192,7 @@ impl CatalogControl {
         group: &mut RaftGroup<P>,
         outputs: &mut VecDeque<Output<P>>,
     ) {
-        if group.replica.is_leader() {
+        if group.log.replica.is_leader() {
             group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
         } else if self.proposals.len() < PROPOSALS_MAX {
             let number = self.next_proposal;
@@ -210,7 +210,7 @@ impl CatalogControl {
         reply: ReplyTo,
         groups: &mut RaftGroups<P>,
     ) {
-        let group = groups.get_mut(CATALOG_GROUP).filter(|group| group.is_serving());
+        let group = groups.get_mut(CATALOG_GROUP).filter(|group| group.log.is_serving());
         match (group, Command::decode(command)) {
             // A level that this release doesn't know would stop the nodes for good.
             (_, Ok(Command::RaiseLevel { to, .. })) if to > FeatureLevel::NEWEST => {
@@ -518,6 +518,7 @@ fn adopt<P: Page>(catalog: &Catalog, groups: &mut RaftGroups<P>) -> Vec<Partitio
     let mut gone = Vec::new();
     for group in groups.iter_mut() {
         let deleted: Vec<PartitionKey> = group
+            .log
             .partitions
             .iter()
             .map(|partition| partition.key)

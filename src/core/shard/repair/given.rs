@@ -42,7 +42,7 @@ impl Repairs {
         let places = self.places.range((group, Position(0))..=(group, Position(u64::MAX)));
         let told = places.filter_map(|(&(group, at), damage)| {
             let is_given_up = matches!(damage.state, State::Hopeless { .. });
-            let is_needed = at >= own.journal.start() && at < limit(own);
+            let is_needed = at >= own.log.journal.start() && at < limit(own);
             let previous_crc = damage.previous_crc;
             (is_given_up && is_needed).then_some(JournalPlace { group, at, previous_crc })
         });
@@ -77,32 +77,32 @@ impl<P: Page> Repair<'_, P> {
     /// read.
     pub(super) fn look_behind(&mut self, index: usize, at: Position, came: Came) {
         let own = self.groups.at_mut(index);
-        let group = own.id;
+        let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let entry = Entry::of_page(&came.bytes, came.position);
         let place = JournalPlace { group, at: entry.end(), previous_crc: Some(entry.crc) };
         damage.state = State::Proving { came };
         let mut look = Look::new(place, ENTRY_ALIGN_BYTES);
-        let looked = look.begin(&own.journal, limit(own));
+        let looked = look.begin(&own.log.journal, limit(own));
         self.on_looked_behind(index, at, look, looked);
     }
 
     pub(super) fn on_behind_read(&mut self, mut look: Look, at: Position, page: Option<P>) {
         let Some(index) = self.groups.index(look.place.group) else { return };
         let own = self.groups.at_mut(index);
-        let looked = look.on_read(&own.journal, limit(own), page);
+        let looked = look.on_read(&own.log.journal, limit(own), page);
         self.on_looked_behind(index, at, look, looked);
     }
 
     fn on_looked_behind(&mut self, index: usize, at: Position, look: Look, looked: Looked<P>) {
         let own = self.groups.at_mut(index);
-        let group = own.id;
+        let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let State::Proving { came } = &damage.state else { return };
-        let last = own.applied();
+        let last = own.log.applied();
         let is_proven = match looked {
             Looked::Read { position, bytes } => {
-                let (segment, byte) = own.journal.locate(position);
+                let (segment, byte) = own.log.journal.locate(position);
                 let read = self.repairs.read_id(Reading::Behind { look, at });
                 let at = byte;
                 self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });

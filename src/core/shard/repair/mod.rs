@@ -252,5 +252,5 @@ impl Repairs {
 
 /// The end of what can be read and repaired: everything before it is committed and on this disk.
 fn limit<P: Page>(group: &RaftGroup<P>) -> Position {
-    group.applied().end.min(group.journal.flush_position())
+    group.log.applied().end.min(group.log.journal.flush_position())
 }

@@ -30,8 +30,8 @@ impl Wanted {
     /// The end of the entries that an answer may contain.
     pub(super) fn limit<P: Page>(self, group: &RaftGroup<P>) -> Position {
         match self {
-            Wanted::Held => group.journal.flush_position(),
-            Wanted::Led(term) if leads_since(group, term) => group.journal.flush_position(),
+            Wanted::Held => group.log.journal.flush_position(),
+            Wanted::Led(term) if leads_since(group, term) => group.log.journal.flush_position(),
             Wanted::Entry | Wanted::Led(_) | Wanted::Sums => limit(group),
         }
     }
@@ -40,12 +40,12 @@ impl Wanted {
 /// Whether this node leads a group in that term or a later one. Then any node that knows of no
 /// later term follows this node's journal.
 pub fn leads_since<P: Page>(group: &RaftGroup<P>, term: Term) -> bool {
-    group.replica.is_leader() && group.replica.term() >= term
+    group.log.replica.is_leader() && group.log.replica.term() >= term
 }
 
 /// Whether the entry behind a place was trimmed here, and this node can give a snapshot instead.
 pub fn gives_snapshot<P: Page>(group: &RaftGroup<P>, place: &JournalPlace) -> bool {
-    group.is_serving() && group.journal.entry_start(place.at) < group.journal.start()
+    group.log.is_serving() && group.log.journal.entry_start(place.at) < group.log.journal.start()
 }
 
 impl<P: Page> Repair<'_, P> {
@@ -65,8 +65,8 @@ impl<P: Page> Repair<'_, P> {
             let why = if busy { NoSums::Busy } else { NoSums::NotHere };
             return self.refuse_question(reply, wanted, why);
         };
-        let start = own.journal.start();
-        place.at = own.journal.entry_start(place.at);
+        let start = own.log.journal.start();
+        place.at = own.log.journal.entry_start(place.at);
         if place.at < start {
             let trimmed = wanted == Wanted::Held && gives_snapshot(own, &place);
             if trimmed {
@@ -79,7 +79,7 @@ impl<P: Page> Repair<'_, P> {
         }
         let bytes = if sums { READ_CHUNK_BYTES } else { SCRUB_READ_BYTES };
         let mut look = Look::new(place, bytes);
-        let looked = look.begin(&own.journal, wanted.limit(own));
+        let looked = look.begin(&own.log.journal, wanted.limit(own));
         self.answer_question(look, looked, reply, wanted);
     }
 
@@ -103,7 +103,7 @@ impl<P: Page> Repair<'_, P> {
         let Some(own) = self.groups.get(look.place.group) else {
             return self.refuse_question(reply, wanted, NoSums::NotHere);
         };
-        let looked = look.on_read(&own.journal, wanted.limit(own), page);
+        let looked = look.on_read(&own.log.journal, wanted.limit(own), page);
         self.answer_question(look, looked, reply, wanted);
     }
 
@@ -111,7 +111,7 @@ impl<P: Page> Repair<'_, P> {
     fn answer_question(&mut self, look: Look, looked: Looked<P>, reply: ReplyTo, wanted: Wanted) {
         let group = look.place.group;
         let Some(own) = self.groups.get(group) else { return };
-        let journal = &own.journal;
+        let journal = &own.log.journal;
         if let Looked::Read { position, bytes } = looked {
             let (segment, at) = journal.locate(position);
             let read = self.repairs.read_id(Reading::Question { look, reply, wanted });

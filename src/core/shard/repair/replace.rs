@@ -29,8 +29,8 @@ impl Repairs {
         found_by: FoundBy,
         outputs: &mut VecDeque<Output<P>>,
     ) -> bool {
-        let at = group.journal.entry_start(at);
-        if let Some(damage) = self.places.get_mut(&(group.id, at)) {
+        let at = group.log.journal.entry_start(at);
+        if let Some(damage) = self.places.get_mut(&(group.log.id, at)) {
             if let State::Whole { node, until } = damage.state {
                 // This place was compared a moment ago and is intact, so waiting would never end.
                 damage.state = State::Hopeless { until };
@@ -39,7 +39,7 @@ impl Repairs {
                     "group {}: the entry at position {at} is as node {node} has it, so it isn't \
                      damage of the disk that keeps readers from what they want; compare the nodes \
                      with 'hutong journal verify --against'",
-                    group.id
+                    group.log.id
                 );
                 outputs.push_back(Output::Log { level: LogLevel::Error, line });
                 return false;
@@ -67,7 +67,7 @@ impl Repairs {
             true => State::New,
             false => State::Hopeless { until: Time::NEVER },
         };
-        self.places.insert((group.id, at), Damage::new(previous_crc, state));
+        self.places.insert((group.log.id, at), Damage::new(previous_crc, state));
         if is_repairable {
             self.due = Some(Time(0));
         }
@@ -150,7 +150,7 @@ fn told<P: Page>(
     found_by: FoundBy,
     is_repairable: bool,
 ) -> String {
-    let (id, segment) = (group.id, group.journal.locate(at).0);
+    let (id, segment) = (group.log.id, group.log.journal.locate(at).0);
     let by = match found_by {
         FoundBy::Consumer { offset, key } => {
             format!("the first is at offset {offset} of partition key {key}")
@@ -179,7 +179,7 @@ pub(super) fn check<P: Page>(
     previous_crc: Option<u32>,
     bytes: &[u8],
 ) -> Result<Position, String> {
-    let journal = &group.journal;
+    let journal = &group.log.journal;
     let places = [at, journal.next_segment_start(at)];
     let places = &places[..1 + usize::from(previous_crc.is_some())];
     let entry = places.iter().find_map(|position| Entry::read(bytes, *position));
@@ -237,7 +237,7 @@ impl<P: Page> Repair<'_, P> {
     /// Asks the next node for an entry. Returns whether there was a node left to ask.
     fn ask_next(&mut self, group: RaftGroupId, at: Position, now: Time) -> bool {
         let Some(own) = self.groups.get(group) else { return false };
-        if at < own.journal.start() {
+        if at < own.log.journal.start() {
             // It was trimmed, so nobody needs it.
             self.repairs.places.remove(&(group, at));
             self.repairs.end(group, at, true);
@@ -306,7 +306,7 @@ impl<P: Page> Repair<'_, P> {
     pub(super) fn compare(&mut self, group: RaftGroupId, at: Position, came: Came) {
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
-        let (segment, byte) = own.journal.locate(came.position);
+        let (segment, byte) = own.log.journal.locate(came.position);
         let bytes = came.bytes.len();
         damage.state = State::Comparing { came };
         let read = self.repairs.read_id(Reading::Compare { group, at });
@@ -340,8 +340,8 @@ impl<P: Page> Repair<'_, P> {
     /// Writes the other node's entry over the damaged one.
     pub(super) fn put_back(&mut self, index: usize, at: Position, came: Came) {
         let own = self.groups.at_mut(index);
-        let Some(damage) = self.repairs.places.get_mut(&(own.id, at)) else { return };
-        if came.position < own.journal.start() {
+        let Some(damage) = self.repairs.places.get_mut(&(own.log.id, at)) else { return };
+        if came.position < own.log.journal.start() {
             damage.state = State::New;
             self.repairs.due = Some(Time(0));
             return;
@@ -363,7 +363,7 @@ impl<P: Page> Repair<'_, P> {
             _ => None,
         });
         let Some((at, position, node)) = found else { return };
-        let segment = own.journal.locate(position).0;
+        let segment = own.log.journal.locate(position).0;
         self.repairs.places.remove(&(group, at));
         self.repairs.metrics.repaired += 1;
         self.repairs.end(group, at, true);

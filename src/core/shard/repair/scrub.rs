@@ -104,7 +104,8 @@ impl Scrub {
 
     /// Lets a long round begin at a random segment.
     fn begin_anywhere<P: Page>(&mut self, groups: &RaftGroups<P>, seed: u64) {
-        let bytes = |group: &RaftGroup<P>| limit(group).0.saturating_sub(group.journal.start().0);
+        let bytes =
+            |group: &RaftGroup<P>| limit(group).0.saturating_sub(group.log.journal.start().0);
         let all: u64 = groups.iter().map(bytes).sum();
         if all / LONG_ROUND_SECONDS <= self.bytes_per_second {
             return;
@@ -112,10 +113,10 @@ impl Scrub {
         let mut skipped = seed % all;
         for group in groups.iter() {
             if skipped < bytes(group) {
-                let skipped = skipped - skipped % group.journal.segment_bytes();
-                let at = Position(group.journal.start().0 + skipped);
-                self.place = Some(JournalPlace { group: group.id, at, previous_crc: None });
-                (self.group, self.is_partial) = (group.id, true);
+                let skipped = skipped - skipped % group.log.journal.segment_bytes();
+                let at = Position(group.log.journal.start().0 + skipped);
+                self.place = Some(JournalPlace { group: group.log.id, at, previous_crc: None });
+                (self.group, self.is_partial) = (group.log.id, true);
                 return;
             }
             skipped -= bytes(group);
@@ -149,7 +150,7 @@ impl<P: Page> Repair<'_, P> {
         if let Some(seed) = scrub.seed.take() {
             scrub.begin_anywhere(self.groups, seed);
         }
-        let Some(own) = self.groups.iter().find(|own| own.id >= scrub.group) else {
+        let Some(own) = self.groups.iter().find(|own| own.log.id >= scrub.group) else {
             (scrub.group, scrub.place, scrub.until) = (RaftGroupId(0), None, None);
             if !std::mem::take(&mut scrub.is_partial) {
                 scrub.rounds += 1;
@@ -157,20 +158,20 @@ impl<P: Page> Repair<'_, P> {
             }
             return;
         };
-        if std::mem::replace(&mut scrub.group, own.id) != own.id {
+        if std::mem::replace(&mut scrub.group, own.log.id) != own.log.id {
             scrub.until = None;
         }
-        let start = own.journal.start();
-        let begin = JournalPlace { group: own.id, at: start, previous_crc: None };
-        let is_here = |place: &JournalPlace| place.group == own.id && place.at >= start;
+        let start = own.log.journal.start();
+        let begin = JournalPlace { group: own.log.id, at: start, previous_crc: None };
+        let is_here = |place: &JournalPlace| place.group == own.log.id && place.at >= start;
         let place = scrub.place.filter(is_here).unwrap_or(begin);
         scrub.place = Some(place);
-        scrub.reached.insert(own.id, place.at);
+        scrub.reached.insert(own.log.id, place.at);
         if place.at >= *scrub.until.get_or_insert(limit(own)) {
-            return scrub.next_group(own.id);
+            return scrub.next_group(own.log.id);
         }
         let mut look = Look::new(place, SCRUB_READ_BYTES);
-        let looked = look.begin(&own.journal, limit(own));
+        let looked = look.begin(&own.log.journal, limit(own));
         self.scrubbed(look, looked, now);
     }
 
@@ -179,17 +180,17 @@ impl<P: Page> Repair<'_, P> {
         let read = page.as_ref().map_or(0, |page| page.bytes().len());
         self.repairs.scrub.spend(read, now.time);
         let Some(own) = self.groups.get(look.place.group) else { return };
-        let looked = look.on_read(&own.journal, limit(own), page);
+        let looked = look.on_read(&own.log.journal, limit(own), page);
         self.scrubbed(look, looked, now);
     }
 
     fn scrubbed(&mut self, look: Look, looked: Looked<P>, now: Now) {
         let place = look.place;
         let Some(own) = self.groups.get(place.group) else { return };
-        let journal = &own.journal;
+        let journal = &own.log.journal;
         match looked {
             Looked::Read { position, bytes } => {
-                let (group, (segment, at)) = (own.id, journal.locate(position));
+                let (group, (segment, at)) = (own.log.id, journal.locate(position));
                 let read = self.repairs.read_id(Reading::Scrub(look));
                 self.repairs.scrub.next = Time::NEVER;
                 self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
@@ -197,7 +198,7 @@ impl<P: Page> Repair<'_, P> {
             Looked::Entries { heads, end, .. } => {
                 let previous_crc = heads.last().map(|head| head.crc);
                 let at = journal.entry_start(end);
-                self.repairs.scrub.reached.insert(own.id, at);
+                self.repairs.scrub.reached.insert(own.log.id, at);
                 self.repairs.scrub.place = Some(JournalPlace { at, previous_crc, ..place });
             }
             Looked::End => self.repairs.scrub.next_group(place.group),

@@ -37,14 +37,14 @@ impl<P: Page> Repair<'_, P> {
     fn look_on(&mut self, place: JournalPlace, from: Position) {
         let Some(own) = self.groups.get(place.group) else { return };
         let mut look = Look::new(place, SCRUB_READ_BYTES);
-        let looked = look.begin(&own.journal, limit(own));
+        let looked = look.begin(&own.log.journal, limit(own));
         self.looked_into_unreadable(look, looked, from);
     }
 
     /// A read within such a chunk is done.
     pub(super) fn on_unreadable_read(&mut self, mut look: Look, page: Option<P>, from: Position) {
         let Some(own) = self.groups.get(look.place.group) else { return };
-        let looked = look.on_read(&own.journal, limit(own), page);
+        let looked = look.on_read(&own.log.journal, limit(own), page);
         self.looked_into_unreadable(look, looked, from);
     }
 
@@ -53,7 +53,7 @@ impl<P: Page> Repair<'_, P> {
         let Some(own) = self.groups.get(group) else { return };
         match looked {
             Looked::Read { position, bytes } => {
-                let (segment, at) = own.journal.locate(position);
+                let (segment, at) = own.log.journal.locate(position);
                 let read = self.repairs.read_id(Reading::Unreadable { look, from });
                 self.outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes });
                 return;

@@ -199,7 +199,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// The last entry, and the last applied one, of this node's journal.
     pub fn reach(&self) -> Reach {
-        Reach { last: self.last_entry(), applied: self.applied() }
+        Reach { last: self.log.last_entry(), applied: self.log.applied() }
     }
 
     /// A member reports again because it has received a snapshot, or refuses one.
@@ -266,7 +266,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Continues behind the last entry that a member has, if that place is still in the journal.
     fn begin_behind(&mut self, node: NodeId) {
-        let nothing_applied = self.applied().index == LogIndex(0);
+        let nothing_applied = self.log.applied().index == LogIndex(0);
         let Some(up) = self.catch_ups.members.get_mut(&node) else { return };
         let end = up.sent.end;
         if end > self.log.journal.append_position() {
@@ -288,7 +288,7 @@ impl<P: Page> RaftGroup<P> {
     /// has that one, too. The member is asked for it first. Otherwise continues behind the last
     /// entry that the member itself has applied.
     fn begin_in_common(&mut self, node: NodeId) {
-        let own = self.applied();
+        let own = self.log.applied();
         let matched = self.log.replica.matched(node);
         let CatchUps { members, probed, .. } = &mut self.catch_ups;
         let Some(up) = members.get_mut(&node) else { return };
@@ -313,7 +313,7 @@ impl<P: Page> RaftGroup<P> {
                 nodes.push(*node);
             }
         }
-        nodes.into_iter().filter_map(|node| self.append_nothing(node, self.applied())).collect()
+        nodes.into_iter().filter_map(|node| self.append_nothing(node, self.log.applied())).collect()
     }
 
     /// If a member has applied an entry that isn't in this journal, one of the two journals is
@@ -340,7 +340,7 @@ impl<P: Page> RaftGroup<P> {
         left_over: bool,
         now: Time,
     ) -> Option<CatchUpWork<P>> {
-        let (applied, flushed) = (self.applied().end, self.log.journal.flush_position());
+        let (applied, flushed) = (self.log.applied().end, self.log.journal.flush_position());
         let up = self.catch_ups.members.get_mut(&node)?;
         if at >= applied.min(flushed) {
             // Either the entry isn't committed and on this disk yet, or it is damaged. Begin anew.

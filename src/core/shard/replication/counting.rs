@@ -77,9 +77,9 @@ impl<P: Page> RaftGroup<P> {
             Some(Uncounted::Filling)
         } else if self.following.is_withdrawn() {
             Some(Uncounted::Withdrawn)
-        } else if !self.replica.voters().contains(&self.replica.node()) {
+        } else if !self.log.replica.voters().contains(&self.log.replica.node()) {
             Some(Uncounted::Learner)
-        } else if self.replica.is_leader() || self.lag.is_in_sync {
+        } else if self.log.replica.is_leader() || self.lag.is_in_sync {
             None
         } else if self.hears_leader() {
             Some(Uncounted::Behind)
@@ -95,21 +95,21 @@ impl<P: Page> RaftGroup<P> {
             self.lag = Lag::default();
             return None;
         }
-        if self.replica.is_leader() {
+        if self.log.replica.is_leader() {
             self.lag = Lag { is_in_sync: true, reached: now, ..Lag::default() };
             return None;
         }
-        let Some(leader) = self.replica.leader().filter(|_| self.hears_leader()) else {
+        let Some(leader) = self.log.replica.leader().filter(|_| self.hears_leader()) else {
             let waited = now.since(*self.lag.leaderless_since.get_or_insert(now));
-            match self.id {
+            match self.log.id {
                 // A node that doesn't hear this leader is cut off from the cluster.
                 CATALOG_GROUP => self.lag.is_in_sync &= waited < LAG_MAX,
                 _ => self.lag.is_in_sync |= waited >= LEADER_WAIT,
             }
             return None;
         };
-        let (term, last) = (self.replica.term(), self.last_entry());
-        let flushed = self.journal.flush_position();
+        let (term, last) = (self.log.replica.term(), self.log.last_entry());
+        let flushed = self.log.journal.flush_position();
         // With an entry of the same term, this journal is the same as the leader's up to there.
         let is_reached = |goal: Chain| last.term == goal.term && flushed >= goal.end;
         let lag = &mut self.lag;

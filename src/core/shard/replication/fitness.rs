@@ -89,22 +89,23 @@ impl<P: Page> RaftGroup<P> {
         fitness.stuck = if waits { fitness.stuck + 1 } else { 0 };
         fitness.flushed = flushed;
         let is_stuck = fitness.stuck >= STUCK_LOOKS;
-        let trouble = match self.is_disk_full() {
+        let trouble = match self.log.is_disk_full() {
             true => Some(Trouble::Full),
             false => is_stuck.then_some(Trouble::Stuck),
         };
         let before = std::mem::replace(&mut self.fitness.trouble, trouble);
         // A full disk was already logged when there was no space for a segment.
         match (before, trouble) {
-            (Some(Trouble::Stuck), None) => {
-                Some((LogLevel::Info, format!("group {}: the disk takes writes again", self.id)))
-            }
+            (Some(Trouble::Stuck), None) => Some((
+                LogLevel::Info,
+                format!("group {}: the disk takes writes again", self.log.id),
+            )),
             (None, Some(Trouble::Stuck)) => {
                 let seconds = (STUCK_LOOKS * BALANCE_INTERVAL).as_secs();
                 let line = format!(
                     "group {}: the disk has finished no write for {seconds} s; another node leads \
                      the group meanwhile, if one can",
-                    self.id
+                    self.log.id
                 );
                 Some((LogLevel::Error, line))
             }
@@ -115,10 +116,10 @@ impl<P: Page> RaftGroup<P> {
     /// Whether the other members must be told now that this node's disk is full.
     pub(crate) fn must_tell_of_full_disk(&mut self, now: Time) -> bool {
         // A report makes the leader refuse records if it has no other member, so it must be fresh.
-        let was_refused = self.space.refused.is_some_and(|at| now.since(at) < FULL_INTERVAL);
+        let was_refused = self.log.space.refused.is_some_and(|at| now.since(at) < FULL_INTERVAL);
         let is_full = match self.is_filling() {
             true => self.snapshot_lacks_segment() || was_refused,
-            false => self.is_disk_filling_up(),
+            false => self.log.is_disk_filling_up(),
         };
         let is_due = is_full && self.fitness.next_notice <= now;
         if is_due {
@@ -133,7 +134,7 @@ impl<P: Page> RaftGroup<P> {
     pub(crate) fn lacks_majority(&self, now: Time, is_up: impl Fn(NodeId) -> bool) -> bool {
         let (own, voters) = (self.log.replica.node(), self.log.replica.voters());
         let is_full = |node: &NodeId| match *node == own {
-            true => self.is_disk_filling_up(),
+            true => self.log.is_disk_filling_up(),
             false => self.fitness.is_full(*node, now),
         };
         if !self.log.replica.is_leader()
@@ -143,7 +144,7 @@ impl<P: Page> RaftGroup<P> {
             return false;
         }
         let has_room = |node: &&NodeId| !is_full(node) && (**node == own || is_up(**node));
-        let stands_still = self.unapplied_since().is_some_and(|it| it + STANDS_STILL <= now);
+        let stands_still = self.log.unapplied_since().is_some_and(|it| it + STANDS_STILL <= now);
         2 * voters.iter().filter(has_room).count() <= voters.len()
             && (self.log.space.lacks_majority || !stands_still)
     }

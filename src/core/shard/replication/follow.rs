@@ -320,10 +320,10 @@ impl<P: Page> RaftGroup<P> {
 
     /// Cuts off all entries from `from` on. The first of them begins at `to`.
     fn truncate(&mut self, from: LogIndex, to: Position) {
-        let last = self.last_entry().index;
+        let last = self.log.last_entry().index;
         let (cut, last_crc) = self.log.cut_entries(from);
         for (key, bytes) in bytes_grown(&cut) {
-            let end = self.end_of_appended(key);
+            let end = self.log.end_of_appended(key);
             if let Some(partition) = self.log.partitions.by_key_mut(key) {
                 partition.truncate(to, end.unwrap_or(partition.high_watermark()), bytes);
             }
@@ -351,7 +351,7 @@ impl<P: Page> RaftGroup<P> {
     /// knows to be committed, and with that all changes of members. With an older list of members,
     /// what looks like a majority might not be one.
     fn may_campaign(&self) -> bool {
-        self.applied().index >= self.log.replica.committed().0
+        self.log.applied().index >= self.log.replica.committed().0
     }
 
     /// Another node can't be reached.

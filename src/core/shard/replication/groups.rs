@@ -25,11 +25,11 @@ impl<P> RaftGroups<P> {
     /// Adds a group. Indexes from `index` are invalid afterwards.
     pub fn insert(&mut self, group: RaftGroup<P>) {
         assert_eq!(
-            shard_of_group(group.id, self.shards),
+            shard_of_group(group.log.id, self.shards),
             self.shard,
             "groups go to shards in turn"
         );
-        let at = self.groups.partition_point(|other| other.id < group.id);
+        let at = self.groups.partition_point(|other| other.log.id < group.log.id);
         self.groups.insert(at, group);
         self.find_places();
     }
@@ -44,7 +44,7 @@ impl<P> RaftGroups<P> {
     fn find_places(&mut self) {
         self.places.clear();
         for (at, group) in self.groups.iter().enumerate() {
-            self.places.resize((group.id.0 / u32::from(self.shards)) as usize, None);
+            self.places.resize((group.log.id.0 / u32::from(self.shards)) as usize, None);
             self.places.push(Some(at as u32));
         }
     }
@@ -105,11 +105,11 @@ impl<P> RaftGroups<P> {
 
     /// How many bytes of requests wait to be appended.
     pub fn queued_bytes(&self) -> usize {
-        self.groups.iter().map(|group| group.queue.bytes()).sum()
+        self.groups.iter().map(|group| group.log.queue.bytes()).sum()
     }
 
     /// How many requests wait to be appended, or for a position or a deadline.
     pub fn waiting_requests(&self) -> usize {
-        self.groups.iter().map(|group| group.queue.len() + group.pending.len()).sum()
+        self.groups.iter().map(|group| group.log.queue.len() + group.log.pending.len()).sum()
     }
 }

@@ -18,8 +18,6 @@
 //!   not lead
 //! - `slow_disk`: whether this node's disk is so much slower than the others that it must not lead
 
-use std::ops::Deref;
-
 use crate::journal::page::Page;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::log::{Log, LogParts, retention};
@@ -42,9 +40,6 @@ mod slow_disk;
 pub mod snapshot_transfer;
 
 /// One group of this shard.
-///
-/// A group can be asked everything that its log can be asked. Code that changes the log names it:
-/// `group.log`.
 pub struct RaftGroup<P> {
     pub log: Log<P>,
     pub following: Following,
@@ -57,15 +52,6 @@ pub struct RaftGroup<P> {
     pub filling: Option<Box<Filling>>,
     /// At how many checks in a row records were found to lie in segments that don't exist.
     pub lacked_segments: u8,
-}
-
-impl<P> Deref for RaftGroup<P> {
-    type Target = Log<P>;
-
-    #[inline]
-    fn deref(&self) -> &Log<P> {
-        &self.log
-    }
 }
 
 impl<P: Page> RaftGroup<P> {
@@ -130,9 +116,9 @@ impl<P: Page> RaftGroup<P> {
 
     /// Whether the group has other members, or keeps its journal for a snapshot.
     pub(crate) fn minds_others(&self) -> bool {
-        let members = self.replica.group_members();
+        let members = self.log.replica.group_members();
         let mut all = members.voters.iter().chain(&members.learners);
-        all.any(|node| *node != self.replica.node()) || !self.snapshots.is_idle()
+        all.any(|node| *node != self.log.replica.node()) || !self.snapshots.is_idle()
     }
 
     /// Whether all that was appended has been applied, and is on disk.
@@ -142,7 +128,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Whether this node leads, or has heard the leader lately.
     pub fn hears_leader(&self) -> bool {
-        !self.is_filling() && self.replica.hears_leader()
+        !self.is_filling() && self.log.replica.hears_leader()
     }
 
     /// Whether this node knows the leader and has applied an entry of the leader's term. Then it

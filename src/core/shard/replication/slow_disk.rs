@@ -60,12 +60,12 @@ impl SlowDisk {
 impl<P: Page> RaftGroup<P> {
     /// Notes whether the group waits for this node's disk alone. Called with each tick.
     pub(super) fn sample_pace(&mut self) {
-        let progress = self.progress();
+        let progress = self.log.progress();
         let is_to_blame = self.log.waits_for_room
-            && self.replica.is_leader()
+            && self.log.replica.is_leader()
             && progress.commit == progress.append
             && progress.flush < progress.commit
-            && !self.is_disk_full();
+            && !self.log.is_disk_full();
         let blame = &mut self.fitness.pace.blame;
         *blame =
             if is_to_blame { (*blame + 1).min(2 * BLAME_SLOW) } else { blame.saturating_sub(1) };
@@ -73,7 +73,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
     pub(crate) fn look_at_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
-        let (is_stuck, commit) = (self.fitness.is_stuck(), self.progress().commit);
+        let (is_stuck, commit) = (self.fitness.is_stuck(), self.log.progress().commit);
         let (id, journal, pace) = (self.log.id, &self.log.journal, &mut self.fitness.pace);
         let (flushed, appended) = (journal.flush_position(), journal.append_position());
         let earlier = std::mem::replace(&mut pace.appended, appended).min(appended);

@@ -75,7 +75,7 @@ impl<P: Page> Shard<P> {
             };
             let is_first = raft_group == from.raft_group;
             let first = if is_first { from.consumer_group.as_str() } else { "" };
-            for (id, stored) in group.consumer_groups.groups_from(first) {
+            for (id, stored) in group.log.consumer_groups.groups_from(first) {
                 let is_first = is_first && id == from.consumer_group;
                 let key = if is_first { from.key } else { PartitionKey(0) };
                 let members = members_of(coordinator, id, stored);
@@ -100,9 +100,9 @@ impl<P: Page> Shard<P> {
             let leader = self.cluster.leader(group);
             return Err(leader.and_then(|(broker, _)| self.cluster.address_for_nodes(broker)));
         };
-        let slots = group.partitions.slot_count() as u32;
+        let slots = group.log.partitions.slot_count() as u32;
         let until = slots.min(from.saturating_add(METRICS_PART_MAX as u32));
-        let partitions = (from..until).filter_map(|at| group.partitions.get(PartitionSlot(at)));
+        let partitions = (from..until).filter_map(|at| group.log.partitions.get(PartitionSlot(at)));
         let ends = |partition: &Partition| PartitionEnds {
             log_start: partition.log_start().0,
             high_watermark: partition.records_end().0,

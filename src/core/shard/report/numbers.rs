@@ -119,7 +119,7 @@ impl<P: Page> Shard<P> {
     pub fn numbers(&self) -> ShardNumbers {
         let mut stages = Stages::default();
         for group in self.groups.iter() {
-            stages.add(&group.metrics.stages);
+            stages.add(&group.log.metrics.stages);
         }
         let traffic = &self.connections.traffic;
         ShardNumbers {
@@ -159,41 +159,41 @@ impl<P: Page> Shard<P> {
 
     /// The numbers of each group's transactions.
     pub fn transaction_numbers(&self, now: Wallclock) -> Vec<(RaftGroupId, TransactionNumbers)> {
-        self.groups.iter().map(|it| (it.id, it.log.transaction_numbers(now))).collect()
+        self.groups.iter().map(|it| (it.log.id, it.log.transaction_numbers(now))).collect()
     }
 }
 
 impl<P: Page> RaftGroup<P> {
     fn numbers(&self, scrub: &Scrub) -> GroupNumbers {
-        let (progress, metrics) = (self.progress(), &self.metrics);
-        let leaderships = self.replica.leaderships();
+        let (progress, metrics) = (self.log.progress(), &self.log.metrics);
+        let leaderships = self.log.replica.leaderships();
         GroupNumbers {
-            group: self.id.0,
-            leads: self.replica.is_leader(),
-            term: self.replica.term().0,
+            group: self.log.id.0,
+            leads: self.log.replica.is_leader(),
+            term: self.log.replica.term().0,
             won: leaderships.won,
             lost: leaderships.lost,
             replica_lags: self.replica_lags(),
             catch_up_bytes: self.catch_ups.bytes,
             snapshots: self.snapshots.metrics,
             filling: self.is_filling(),
-            disk_full: self.suffers_from_full_disk(),
+            disk_full: self.log.suffers_from_full_disk(),
             damaged_messages: self.following.damaged_messages,
-            start: self.journal.start().0,
-            checkpoint: self.checkpoint.position.0,
-            apply: self.applied().end.0,
+            start: self.log.journal.start().0,
+            checkpoint: self.log.checkpoint.position.0,
+            apply: self.log.applied().end.0,
             commit: progress.commit.0,
             received: progress.received.0,
             flush: progress.flush.0,
             append: progress.append.0,
-            cache_start: self.journal.cache_start().0,
-            scrub: scrub.reached(self.id).max(self.journal.start()).0,
-            partitions: self.partitions.len(),
-            queued: self.queue.len(),
-            queued_bytes: self.queue.bytes(),
-            writes_in_flight: self.journal.writes_in_flight(),
+            cache_start: self.log.journal.cache_start().0,
+            scrub: scrub.reached(self.log.id).max(self.log.journal.start()).0,
+            partitions: self.log.partitions.len(),
+            queued: self.log.queue.len(),
+            queued_bytes: self.log.queue.bytes(),
+            writes_in_flight: self.log.journal.writes_in_flight(),
             pending: AckLevel::WITH_RESPONSE
-                .map(|ack_level| (ack_level.name(), self.pending.waiting(ack_level))),
+                .map(|ack_level| (ack_level.name(), self.log.pending.waiting(ack_level))),
             expired: metrics.expired,
             entries: metrics.entries,
             entry_bytes: metrics.entry_bytes,
@@ -207,8 +207,8 @@ impl<P: Page> RaftGroup<P> {
     }
 
     fn replica_lags(&self) -> Vec<(u32, u64)> {
-        let last = self.replica.last_index().0;
-        let members = self.replica.members().into_iter();
+        let last = self.log.replica.last_index().0;
+        let members = self.log.replica.members().into_iter();
         let lag = |matched: Option<LogIndex>| last.saturating_sub(matched.map_or(0, |it| it.0));
         members.map(|member| (member.node.0, lag(member.matched))).collect()
     }

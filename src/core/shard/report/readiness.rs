@@ -36,7 +36,7 @@ impl<P: Page> Shard<P> {
         }
         Readiness {
             serving: self.state == State::Serving,
-            groups_full: self.groups.iter().filter(|it| it.suffers_from_full_disk()).count(),
+            groups_full: self.groups.iter().filter(|it| it.log.suffers_from_full_disk()).count(),
             uncounted,
         }
     }

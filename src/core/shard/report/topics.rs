@@ -59,15 +59,15 @@ impl TopicSize {
 impl<P: Page> Shard<P> {
     /// The sizes of the replicas on this shard, from a partition on.
     pub fn topic_sizes(&self, from: TopicsFrom) -> TopicsPart {
-        let mut groups: Vec<_> = self.groups.iter().filter(|it| it.id >= from.group).collect();
-        groups.sort_unstable_by_key(|group| group.id);
+        let mut groups: Vec<_> = self.groups.iter().filter(|it| it.log.id >= from.group).collect();
+        groups.sort_unstable_by_key(|group| group.log.id);
         let mut places = groups.into_iter().flat_map(|group| {
-            let first = if group.id == from.group { from.slot } else { 0 };
-            (first..group.partitions.slot_count() as u32).map(move |slot| (group, slot))
+            let first = if group.log.id == from.group { from.slot } else { 0 };
+            (first..group.log.partitions.slot_count() as u32).map(move |slot| (group, slot))
         });
         let mut topics: BTreeMap<&str, TopicSize> = BTreeMap::new();
         for (group, slot) in places.by_ref().take(METRICS_PART_MAX) {
-            let Some(partition) = group.partitions.get(PartitionSlot(slot)) else { continue };
+            let Some(partition) = group.log.partitions.get(PartitionSlot(slot)) else { continue };
             let Some((topic, _)) = self.control.catalog.partition(partition.key) else { continue };
             let (kept, sum) = (group.log.kept(partition), topics.entry(&topic.name).or_default());
             sum.bytes += kept.bytes;
@@ -79,7 +79,7 @@ impl<P: Page> Shard<P> {
         }
         TopicsPart {
             topics: topics.into_iter().map(|(name, sum)| (name.to_owned(), sum)).collect(),
-            next: places.next().map(|(group, slot)| TopicsFrom { group: group.id, slot }),
+            next: places.next().map(|(group, slot)| TopicsFrom { group: group.log.id, slot }),
         }
     }
 }

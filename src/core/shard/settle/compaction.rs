@@ -26,11 +26,11 @@ impl<P: Page> Settle<'_, P> {
     /// whether one is late, and notes what the others wait for.
     pub(super) fn due_rounds(&mut self) -> (Vec<Source>, bool) {
         let (mut rounds, mut waits, mut awaits_pass) = (Vec::new(), BTreeMap::new(), false);
-        self.plan.dirty.retain(|key| self.group.partitions.slot(key).is_some());
-        for partition in self.group.partitions.iter() {
+        self.plan.dirty.retain(|key| self.group.log.partitions.slot(key).is_some());
+        for partition in self.group.log.partitions.iter() {
             let rules = settings(self.catalog, partition.key).and_then(|it| it.compaction);
             let Some(rules) = rules else { continue };
-            let manifest = &self.group.settled.manifest;
+            let manifest = &self.group.log.settled.manifest;
             let cleaned = manifest.cleaned(partition.key).map_or(Offset(0), Cleaned::until);
             let first = (partition, cleaned.max(partition.log_start()));
             let is_late = rules.max_lag_ms < i64::MAX
@@ -66,7 +66,8 @@ impl<P: Page> Settle<'_, P> {
         rules: &Compaction,
         is_late: bool,
     ) -> Result<((bool, u128), Source), Option<Waits>> {
-        let (key, end, settled) = (partition.key, partition.high_watermark(), &self.group.settled);
+        let (key, end, settled) =
+            (partition.key, partition.high_watermark(), &self.group.log.settled);
         if !settled.missing(partition).is_empty() {
             return Err(Some(Waits::Repair));
         }
@@ -131,7 +132,7 @@ impl<P: Page> Settle<'_, P> {
         });
         rounds.sort_unstable_by_key(|source| source.key);
         for source in &mut rounds {
-            let found = self.group.partitions.by_key(source.key).zip(source.round);
+            let found = self.group.log.partitions.by_key(source.key).zip(source.round);
             let (partition, round) = found.expect("its round was just planned");
             let aborted = partition.aborted_by_marker(partition.log_start(), round.until);
             source.outcomes = Outcomes::new(aborted.collect());

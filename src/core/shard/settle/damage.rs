@@ -61,11 +61,11 @@ impl<P: Page> Settle<'_, P> {
             return true;
         }
         let rate = self.config.scrub_bytes_per_second.div_ceil(self.group_count as u64);
-        let count = self.group.settled.manifest.file_count();
+        let count = self.group.log.settled.manifest.file_count();
         if rate == 0 || count == 0 || !self.has_come(self.plan.scrub.not_before) {
             return false;
         }
-        let (files, scrub) = (self.group.settled.manifest.files(), &mut self.plan.scrub);
+        let (files, scrub) = (self.group.log.settled.manifest.files(), &mut self.plan.scrub);
         scrub.files.retain(|id| files.contains_key(id));
         if scrub.files.is_empty() {
             scrub.files.extend(files.keys());
@@ -84,7 +84,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn look_again(&mut self) -> bool {
-        let (files, scrub) = (self.group.settled.manifest.files(), &mut self.plan.scrub);
+        let (files, scrub) = (self.group.log.settled.manifest.files(), &mut self.plan.scrub);
         let flawed: Vec<_> = files.iter().filter(|(_, file)| !file.flaws.is_empty()).collect();
         if flawed.is_empty() || self.now.time < scrub.next_look {
             return false;
@@ -96,7 +96,7 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn check(&mut self, id: DenseId, only_flawed: bool) {
-        let manifest = &self.group.settled.manifest;
+        let manifest = &self.group.log.settled.manifest;
         let is_wanted =
             |it: &&Block| it.file == id && (!only_flawed || manifest.flaw(it).is_some());
         let blocks = manifest.partitions().flat_map(|(key, blocks)| {

@@ -44,7 +44,7 @@ pub struct Erasing {
 impl<P: Page> Settle<'_, P> {
     /// The partitions that have records and a deadline, with their `max.compaction.lag.ms`.
     fn with_deadline(&self) -> impl Iterator<Item = (&Partition, i64)> {
-        self.group.partitions.iter().filter_map(|partition| {
+        self.group.log.partitions.iter().filter_map(|partition| {
             let lag_ms = self.rules(partition.key).filter(has_deadline)?.max_lag_ms;
             (partition.high_watermark().0 > 0).then_some((partition, lag_ms))
         })
@@ -55,7 +55,7 @@ impl<P: Page> Settle<'_, P> {
         if self.allowed < Allowed::Compaction || self.catalog.level() < CLOSING_FROM {
             return;
         }
-        let (group, manifest) = (self.group.id, &self.group.settled.manifest);
+        let (group, manifest) = (self.group.log.id, &self.group.log.settled.manifest);
         let (mut shortest, mut compacted) = (None, 0);
         for (partition, lag_ms) in self.with_deadline() {
             compacted +=
@@ -71,7 +71,7 @@ impl<P: Page> Settle<'_, P> {
             self.plan.erasing = None;
             return;
         };
-        let (segment, journal) = (self.config.segment_bytes, &self.group.journal);
+        let (segment, journal) = (self.config.segment_bytes, &self.group.log.journal);
         let append = journal.append_position().0;
         let erasing = self.plan.erasing.get_or_insert_with(|| Erasing {
             // A journal that has never lost a segment has had no spare.
@@ -92,12 +92,12 @@ impl<P: Page> Settle<'_, P> {
             erasing.until = erasing.reused_until.max(Position(append.next_multiple_of(segment)));
             (erasing.decided, erasing.compacted) = (Some(self.now.time), compacted);
         }
-        let (until, applied) = (erasing.until, self.group.applied().end.0);
+        let (until, applied) = (erasing.until, self.group.log.applied().end.0);
         self.plan.passes.erased =
             until.min(Position(applied.saturating_sub(1) / segment * segment));
         // No follower should have to make its next segment while the leader waits.
         self.group.log.journal.grow_for(segment);
-        if applied <= until.0 && self.group.is_serving() {
+        if applied <= until.0 && self.group.log.is_serving() {
             self.group.log.settled.plan_by(self.now.time + NEXT_LOOK);
             if append <= until.0 {
                 self.close_segment(ControlItem::LogStart { partition, offset, request: None });
@@ -108,7 +108,7 @@ impl<P: Page> Settle<'_, P> {
     /// Closes the segment if all members have room for the next ones. `filler` changes nothing.
     fn close_segment(&mut self, filler: ControlItem) {
         let has_room =
-            self.group.journal.space_left() >= SEGMENTS_AHEAD * self.config.segment_bytes;
+            self.group.log.journal.space_left() >= SEGMENTS_AHEAD * self.config.segment_bytes;
         let is_fit = |node| self.group.fitness.is_fit(node, self.now.time);
         if has_room && !self.is_disk_full() && self.other_members().into_iter().all(is_fit) {
             let log = &mut self.group.log;
@@ -122,7 +122,7 @@ impl<P: Page> Settle<'_, P> {
     /// The dense files that are rewritten for the sake of old values: at once for a deadline, and
     /// otherwise before their tombstones go.
     pub(super) fn files_to_erase(&self) -> BTreeSet<DenseId> {
-        let (manifest, mut files) = (&self.group.settled.manifest, BTreeSet::new());
+        let (manifest, mut files) = (&self.group.log.settled.manifest, BTreeSet::new());
         for key in manifest.with_outdated() {
             let until = match self.rules(key) {
                 Some(rules) if has_deadline(&rules) => Offset(i64::MAX),
@@ -137,7 +137,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// Whether a deadline waits for the rewrite of a file.
     pub(super) fn is_erasing_late(&self) -> bool {
-        let manifest = &self.group.settled.manifest;
+        let manifest = &self.group.log.settled.manifest;
         let last_old = self.plan.erasing.as_ref().and_then(|it| it.last_old_file);
         let mut old = last_old.into_iter().flat_map(|last| manifest.files().range(..=last));
         old.any(|(_, file)| file.class == Class::SegmentWithCompacted)

@@ -66,8 +66,8 @@ impl<P: Page> Settle<'_, P> {
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> impl Iterator<Item = (Parcel, Option<Block>)> {
-        let manifest = &self.group.settled.manifest;
-        let start = match self.group.partitions.by_key(key) {
+        let manifest = &self.group.log.settled.manifest;
+        let start = match self.group.log.partitions.by_key(key) {
             _ if self.catalog.was_deleted(key) => offsets.end,
             Some(partition) => partition.log_start().clamp(offsets.start, offsets.end),
             None => offsets.start,

@@ -66,7 +66,7 @@ impl<P: Page> Settle<'_, P> {
         if !is_dense && self.now.time >= self.plan.keeping.no_copies_until {
             return Some(settlers);
         }
-        let compacted = self.group.partitions.iter().filter_map(|partition| {
+        let compacted = self.group.log.partitions.iter().filter_map(|partition| {
             let rules = settings(self.catalog, partition.key)?.compaction?;
             Some((partition.key, rules.max_lag_ms < i64::MAX))
         });
@@ -82,7 +82,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// A guess for the segments from before the start, by the journal as a whole.
     fn is_mostly_records(&self, stretch: Stretch) -> bool {
-        let records = self.group.partitions.iter().map(|it| it.journal_bytes_from(Offset(0)));
+        let records = self.group.log.partitions.iter().map(|it| it.journal_bytes_from(Offset(0)));
         2 * records.sum::<u64>() >= stretch.limit.0 - stretch.from.0
     }
 
@@ -102,7 +102,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// The oldest kept segment with blocks that should be copied.
     pub(super) fn kept_to_thin_out(&self) -> Option<DenseId> {
-        let mut files = self.group.settled.manifest.files().iter();
+        let mut files = self.group.log.settled.manifest.files().iter();
         let found = files.find(|(_, file)| {
             let is_due = file.small_run_bytes > 0
                 || file.class == Class::SegmentWithCompacted
@@ -116,7 +116,8 @@ impl<P: Page> Settle<'_, P> {
 
     /// Whether the small blocks of kept segments take too much memory to wait for spare time.
     pub(super) fn is_crowded(&self) -> bool {
-        let blocks: u64 = self.group.settled.manifest.files().values().map(blocks_too_many).sum();
+        let blocks: u64 =
+            self.group.log.settled.manifest.files().values().map(blocks_too_many).sum();
         blocks > KEPT_SMALL_BLOCKS_MAX / self.group_count as u64
     }
 }

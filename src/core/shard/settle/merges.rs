@@ -91,7 +91,8 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn copy_file(&mut self, file: DenseId) -> bool {
-        let frees_space = frees_over(FULL_DISK_PART, &self.group.settled.manifest.files()[&file]);
+        let frees_space =
+            frees_over(FULL_DISK_PART, &self.group.log.settled.manifest.files()[&file]);
         self.copy_blocks(&[file], |_, _| true, frees_space)
     }
 
@@ -114,7 +115,7 @@ impl<P: Page> Settle<'_, P> {
         is_wanted: fn(&Block, &File) -> bool,
         frees_space: bool,
     ) -> bool {
-        let manifest = &self.group.settled.manifest;
+        let manifest = &self.group.log.settled.manifest;
         let (first, mut sources) = (&manifest.files()[&chosen[0]], Vec::new());
         let mut class = Some(first.class).filter(|class| !class.is_kept());
         for (key, blocks) in manifest.partitions() {
@@ -134,7 +135,7 @@ impl<P: Page> Settle<'_, P> {
     fn wasteful_file(&mut self) -> Option<DenseId> {
         let (now, is_full) = (self.now.time, self.is_disk_full());
         let outdated = self.files_to_erase();
-        let (files, merges) = (self.group.settled.manifest.files(), &mut self.plan.merges);
+        let (files, merges) = (self.group.log.settled.manifest.files(), &mut self.plan.merges);
         merges.sparse_since.retain(|id, _| files.contains_key(id));
         let due = files.iter().filter(|(id, file)| {
             // Its neighbours had expired in the journal already.
@@ -153,7 +154,7 @@ impl<P: Page> Settle<'_, P> {
     /// byte is only copied again when its file grows several times over.
     fn thin_files(&self) -> Option<Vec<DenseId>> {
         let mut tiers: BTreeMap<_, Vec<DenseId>> = BTreeMap::new();
-        for (id, file) in self.group.settled.manifest.files() {
+        for (id, file) in self.group.log.settled.manifest.files() {
             let (bytes, times) = (file.live_bytes, DENSE_MERGE_FILES as u64);
             // Larger files would need more room for their next round.
             let piece = if file.class == Class::Compacted { self.piece_bytes() } else { u64::MAX };
@@ -175,14 +176,14 @@ impl<P: Page> Settle<'_, P> {
     pub(super) fn source(&self, key: PartitionKey, blocks: Vec<Block>) -> Source {
         let times = settings(self.catalog, key).into_iter().flat_map(|it| {
             // A dirty block is compacted once its newest record is old enough.
-            let is_dirty = self.group.settled.manifest.cleaned(key).is_none_or(|cleaned| {
+            let is_dirty = self.group.log.settled.manifest.cleaned(key).is_none_or(|cleaned| {
                 blocks.first().is_some_and(|block| block.first >= cleaned.until())
             });
             let lag = it.compaction.map(|rules| rules.min_lag_ms).filter(|ms| *ms > 0 && is_dirty);
             [it.retention_ms, lag]
         });
         let period_ms = times.flatten().min().map_or(i64::MAX, |ms| ms / PERIODS);
-        let cleaned = self.group.settled.manifest.cleaned(key).cloned();
+        let cleaned = self.group.log.settled.manifest.cleaned(key).cloned();
         let kept = settings(self.catalog, key).and_then(|it| it.retention_bytes);
         let joined_bytes_max = kept.map_or(u64::MAX, |bytes| bytes / PERIODS as u64);
         let outcomes = Outcomes::default();

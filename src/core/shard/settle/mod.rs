@@ -165,7 +165,7 @@ impl<P: Page> Settle<'_, P> {
         if !self.plan.dead.is_empty() {
             self.on_room();
         }
-        let (group, Plan { dead, in_use, .. }) = (self.group.id, &mut *self.plan);
+        let (group, Plan { dead, in_use, .. }) = (self.group.log.id, &mut *self.plan);
         let unused = dead.extract_if(.., |file| !in_use.contains(file));
         self.outputs.extend(unused.map(|file| Output::RemoveDense { group, file }));
     }
@@ -222,7 +222,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// The partitions of the snapshot that is arriving, or else the group's own.
     fn partitions(&self) -> &Partitions {
-        self.group.snapshot().map_or(&self.group.partitions, |it| &it.partitions)
+        self.group.snapshot().map_or(&self.group.log.partitions, |it| &it.partitions)
     }
 
     /// The offsets of a partition in which aborted records would pass for committed ones.
@@ -268,7 +268,7 @@ impl<P: Page> Settle<'_, P> {
 
     fn run(&mut self, task: Task, is_urgent: bool) {
         let memory_bytes = self.config.memory.settle / 4;
-        let job = Box::new(Job::new(self.group.id, task, is_urgent, memory_bytes));
+        let job = Box::new(Job::new(self.group.log.id, task, is_urgent, memory_bytes));
         let other = self.plan.running.insert(job.lane(), is_urgent);
         assert!(other.is_none(), "a group has one job of each lane");
         self.outputs.push_back(Output::RunJob(job));
@@ -278,7 +278,7 @@ impl<P: Page> Settle<'_, P> {
     fn hurry(&mut self, lane: Lane) {
         if let Some(is_urgent @ false) = self.plan.running.get_mut(&lane) {
             *is_urgent = true;
-            self.outputs.push_back(Output::HurryJob { group: self.group.id, lane });
+            self.outputs.push_back(Output::HurryJob { group: self.group.log.id, lane });
         }
     }
 
@@ -295,20 +295,20 @@ impl<P: Page> Settle<'_, P> {
     }
 
     fn is_disk_full(&self) -> bool {
-        self.group.space_deadline().is_some() || self.group.space.refused.is_some()
+        self.group.log.space_deadline().is_some() || self.group.log.space.refused.is_some()
     }
 
     fn other_members(&self) -> Vec<NodeId> {
         let members = match self.group.snapshot() {
             Some(checkpoint) => &checkpoint.members,
-            None => self.group.replica.group_members(),
+            None => self.group.log.replica.group_members(),
         };
         let all = members.voters.iter().chain(&members.learners).copied();
         all.filter(|node| *node != self.config.node).collect()
     }
 
     fn log(&mut self, level: LogLevel, line: &str) {
-        let line = format!("group {}: {line}", self.group.id);
+        let line = format!("group {}: {line}", self.group.log.id);
         self.outputs.push_back(Output::Log { level, line });
     }
 }

@@ -105,7 +105,7 @@ impl<P: Page> Settle<'_, P> {
 
     /// Has a partition settled up to this offset soon.
     pub(super) fn urge_settling(&mut self, key: PartitionKey, until: Offset) {
-        if self.group.partitions.by_key(key).is_some_and(|it| it.journal_from() < until)
+        if self.group.log.partitions.by_key(key).is_some_and(|it| it.journal_from() < until)
             && self.plan.passes.urged.insert(key, until).is_none()
         {
             self.group.log.settled.plan_now();
@@ -114,11 +114,11 @@ impl<P: Page> Settle<'_, P> {
 
     /// Begins a pass if one is due.
     pub(super) fn settle(&mut self) {
-        let (applied, segment_bytes) = (self.group.applied().end, self.config.segment_bytes);
-        let oldest = self.group.partitions.iter().filter_map(|it| self.position(it)).min();
+        let (applied, segment_bytes) = (self.group.log.applied().end, self.config.segment_bytes);
+        let oldest = self.group.log.partitions.iter().filter_map(|it| self.position(it)).min();
         let oldest = oldest.unwrap_or(applied).min(applied);
         self.save_releases(oldest);
-        let limit = applied.min(self.group.journal.flush_position());
+        let limit = applied.min(self.group.log.journal.flush_position());
         let segment_end = (oldest.0 + 1).next_multiple_of(segment_bytes);
         let behind = limit.0.saturating_sub(segment_end);
         let size = if self.is_disk_full() { 0 } else { self.journal_size() };
@@ -139,7 +139,7 @@ impl<P: Page> Settle<'_, P> {
         }
         let is_doomed = oldest < self.plan.passes.must_go();
         let (keys, until) = match behind > size || is_doomed {
-            true => (self.group.partitions.iter().map(|it| it.key).collect(), segment_end),
+            true => (self.group.log.partitions.iter().map(|it| it.key).collect(), segment_end),
             false => (self.due_early(), limit.0),
         };
         let last = self.plan.passes.last_entry.filter(|(_, end)| *end == limit);
@@ -169,7 +169,7 @@ impl<P: Page> Settle<'_, P> {
     /// Keeps producers somewhat below the speed of settling, so that the journal gets shorter.
     fn slow_producers(&mut self, speed: u64) {
         self.group.log.settled.write_throttle.set(Some(speed / 4 * 3));
-        if self.group.replica.is_leader() && self.now.time >= self.plan.passes.next_warning {
+        if self.group.log.replica.is_leader() && self.now.time >= self.plan.passes.next_warning {
             self.plan.passes.next_warning = self.now.time + COMPLAINT_PAUSE;
             let line = format!(
                 "the journal has over {JOURNAL_TIMES_MAX} times its size, so producers can't be \
@@ -195,14 +195,14 @@ impl<P: Page> Settle<'_, P> {
 
     /// The first entry in which a partition may have records that aren't settled.
     pub(super) fn position(&self, partition: &Partition) -> Option<Position> {
-        Some(partition.oldest_position()?.max(self.group.journal.start()))
+        Some(partition.oldest_position()?.max(self.group.log.journal.start()))
     }
 
     fn settler(&self, key: PartitionKey) -> Option<Settler> {
-        let partition = self.group.partitions.by_key(key)?;
+        let partition = self.group.log.partitions.by_key(key)?;
         let (from, next) = (self.position(partition)?, partition.journal_from());
         // After a crash, blocks may have records that the checkpoint looks for in the journal.
-        let missing = self.group.settled.manifest.missing(key, next..Offset(i64::MAX));
+        let missing = self.group.log.settled.manifest.missing(key, next..Offset(i64::MAX));
         Some(Settler {
             key,
             class: class_of(self.catalog, key),
@@ -263,7 +263,7 @@ impl<P: Page> Settle<'_, P> {
     /// The files of a pass are in the manifest.
     pub(super) fn on_pass(&mut self, pass: &Pass) {
         // A snapshot may have replaced the journal meanwhile.
-        if self.group.is_filling() || pass.reached >= self.group.applied().end {
+        if self.group.is_filling() || pass.reached >= self.group.log.applied().end {
             return;
         }
         let mut has_moved = false;
@@ -285,9 +285,9 @@ impl<P: Page> Settle<'_, P> {
             passes.not_before = self.now.time + PAUSE;
         }
         match pass.damage {
-            Some((at, crc)) if at >= self.group.journal.start() => {
+            Some((at, crc)) if at >= self.group.log.journal.start() => {
                 if !self.repairs.damaged(self.group, at, crc, FoundBy::Settling, self.outputs) {
-                    self.on_journal_repair(self.group.journal.entry_start(at), false);
+                    self.on_journal_repair(self.group.log.journal.entry_start(at), false);
                 }
             }
             Some(_) => {}

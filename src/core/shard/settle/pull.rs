@@ -71,14 +71,14 @@ impl Pull {
 impl<P: Page> Settle<'_, P> {
     /// The repair of a journal entry has succeeded or failed.
     pub(crate) fn on_journal_repair(&mut self, at: Position, is_repaired: bool) {
-        let segment = |position| self.group.journal.locate(position).0;
+        let segment = |position| self.group.log.journal.locate(position).0;
         let has_others = !self.other_members().is_empty();
         let (lost, doomed) = (&mut self.plan.pull.lost_entry, &mut self.plan.passes.doomed);
         if is_repaired {
             if lost.take_if(|lost| *lost == at).is_some() {
                 *doomed = Position(0);
             }
-        } else if has_others && segment(at) < segment(self.group.applied().end) {
+        } else if has_others && segment(at) < segment(self.group.log.applied().end) {
             // The other nodes may have settled and trimmed this segment.
             *lost = Some(lost.map_or(at, |lost| lost.max(at)));
             *doomed = Position((segment(at).0 + 1) * self.config.segment_bytes).max(*doomed);
@@ -94,7 +94,7 @@ impl<P: Page> Settle<'_, P> {
             }
             return;
         }
-        let settled = &self.group.settled;
+        let settled = &self.group.log.settled;
         let has_loss = settled.may_lack || !settled.manifest.unreadable.is_empty();
         if !(has_loss || self.plan.pull.lost_entry.is_some()) {
             return;
@@ -150,7 +150,7 @@ impl<P: Page> Settle<'_, P> {
         let partitions = self.partitions();
         let mut wanted = Vec::new();
         for partition in partitions.iter().filter(|it| !self.catalog.was_deleted(it.key)) {
-            let missing = self.group.settled.missing(partition);
+            let missing = self.group.log.settled.missing(partition);
             wanted.extend(missing.into_iter().map(|offsets| (partition.key, offsets)));
         }
         let settled = &mut self.group.log.settled;
@@ -188,13 +188,13 @@ impl<P: Page> Settle<'_, P> {
         let lost = self.plan.pull.lost_entry.take().filter(|_| !self.group.is_filling());
         let Some(lost) = lost else { return Vec::new() };
         let (mut wanted, mut places) = (Vec::new(), Vec::new());
-        for partition in self.group.partitions.iter() {
+        for partition in self.group.log.partitions.iter() {
             if self.position(partition).is_some_and(|position| position <= lost) {
                 self.plan.pull.lost_entry = Some(lost);
                 let next = partition.index.landmark_behind(lost, partition.log_end());
                 let (key, end) = (partition.key, next.offset.min(partition.high_watermark()));
                 let missing =
-                    self.group.settled.manifest.missing(key, partition.journal_from()..end);
+                    self.group.log.settled.manifest.missing(key, partition.journal_from()..end);
                 wanted.extend(missing.into_iter().map(|offsets| (key, offsets)));
                 places.extend((end == next.offset).then_some((key, next)));
             }
@@ -213,7 +213,7 @@ impl<P: Page> Settle<'_, P> {
         visit.number = self.now.time.0.max(visit.number + 1);
         visit.deadline = self.now.time + PATIENCE;
         self.group.log.settled.plan_by(visit.deadline);
-        if !self.peers.ask_settled(visit.member, self.group.id, visit.number, question) {
+        if !self.peers.ask_settled(visit.member, self.group.log.id, visit.number, question) {
             self.end_visit();
         }
     }
@@ -318,7 +318,7 @@ impl<P: Page> Settle<'_, P> {
     /// The state of a partition's compaction once it has these parcels.
     fn cleaned_with(&self, parcels: &[Parcel]) -> Option<(PartitionKey, Cleaned)> {
         let key = parcels[0].key;
-        let own = self.group.settled.manifest.cleaned(key);
+        let own = self.group.log.settled.manifest.cleaned(key);
         let mut cleaned = own.cloned().unwrap_or_default();
         for Parcel { offsets, purged, dropped, .. } in parcels {
             // Stale blocks behind this parcel must be noticed again after a restart.

@@ -44,7 +44,7 @@ impl<P: Page> Settle<'_, P> {
         if self.now.time < not_before {
             return;
         }
-        let files = self.group.settled.manifest.files();
+        let files = self.group.log.settled.manifest.files();
         let mut in_turn = files.range(DenseId(next)..).chain(files.range(..DenseId(next)));
         let found = in_turn.find_map(|(file, _)| Some((*file, self.compacted_in(*file)?)));
         self.plan.refetch.not_before = self.now.time + self.plan.refetch.backoff.lengthen();
@@ -57,7 +57,7 @@ impl<P: Page> Settle<'_, P> {
     /// The offsets of a file's blocks of compacted topics, if it has any. Blocks behind a flaw in
     /// another file are left out: a restart only finds stale blocks if they are replaced in order.
     fn compacted_in(&self, file: DenseId) -> Option<Vec<Wanted>> {
-        let manifest = &self.group.settled.manifest;
+        let manifest = &self.group.log.settled.manifest;
         let is_compacted =
             |key| settings(self.catalog, key).is_some_and(|it| it.compaction.is_some());
         let mut wanted = Vec::new();
@@ -73,7 +73,7 @@ impl<P: Page> Settle<'_, P> {
     pub(super) fn refetch_pays(&self, file: DenseId, parcels: &[Parcel]) -> bool {
         let (mut old, mut new) = (0, 0);
         for Parcel { key, offsets, batches, .. } in parcels {
-            let blocks = self.group.settled.manifest.blocks_from(*key, offsets.start).iter();
+            let blocks = self.group.log.settled.manifest.blocks_from(*key, offsets.start).iter();
             let ended = blocks.take_while(|it| it.next <= offsets.end);
             let bytes = |block: &Block| u64::from(block.bytes);
             old += ended.filter(|it| it.file == file).map(bytes).sum::<u64>();

@@ -43,7 +43,7 @@ impl<P: Page> Settle<'_, P> {
         partition: &Partition,
         rules: &Compaction,
     ) -> Option<(Offset, Offset)> {
-        let first = self.group.settled.manifest.cleaned(partition.key)?.tombstone?;
+        let first = self.group.log.settled.manifest.cleaned(partition.key)?.tombstone?;
         let until = self.ripe(partition, rules.delete_retention_ms);
         (first < until && first.0 < partition.stable_offset().0 - 1).then_some((first, until))
     }
@@ -66,15 +66,15 @@ impl<P: Page> Settle<'_, P> {
     /// A deleted value is only gone for good once no start can settle it from the journal again,
     /// and no file has it that would count again after the loss of a newer one.
     fn ripe(&self, partition: &Partition, age_ms: i64) -> Offset {
-        let (key, settled) = (partition.key, &self.group.settled);
+        let (key, settled) = (partition.key, &self.group.log.settled);
         let until = self.cleaned_ago(key, age_ms).min(settled.saved_until(partition));
         settled.manifest.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
     }
 
     /// Whether a new checkpoint would let more tombstones go, here or on another member.
     pub(super) fn tombstones_await_checkpoint(&self) -> bool {
-        self.group.partitions.iter().any(|partition| {
-            let (key, saved) = (partition.key, self.group.settled.saved_until(partition));
+        self.group.log.partitions.iter().any(|partition| {
+            let (key, saved) = (partition.key, self.group.log.settled.saved_until(partition));
             let is_ripe = |it: Compaction| saved < self.cleaned_ago(key, it.delete_retention_ms);
             saved < partition.journal_from()
                 && settings(self.catalog, key).and_then(|it| it.compaction).is_some_and(is_ripe)
@@ -84,7 +84,7 @@ impl<P: Page> Settle<'_, P> {
     /// How far a partition was compacted this long ago.
     pub(super) fn cleaned_ago(&self, key: PartitionKey, age_ms: i64) -> Offset {
         let then = Wallclock(self.now.wallclock.0.saturating_sub(age_ms));
-        self.group.settled.manifest.cleaned(key).map_or(Offset(0), |it| it.until_at(then))
+        self.group.log.settled.manifest.cleaned(key).map_or(Offset(0), |it| it.until_at(then))
     }
 
     pub(super) fn ask_about_tombstones(&mut self) {
@@ -94,10 +94,10 @@ impl<P: Page> Settle<'_, P> {
             return;
         }
         tombstones.heard.retain(|node, _| members.contains(node));
-        tombstones.urged.retain(|key, _| self.group.partitions.slot(*key).is_some());
-        let asked = self.group.settled.manifest.partitions().filter_map(|(key, _)| {
+        tombstones.urged.retain(|key, _| self.group.log.partitions.slot(*key).is_some());
+        let asked = self.group.log.settled.manifest.partitions().filter_map(|(key, _)| {
             let rules = settings(self.catalog, key)?.compaction?;
-            let (_, until) = self.ripe_here(self.group.partitions.by_key(key)?, &rules)?;
+            let (_, until) = self.ripe_here(self.group.log.partitions.by_key(key)?, &rules)?;
             Some(CleanedAsked { key, until, age_ms: rules.delete_retention_ms })
         });
         let asked: Vec<CleanedAsked> = asked.take(SETTLED_QUESTION_ITEMS_MAX).collect();
@@ -107,7 +107,7 @@ impl<P: Page> Settle<'_, P> {
         self.plan.tombstones.next_question = self.now.time + PAUSE;
         for member in members {
             let question = SettledQuestion::Cleaned(asked.clone());
-            self.peers.ask_settled(member, self.group.id, 0, question);
+            self.peers.ask_settled(member, self.group.log.id, 0, question);
         }
     }
 
@@ -116,8 +116,8 @@ impl<P: Page> Settle<'_, P> {
         let is_sure = self.allowed == Allowed::Compaction && self.group.is_current();
         let mut told = Vec::new();
         for &CleanedAsked { key, until, age_ms } in asked.iter().filter(|_| is_sure) {
-            let Some(partition) = self.group.partitions.by_key(key) else { continue };
-            if self.group.settled.missing(partition).is_empty() {
+            let Some(partition) = self.group.log.partitions.by_key(key) else { continue };
+            if self.group.log.settled.missing(partition).is_empty() {
                 told.push((key, self.ripe(partition, age_ms).max(partition.log_start())));
             }
             let urged = self.plan.tombstones.urged.entry(key).or_default();

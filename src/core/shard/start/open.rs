@@ -56,7 +56,7 @@ pub(crate) fn open_group<P: Page>(
         opened.notes.push((LogLevel::Info, line));
     }
     if !opened.group.is_filling() {
-        settled.adopt(&opened.group.partitions);
+        settled.adopt(&opened.group.log.partitions);
     }
     opened.group.log.settled = settled;
     Ok(opened)
@@ -243,9 +243,10 @@ pub fn go_on_from<P: Page>(
 ) -> Option<Catalog> {
     let Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog } =
         checkpoint;
-    let members = known_members(config, group.id, members);
-    let vote_file = group.vote_file();
-    group.log.replica = start_replica(config, group.id, &vote_file, members, applied, Vec::new());
+    let members = known_members(config, group.log.id, members);
+    let vote_file = group.log.vote_file();
+    group.log.replica =
+        start_replica(config, group.log.id, &vote_file, members, applied, Vec::new());
     group.log.go_on_from(applied, partitions, consumer_groups, transactions);
     catalog
 }

@@ -24,13 +24,13 @@ impl<P: Page> Shard<P> {
                     self.control.committed(command, request_id, cluster, groups, &mut self.outputs);
                 }
                 LogEvent::Coordinator { batch } => {
-                    let coordinator = self.groups.at(index).id;
+                    let coordinator = self.groups.at(index).log.id;
                     self.coordination(now).applied(coordinator, batch);
                 }
                 LogEvent::LogStart { partition, request } => {
                     self.fetches.on_log_start(partition);
                     let group = self.groups.at(index);
-                    let log_start = group.partitions.by_key(partition).map(|p| p.log_start().0);
+                    let log_start = group.log.partitions.by_key(partition).map(|p| p.log_start().0);
                     if trimmable.last() != Some(&index) {
                         trimmable.push(index);
                     }

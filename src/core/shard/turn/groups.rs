@@ -19,7 +19,7 @@ impl<P: Page> Shard<P> {
             return;
         }
         self.drive_raft(index, now);
-        self.upkeep.clocks.hear(self.groups.at(index), now);
+        self.upkeep.clocks.hear(&self.groups.at(index).log, now);
         self.fail_if_deposed(index);
         self.append(index, now);
         self.drive_raft(index, now);
@@ -31,7 +31,7 @@ impl<P: Page> Shard<P> {
         }
         let group = self.groups.at_mut(index);
         group.log.evict();
-        self.transactions.is_used |= !group.transactions.store.is_empty();
+        self.transactions.is_used |= !group.log.transactions.store.is_empty();
         self.release(index, now);
         self.follow_leader(index);
         self.resign(index, now.time);
@@ -43,7 +43,7 @@ impl<P: Page> Shard<P> {
     fn on_undecodable(&mut self, index: usize, entry: &Undecodable) {
         let group = self.groups.at_mut(index);
         group.withdraw();
-        let (id, replies) = (group.id, group.following.abandon());
+        let (id, replies) = (group.log.id, group.following.abandon());
         let line = format!(
             "group {id}: {entry}. It is committed, so this node takes no part in the group any \
              more. Start the node with the newest release that has run in this cluster"
@@ -64,7 +64,7 @@ impl<P: Page> Shard<P> {
         if group.log.has_lost_leadership() {
             group.log.forget_batches();
             group.log.transactions.resign();
-        } else if group.replica.is_leader() || group.control.is_empty() {
+        } else if group.log.replica.is_leader() || group.log.control.is_empty() {
             return;
         }
         self.fail_waiting(index);
@@ -72,7 +72,7 @@ impl<P: Page> Shard<P> {
 
     fn fail_waiting(&mut self, index: usize) {
         let group = self.groups.at_mut(index);
-        let id = group.id;
+        let id = group.log.id;
         // Requests that were queued after that must not wait until this node leads again.
         let mut failed = Vec::new();
         group.log.pending.fail_all(|response| failed.push(response.answer));
@@ -123,7 +123,7 @@ impl<P: Page> Shard<P> {
     /// Answers every request whose level has been reached.
     fn release(&mut self, index: usize, now: Now) {
         let mut pending = std::mem::take(&mut self.groups.at_mut(index).log.pending);
-        let progress = *self.groups.at(index).progress();
+        let progress = *self.groups.at(index).log.progress();
         let mut produce = self.produce();
         let mut alike = (0, now.time);
         let mut released = 0;
@@ -145,16 +145,16 @@ impl<P: Page> Shard<P> {
 
     /// Finds out who leads a group now, and tells the other shards and nodes.
     pub(crate) fn follow_leader(&mut self, index: usize) {
-        let id = self.groups.at(index).id;
+        let id = self.groups.at(index).log.id;
         let group = self.groups.at(index);
-        let (node, term) = (self.cluster.node(), group.replica.term());
-        if group.is_serving() {
+        let (node, term) = (self.cluster.node(), group.log.replica.term());
+        if group.log.is_serving() {
             let leader = Leader { node, term };
             if self.cluster.leading(id) != Some(leader) {
                 self.learn_leader(id, leader);
                 self.peers.tell_leads(id, term);
             }
-        } else if let Some(leader) = group.replica.leader().filter(|leader| *leader != node) {
+        } else if let Some(leader) = group.log.replica.leader().filter(|leader| *leader != node) {
             self.learn_leader(id, Leader { node: leader, term });
         }
     }
@@ -164,8 +164,8 @@ impl<P: Page> Shard<P> {
     /// node.
     fn resign(&mut self, index: usize, now: Time) {
         let group = self.groups.at(index);
-        let id = group.id;
-        if group.replica.is_leader() || !self.cluster.resign(id) {
+        let id = group.log.id;
+        if group.log.replica.is_leader() || !self.cluster.resign(id) {
             return;
         }
         self.fetches.on_resigned(id, now + EARLY_CLIENTS_MAX);

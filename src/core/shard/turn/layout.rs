@@ -125,7 +125,7 @@ impl<P: Page> Shard<P> {
         let nodes: Vec<NodeAddress> = self.cluster.addresses().to_vec();
         self.outputs.push_back(Output::RememberNodes { nodes });
         if let Some(group) = self.groups.get_mut(CATALOG_GROUP) {
-            group.log.checkpoint.hurry(group.applied().end);
+            group.log.checkpoint.hurry(group.log.applied().end);
         }
     }
 
@@ -194,13 +194,13 @@ impl<P: Page> Shard<P> {
         let node = self.config.node;
         let Some(layout) = self.control.layout() else { return };
         let peers = &self.peers;
-        for group in self.groups.iter_mut().filter(|group| group.is_serving()) {
-            let wanted = layout.holders(group.id);
-            let members = group.replica.group_members();
-            if wanted.is_empty() || group.changes_members() {
+        for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
+            let wanted = layout.holders(group.log.id);
+            let members = group.log.replica.group_members();
+            if wanted.is_empty() || group.log.changes_members() {
                 continue;
             }
-            let has_all = |node| peers.is_up(node) && group.replica.has_all(node);
+            let has_all = |node| peers.is_up(node) && group.log.replica.has_all(node);
             if let Some(step) = members.step_towards(wanted, node, has_all) {
                 // Without the voter that goes, the rest might have no majority to fill the other.
                 let is_empty =
@@ -224,7 +224,7 @@ impl<P: Page> Shard<P> {
         let layout = self.control.layout();
         for index in 0..self.groups.len() {
             let held = self.groups.at(index);
-            let group = held.id;
+            let group = held.log.id;
             let shall_hold = layout.is_some_and(|layout| layout.holders(group).contains(&node));
             if (!shall_hold || !held.hears_leader())
                 && !self.holdings.leaving.contains(&group)
@@ -240,11 +240,12 @@ impl<P: Page> Shard<P> {
     /// node is no member. It holds nothing, and nobody will ever ask for it.
     fn leave_given_up(&mut self) {
         let Some(layout) = self.control.layout() else { return };
-        for group in self.groups.iter_mut().filter(|group| layout.is_given_up(group.id)) {
+        for group in self.groups.iter_mut().filter(|group| layout.is_given_up(group.log.id)) {
             // A leader first answers the requests it has accepted, unless it no longer leads.
-            let is_quiet = group.is_drained() && group.pending.is_empty() && group.queue.is_empty();
-            let may_go = is_quiet || !group.replica.is_leader();
-            if may_go && self.holdings.leaving.insert(group.id) {
+            let is_quiet =
+                group.is_drained() && group.log.pending.is_empty() && group.log.queue.is_empty();
+            let may_go = is_quiet || !group.log.replica.is_leader();
+            if may_go && self.holdings.leaving.insert(group.log.id) {
                 group.following.close();
             }
         }
@@ -268,11 +269,11 @@ impl<P: Page> Shard<P> {
     /// A node asks whether it still belongs to a group that is led here.
     pub(crate) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let layout = self.control.layout();
-        let led = self.groups.get(group).filter(|group| group.is_serving());
+        let led = self.groups.get(group).filter(|group| group.log.is_serving());
         let told = led.zip(layout).map(|(group, layout)| MembersTold {
             epoch: layout.epoch,
-            term: group.replica.term(),
-            members: group.replica.group_members().clone(),
+            term: group.log.replica.term(),
+            members: group.log.replica.group_members().clone(),
         });
         self.peers.answer(reply, |out| wire::put_members(told.as_ref(), out));
     }
@@ -282,7 +283,7 @@ impl<P: Page> Shard<P> {
         let node = self.config.node;
         let Some(layout) = self.control.layout() else { return };
         let Some(held) = self.groups.get_mut(group) else { return };
-        let known = (held.replica.group_members().version, held.reach().last.term);
+        let known = (held.log.replica.group_members().version, held.reach().last.term);
         if is_out(node, group, told, known, layout) && self.holdings.leaving.insert(group) {
             held.following.close();
         }
@@ -291,7 +292,7 @@ impl<P: Page> Shard<P> {
     /// Deletes the groups that this node no longer belongs to. Called between two turns.
     pub(crate) fn let_go(&mut self) {
         let quiet = |group: &RaftGroupId| {
-            self.groups.get(*group).is_none_or(|group| group.is_quiet())
+            self.groups.get(*group).is_none_or(|group| group.log.is_quiet())
                 && self.settling.get(group).is_none_or(|plan| plan.is_quiet())
         };
         let done: Vec<RaftGroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
@@ -329,7 +330,7 @@ impl<P: Page> Shard<P> {
 
     /// Whether this node leads group 0.
     pub(crate) fn leads_catalog(&self) -> bool {
-        self.groups.get(CATALOG_GROUP).is_some_and(|group| group.is_serving())
+        self.groups.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving())
     }
 
     pub(crate) fn propose_layout(&mut self, layout: Layout, waiter: CommandWaiter) {

@@ -66,9 +66,9 @@ impl<P: Page> Shard<P> {
         self.leadership.lacked_controller = !self.hears_controller();
         let Some(layout) = self.control.layout() else { return };
         let (own, serves) = (self.config.node, self.state == State::Serving);
-        for group in self.groups.iter_mut().filter(|group| group.is_serving()) {
-            let Some(first) = layout.first(group.id) else { continue };
-            let is_holder = layout.holders(group.id).contains(&own);
+        for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
+            let Some(first) = layout.first(group.log.id) else { continue };
+            let is_holder = layout.holders(group.log.id).contains(&own);
             // A node that was removed from group 0 and then restarted will never serve. So it must
             // transfer its groups now.
             if !serves && is_holder {
@@ -77,21 +77,21 @@ impl<P: Page> Shard<P> {
             let is_able = |node: &NodeId| {
                 *node != own
                     && self.peers.is_up(*node)
-                    && group.replica.voters().contains(node)
-                    && group.replica.has_all(*node)
+                    && group.log.replica.voters().contains(node)
+                    && group.log.replica.has_all(*node)
                     && group.fitness.is_fit(*node, now)
             };
             // If no majority has room, another leader couldn't accept records either.
-            let is_unfit = group.fitness.has_trouble() && !group.space.lacks_majority;
+            let is_unfit = group.fitness.has_trouble() && !group.log.space.lacks_majority;
             let must_go = is_unfit || !is_holder || !layout.is_member(own);
             // Another drained node isn't better than this one, unless this node's disk is the
             // problem.
-            let others = layout.holders(group.id).iter().copied();
+            let others = layout.holders(group.log.id).iter().copied();
             let others = others.filter(|node| must_go && (is_unfit || layout.is_member(*node)));
             let mut able = [first].into_iter().chain(others).filter(is_able);
             let to = match group.fitness.pace.is_slow() {
                 // A member that lacks entries may have a slow disk, too.
-                true => able.min_by_key(|node| Reverse(group.replica.matched(*node))),
+                true => able.min_by_key(|node| Reverse(group.log.replica.matched(*node))),
                 false => able.next(),
             };
             if let Some(to) = to {
@@ -116,8 +116,8 @@ impl<P: Page> Shard<P> {
         for group in self.groups.iter_mut().filter(|group| !group.is_filling()) {
             if group.must_tell_of_full_disk(now) {
                 let others =
-                    group.replica.voters().iter().filter(|it| **it != group.replica.node());
-                others.for_each(|node| peers.tell_unfit(*node, group.id, true));
+                    group.log.replica.voters().iter().filter(|it| **it != group.log.replica.node());
+                others.for_each(|node| peers.tell_unfit(*node, group.log.id, true));
             }
             group.log.space.lacks_majority = group.lacks_majority(now, |node| peers.is_up(node));
         }
@@ -136,9 +136,10 @@ impl<P: Page> Shard<P> {
             }
             if group.fitness.has_trouble() {
                 // A member that is being filled tells only its leader of a full disk.
-                let is_full = !is_filling && group.is_disk_full();
-                for node in group.replica.voters().iter().filter(|it| **it != self.config.node) {
-                    self.peers.tell_unfit(*node, group.id, is_full);
+                let is_full = !is_filling && group.log.is_disk_full();
+                for node in group.log.replica.voters().iter().filter(|it| **it != self.config.node)
+                {
+                    self.peers.tell_unfit(*node, group.log.id, is_full);
                 }
             }
         }
@@ -151,15 +152,16 @@ impl<P: Page> Shard<P> {
         let until = *self.leadership.hand_over_until.get_or_insert(now + HAND_OVER_MAX);
         let mut waits = now + (HAND_OVER_MAX - LAST_WORDS) < until;
         for group in self.groups.iter_mut() {
-            if now < until && group.replica.is_leader() && !group.replica.is_alone() {
+            if now < until && group.log.replica.is_leader() && !group.log.replica.is_alone() {
                 waits = true;
-                let others = group.replica.voters().to_vec();
+                let others = group.log.replica.voters().to_vec();
                 let peers = &self.peers;
                 let is_up = |node: &NodeId| peers.is_up(*node);
-                let able = others.into_iter().filter(is_up).filter(|it| group.replica.has_all(*it));
+                let able =
+                    others.into_iter().filter(is_up).filter(|it| group.log.replica.has_all(*it));
                 let best = able.min_by_key(|it| !group.fitness.is_fit(*it, now));
                 match best {
-                    Some(node) if !group.replica.is_transferring() => {
+                    Some(node) if !group.log.replica.is_transferring() => {
                         group.log.replica.transfer(node)
                     }
                     _ => {}

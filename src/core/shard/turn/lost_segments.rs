@@ -30,7 +30,7 @@ impl<P: Page> Shard<P> {
 
     fn on_segment_lost(&mut self, index: usize, segment: SegmentId, now: Now) {
         let group = self.groups.at_mut(index);
-        let (id, can_be_filled) = (group.id, group.replica.voters().len() > 2);
+        let (id, can_be_filled) = (group.log.id, group.log.replica.voters().len() > 2);
         let cure = match can_be_filled {
             true => "This node takes no part in the group until it has a snapshot",
             false => "Their consumers get KAFKA_STORAGE_ERROR until the file is put back",
@@ -55,10 +55,10 @@ impl<P: Page> Shard<P> {
 
 /// The first segment that has records of a partition, if it lies before the journal's start.
 fn lost_segment<P: Page>(group: &RaftGroup<P>) -> Option<SegmentId> {
-    let kept = group.partitions.iter().filter_map(|partition| {
+    let kept = group.log.partitions.iter().filter_map(|partition| {
         partition.index.landmark_within(partition.log_start()..partition.high_watermark())
     });
-    let segment = |position| group.journal.locate(position).0;
+    let segment = |position| group.log.journal.locate(position).0;
     let first = kept.map(|landmark| landmark.entry).min().map(segment)?;
-    (group.is_current() && first < segment(group.journal.start())).then_some(first)
+    (group.is_current() && first < segment(group.log.journal.start())).then_some(first)
 }

@@ -58,7 +58,7 @@ impl<P: Page> Shard<P> {
             }
             for group in self.groups.iter_mut() {
                 if let Some(leader) = group.measure_lag(now.time) {
-                    self.peers.ask_where(leader, group.id);
+                    self.peers.ask_where(leader, group.log.id);
                 }
             }
             self.nudge_leaders(now.time);
@@ -77,7 +77,7 @@ impl<P: Page> Shard<P> {
     }
 
     pub(crate) fn do_catch_up(&mut self, index: usize, work: Vec<CatchUpWork<P>>) {
-        let group = self.groups.at(index).id;
+        let group = self.groups.at(index).log.id;
         for work in work {
             match work {
                 CatchUpWork::Ask { to } => {
@@ -210,7 +210,7 @@ impl<P: Page> Shard<P> {
     fn on_unfit(&mut self, node: NodeId, group: RaftGroupId, is_full: bool, now: Now) {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.fitness.heard_of(node, is_full, now.time);
-        if is_full && own.is_serving() {
+        if is_full && own.log.is_serving() {
             // The answer shows whether the member is stuck, and a snapshot could help it.
             self.peers.ask_where(node, group);
         }
@@ -291,8 +291,8 @@ impl<P: Page> Shard<P> {
     /// Tells a node that has just connected which groups this node leads.
     fn tell_leads_to(&mut self, node: NodeId) {
         let places: Vec<_> = self.peers.places_of(node).collect();
-        let own = self.groups.iter().filter(|group| group.is_serving());
-        let led: Vec<_> = own.map(|group| (group.id, group.replica.term())).collect();
+        let own = self.groups.iter().filter(|group| group.log.is_serving());
+        let led: Vec<_> = own.map(|group| (group.log.id, group.log.replica.term())).collect();
         for (group, term) in led {
             for place in &places {
                 self.peers.tell_leads_to(*place, group, term);
@@ -317,7 +317,7 @@ impl<P: Page> Shard<P> {
         loop {
             let catalog = &self.control.catalog;
             let group = self.groups.at_mut(index);
-            let id = group.id;
+            let id = group.log.id;
             let Some(work) = group.work(now, &|key| catalog.was_deleted(key)) else { return };
             match work {
                 GroupWork::WriteVote { at, page } => {
@@ -330,7 +330,7 @@ impl<P: Page> Shard<P> {
                     let line = format!(
                         "group {id}: entries {first} to {last} were cut off: the leader of term \
                          {} has others there, and none of these was known to be committed",
-                        group.replica.term()
+                        group.log.replica.term()
                     );
                     self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
                     self.fetches.on_truncated(id, at);
@@ -354,7 +354,7 @@ impl<P: Page> Shard<P> {
     /// This node, or the leader of the group, lacks entries that it should have.
     fn on_trouble(&mut self, index: usize, trouble: Trouble) {
         let group = self.groups.at_mut(index);
-        let id = group.id;
+        let id = group.log.id;
         let replies = group.following.abandon();
         let line = match trouble {
             Trouble::Lost { leader, acknowledged, last } => {
@@ -394,12 +394,12 @@ impl<P: Page> Shard<P> {
         let mut pages = Vec::with_capacity(message.places.len());
         for place in &message.places {
             // Raft's log begins where the cache does, so a missing entry was just evicted.
-            let Some(entry) = group.journal.cached(place.position) else { return };
+            let Some(entry) = group.log.journal.cached(place.position) else { return };
             let (page, end) = (entry.page.clone(), place.bytes as usize);
             pages.push(ResponseSlice::Page { page, start: 0, end });
         }
-        let at_once = group.pending.waiting(AckLevel::Replicated) > 0;
-        self.peers.send_raft(message.to, group.id, at_once, |out| message.encode(out), pages);
+        let at_once = group.log.pending.waiting(AckLevel::Replicated) > 0;
+        self.peers.send_raft(message.to, group.log.id, at_once, |out| message.encode(out), pages);
     }
 
     /// Sends proposed changes of the catalog to the node that leads group 0.
@@ -411,17 +411,17 @@ impl<P: Page> Shard<P> {
             self.peers.answer(to, |out| wire::put_proposed(version, out));
         }
         let Some(group) = self.groups.get_mut(CATALOG_GROUP) else { return };
-        if group.is_serving() {
-            let before = group.control.len();
+        if group.log.is_serving() {
+            let before = group.log.control.len();
             self.control.append_proposals(group);
             // Items that were there before wait for room in the journal, and that comes with an
             // input.
-            self.again |= group.control.len() > before;
+            self.again |= group.log.control.len() > before;
             return;
         }
         let leader = match group.is_filling() {
             true => self.cluster.leading(CATALOG_GROUP).map(|leader| leader.node),
-            false => group.replica.leader(),
+            false => group.log.replica.leader(),
         };
         let Some(leader) = leader.filter(|leader| *leader != self.config.node) else { return };
         while let Some(proposal) = self.control.poll_proposal() {

@@ -101,7 +101,7 @@ impl<P: Page> Shard<P> {
         // A node that is alone needs nobody for its start. So visitors wait, too, until it knows
         // whether ACLs are on.
         let needs_others = self.cluster.has_others()
-            || self.groups.iter().any(|group| group.replica.members().len() != 1);
+            || self.groups.iter().any(|group| group.log.replica.members().len() != 1);
         // The rights of a user are in the catalog, too.
         let is_user = self.sessions.client(connection).is_some_and(|it| it.principal != ANONYMOUS);
         let is_heard = needs_others && !is_user;

@@ -35,7 +35,7 @@ impl<P: Page> Shard<P> {
     }
 
     fn start(&mut self, now: Time) {
-        let catalog = self.groups.iter().find(|group| group.id == CATALOG_GROUP);
+        let catalog = self.groups.iter().find(|group| group.log.id == CATALOG_GROUP);
         if catalog.is_some_and(RaftGroup::is_current) && !self.control.has_catalog() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
             // The next turn creates that user, and no event may be coming to cause one.
@@ -63,17 +63,17 @@ impl<P: Page> Shard<P> {
     fn stop(&mut self) {
         let alone = !self.cluster.has_others();
         let done = self.groups.iter().all(|group| {
-            let at_rest = if group.is_stuck() {
-                group.journal.writes_in_flight() == 0
+            let at_rest = if group.log.is_stuck() {
+                group.log.journal.writes_in_flight() == 0
             } else if alone {
                 group.is_drained()
-                    && (group.checkpoint.has_failed()
-                        || group.applied().end <= group.checkpoint.position)
+                    && (group.log.checkpoint.has_failed()
+                        || group.log.applied().end <= group.log.checkpoint.position)
             } else {
                 // This node learns what the leader has committed meanwhile when it starts again.
-                group.following.is_closed() && group.journal.writes_in_flight() == 0
+                group.following.is_closed() && group.log.journal.writes_in_flight() == 0
             };
-            at_rest && group.queue.is_empty() && !group.checkpoint.is_writing()
+            at_rest && group.log.queue.is_empty() && !group.log.checkpoint.is_writing()
         });
         if done {
             self.state = State::Stopped;

@@ -18,8 +18,8 @@ impl<P: Page> Shard<P> {
     pub(crate) fn plan_settling(&mut self, now: Now) {
         for index in 0..self.groups.len() {
             let group = self.groups.at(index);
-            if group.settled.due.is_some_and(|due| due <= now.time) {
-                self.settle(group.id, now, |settle| settle.plan());
+            if group.log.settled.due.is_some_and(|due| due <= now.time) {
+                self.settle(group.log.id, now, |settle| settle.plan());
                 // A checkpoint or the end of a snapshot may be due now.
                 self.again = true;
             }
@@ -70,7 +70,7 @@ impl<P: Page> Shard<P> {
     pub(crate) fn on_journal_grown(&mut self, group: RaftGroupId, now: Now) {
         let is_filling_up = self.settle(group, now, |settle| {
             settle.on_room();
-            let journal = &settle.group.journal;
+            let journal = &settle.group.log.journal;
             let bytes = journal.append_position().0.saturating_sub(journal.start().0);
             bytes > settle.journal_size() / 2
         });

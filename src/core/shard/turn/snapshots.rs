@@ -89,15 +89,15 @@ impl<P: Page> Shard<P> {
     /// Members that are being filled report to their leaders if they hear nothing, or lack space.
     pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
         for group in self.groups.iter_mut().filter(|group| group.is_filling()) {
-            let leader = self.cluster.leading(group.id).map(|leader| leader.node);
+            let leader = self.cluster.leading(group.log.id).map(|leader| leader.node);
             let Some(leader) = leader.filter(|leader| *leader != self.config.node) else {
                 continue;
             };
             if group.must_tell_of_full_disk(now) {
-                self.peers.tell_unfit(leader, group.id, true);
+                self.peers.tell_unfit(leader, group.log.id, true);
             }
             if let Some(standing) = group.nudge(now) {
-                self.peers.tell_standing(leader, group.id, standing);
+                self.peers.tell_standing(leader, group.log.id, standing);
             }
         }
     }
@@ -119,7 +119,7 @@ impl<P: Page> Shard<P> {
     }
 
     fn do_fill(&mut self, index: usize, work: Vec<FillWork<P>>, now: Now) {
-        let group = self.groups.at(index).id;
+        let group = self.groups.at(index).log.id;
         for work in work {
             match work {
                 FillWork::Answer { to, standing } => self.answer_standing(to, standing),
@@ -154,7 +154,7 @@ impl<P: Page> Shard<P> {
     fn filled(&mut self, index: usize, now: Now) {
         let group = self.groups.at_mut(index);
         let Some((checkpoint, replies, line)) = group.take_filled(now.time) else { return };
-        let id = group.id;
+        let id = group.log.id;
         let catalog = open::go_on_from(&self.config, group, checkpoint);
         group.snapshots.metrics.received += 1;
         let standing = group.standing();

@@ -58,9 +58,9 @@ impl<P: Page> Shard<P> {
         let catalog = &self.control.catalog;
         self.upkeep.clocks.retain(|node| catalog.layout().nodes.contains_key(&node));
         self.outputs.extend(self.upkeep.look_at_clock(now));
-        for group in self.groups.iter_mut().filter(|group| group.is_serving()) {
+        for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
             self.upkeep.apply_retention(&mut group.log, catalog, now);
-            self.again |= !group.control.is_empty();
+            self.again |= !group.log.control.is_empty();
         }
         self.outputs.extend(self.upkeep.report(now.time));
         if self.knows_settings() {
@@ -70,11 +70,11 @@ impl<P: Page> Shard<P> {
         }
         // Segments can also become useless after a shutdown or when a topic is deleted. Then no log
         // start moves that would free them, and the next checkpoint may be far away.
-        let is_full = self.groups.iter().any(|group| group.space_deadline().is_some());
+        let is_full = self.groups.iter().any(|group| group.log.space_deadline().is_some());
         for index in 0..self.groups.len() {
             let group = self.groups.at_mut(index);
             // A quiet group doesn't notice that its neighbours lack space.
-            if (is_full || group.space.has_lost_partitions) && !group.is_filling() {
+            if (is_full || group.log.space.has_lost_partitions) && !group.is_filling() {
                 group.log.hurry_checkpoint(now.time);
             }
             group.log.settled.plan_now();
@@ -87,26 +87,26 @@ impl<P: Page> Shard<P> {
     pub(crate) fn take_checkpoint(&mut self, index: usize) {
         let stopping = self.state == State::Stopping;
         let group = self.groups.at_mut(index);
-        if group.is_filling() || group.is_stuck() {
+        if group.is_filling() || group.log.is_stuck() {
             return group.log.checkpoint.drop_taken();
         }
-        let applied = group.applied();
+        let applied = group.log.applied();
         let is_last = stopping
             && group.is_drained()
-            && group.queue.is_empty()
-            && !group.checkpoint.is_writing()
-            && !group.checkpoint.has_failed()
-            && applied.end > group.checkpoint.position;
-        if is_last || group.checkpoint.is_due(applied.end) {
-            let catalog = (group.id == CATALOG_GROUP).then_some(&self.control.catalog);
-            let bytes = Bytes::from(checkpoint::encode(group, catalog));
+            && group.log.queue.is_empty()
+            && !group.log.checkpoint.is_writing()
+            && !group.log.checkpoint.has_failed()
+            && applied.end > group.log.checkpoint.position;
+        if is_last || group.log.checkpoint.is_due(applied.end) {
+            let catalog = (group.log.id == CATALOG_GROUP).then_some(&self.control.catalog);
+            let bytes = Bytes::from(checkpoint::encode(&group.log, catalog));
             group.log.checkpoint.take(applied, bytes);
             group.log.settled.on_checkpoint_taken();
         }
-        let flushed = group.progress().flush;
+        let flushed = group.log.progress().flush;
         if let Some((until, bytes)) = group.log.checkpoint.poll(flushed) {
             group.snapshots.keep(|| retention::start_after(&group.log, until.end), until, &bytes);
-            let (group, position) = (group.id, until.end);
+            let (group, position) = (group.log.id, until.end);
             self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
         }
     }
@@ -150,7 +150,7 @@ impl<P: Page> Shard<P> {
             self.on_journal_grown(group, now);
         }
         let Some(created) = self.groups.get_mut(group) else { return };
-        let is_news = created.space_deadline().is_none() && !created.has_told_of_room();
+        let is_news = created.log.space_deadline().is_none() && !created.has_told_of_room();
         if result == Err(IoFailure::NoSpace) && is_news {
             let what = match created.has_nothing_left() {
                 true => "Nothing can be written, and the group has no leader,",

@@ -298,8 +298,8 @@ impl Consensus {
     ) -> Result<Vec<(u32, u64)>, String> {
         let mut elected = Vec::new();
         for group in shard.groups().iter() {
-            let (id, term) = (group.id.0, group.replica.term().0);
-            if group.replica.is_leader() {
+            let (id, term) = (group.log.id.0, group.log.replica.term().0);
+            if group.log.replica.is_leader() {
                 let leader = *self.leaders.entry((id, term)).or_insert_with(|| {
                     elected.push((id, term));
                     (node, now)
@@ -311,8 +311,8 @@ impl Consensus {
                     ));
                 }
             }
-            let applied = group.applied();
-            let flush = group.progress().flush.0;
+            let applied = group.log.applied();
+            let flush = group.log.progress().flush.0;
             // A replica that is being filled has discarded its earlier data.
             let counts = if group.is_filling() { 0 } else { flush };
             let before = self.flushed.insert((node, id), counts).unwrap_or(0);
@@ -322,7 +322,7 @@ impl Consensus {
                 self.had.insert((node, id), before);
             }
             self.compare(node, id, applied.index.0, flush)?;
-            self.ledger.committed(group.id, applied.index.0, applied.crc);
+            self.ledger.committed(group.log.id, applied.index.0, applied.crc);
             if id == 0 {
                 self.placement.committed(applied.index.0, applied.crc);
             }
@@ -454,25 +454,25 @@ impl Consensus {
             let Host { node, disk, rotten, .. } = host;
             let groups = node.iter().flat_map(|node| &node.shards);
             for group in groups.flat_map(|running| running.shard.groups().iter()) {
-                let start = group.journal.start();
-                let end = group.applied().end.min(group.journal.flush_position());
-                let committed = self.committed.get(&group.id.0).map_or(&[][..], Vec::as_slice);
+                let start = group.log.journal.start();
+                let end = group.log.applied().end.min(group.log.journal.flush_position());
+                let committed = self.committed.get(&group.log.id.0).map_or(&[][..], Vec::as_slice);
                 let held = committed
                     .iter()
                     .flatten()
                     .filter(|entry| entry.position >= start.0 && entry.end() <= end.0);
                 for entry in held {
-                    let segment_bytes = group.journal.segment_bytes();
+                    let segment_bytes = group.log.journal.segment_bytes();
                     let segment = SegmentId(entry.position / segment_bytes);
                     let mut bytes = vec![0; entry.bytes as usize];
-                    disk.read(group.id, segment, entry.position % segment_bytes, &mut bytes)?;
+                    disk.read(group.log.id, segment, entry.position % segment_bytes, &mut bytes)?;
                     let found = Entry::read(&bytes, Position(entry.position));
-                    let is_rotten = rotten.contains(&(group.id, Position(entry.position)));
+                    let is_rotten = rotten.contains(&(group.log.id, Position(entry.position)));
                     if found.is_none_or(|found| found.crc != entry.crc) && !is_rotten {
                         return Err(format!(
                             "consensus: the disk of node {number} doesn't hold {entry:?} of group \
                              {}",
-                            group.id
+                            group.log.id
                         ));
                     }
                 }

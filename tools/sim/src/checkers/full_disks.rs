@@ -35,31 +35,32 @@ impl World {
     pub(crate) fn waste_on_full_disks(&self) -> Option<String> {
         self.replicas().find_map(|(node, group)| {
             let host = &self.hosts[node];
-            let is_full = host.full_until > self.now && group.space_deadline().is_some();
+            let is_full = host.full_until > self.now && group.log.space_deadline().is_some();
             // Repairs and snapshots need room, and a node may need them before it can serve.
             if !is_full || !host.is_ready() || host.is_damaged() || group.is_filling() {
                 return None;
             }
-            let first = group.journal.locate(group.journal.start()).0;
-            let waste = match group.applied().end.0 > (first.0 + 1) * self.plan.segment_bytes {
+            let first = group.log.journal.locate(group.log.journal.start()).0;
+            let waste = match group.log.applied().end.0 > (first.0 + 1) * self.plan.segment_bytes {
                 true => format!("segment {first}"),
                 false => format!("the expired dense file {}", self.expired_file(group)?),
             };
-            Some(format!("node {node}, group {}: the full disk keeps {waste}", group.id))
+            Some(format!("node {node}, group {}: the full disk keeps {waste}", group.log.id))
         })
     }
 
     /// A file of a leader in which `retention.ms` has ended all records.
     fn expired_file(&self, group: &RaftGroup<MemoryPage>) -> Option<DenseId> {
         let now = self.clocks(0).wallclock.0 - self.clock_slack_ms();
-        let mut expired: Vec<DenseId> = group.settled.manifest.files().keys().copied().collect();
-        for (key, blocks) in group.settled.manifest.partitions() {
+        let mut expired: Vec<DenseId> =
+            group.log.settled.manifest.files().keys().copied().collect();
+        for (key, blocks) in group.log.settled.manifest.partitions() {
             let retention_ms = self.history(key).and_then(|(topic, _)| topic.retention_ms);
             let oldest = retention_ms.map_or(i64::MIN, |ms| now - ms);
             for kept in blocks.iter().skip_while(|block| block.max_timestamp < oldest) {
                 expired.retain(|file| *file != kept.file);
             }
         }
-        expired.first().copied().filter(|_| group.is_serving())
+        expired.first().copied().filter(|_| group.log.is_serving())
     }
 }

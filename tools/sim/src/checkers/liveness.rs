@@ -49,7 +49,7 @@ pub fn serving(hosts: &[Host], belongs: impl Fn(usize) -> bool) -> Result<(), St
     let groups = shards(hosts).flat_map(|(_, shard)| shard.shard.groups().iter());
     let mut led = BTreeMap::<u32, usize>::new();
     for group in groups {
-        *led.entry(group.id.0).or_default() += usize::from(group.is_serving());
+        *led.entry(group.log.id.0).or_default() += usize::from(group.log.is_serving());
     }
     match led.iter().find(|(_, leaders)| **leaders != 1) {
         None if all_serve => Ok(()),
@@ -75,17 +75,17 @@ pub fn state(hosts: &[Host]) -> String {
         let shard = running.shard.config().shard;
         lines.push(format!("node {node} shard {shard} ready {}", running.ready));
         for group in running.shard.groups().iter() {
-            let replica = &group.replica;
-            let (committed, progress) = (replica.committed().0, group.progress());
+            let replica = &group.log.replica;
+            let (committed, progress) = (replica.committed().0, group.log.progress());
             lines.push(format!(
                 "  group {}: leader {:?} term {} leads {} serves {} commit {committed} applied {} \
                  {progress:?}",
-                group.id,
+                group.log.id,
                 replica.leader(),
                 replica.term(),
                 replica.is_leader(),
-                group.is_serving(),
-                group.applied().index
+                group.log.is_serving(),
+                group.log.applied().index
             ));
         }
     }

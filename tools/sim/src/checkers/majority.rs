@@ -36,24 +36,24 @@ impl Majority {
         consensus: &Consensus,
     ) -> Result<(), String> {
         for group in shard.groups().iter() {
-            let (replica, committed) = (&group.replica, group.replica.committed().0.0);
+            let (replica, committed) = (&group.log.replica, group.log.replica.committed().0.0);
             let (leads, members) = (replica.is_leader(), replica.group_members());
-            let Some(known) = self.last.get_mut(&(node, group.id)) else {
+            let Some(known) = self.last.get_mut(&(node, group.log.id)) else {
                 let known = Known { leads, committed, members: members.clone() };
-                self.last.insert((node, group.id), known);
+                self.last.insert((node, group.log.id), known);
                 continue;
             };
             if leads && known.leads && committed > known.committed {
                 // The members may have changed in this turn, before or after the commit.
                 let is_held = |members: &Members| {
-                    consensus.majority_has(node, group.id.0, committed, &members.voters)
+                    consensus.majority_has(node, group.log.id.0, committed, &members.voters)
                 };
                 let (now, before) = (is_held(members), is_held(&known.members));
                 if let (Err(why), Err(_)) = (now, before) {
                     return Err(format!(
                         "durability: node {node} has committed entry {committed} of group {}, and \
                          on the disks of a majority {why}",
-                        group.id
+                        group.log.id
                     ));
                 }
             }

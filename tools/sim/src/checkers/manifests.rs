@@ -52,7 +52,7 @@ impl World {
         let wrong = |why| format!("dense: node {node}, group {id}: {why}");
         let was_damaged = host.disk.dense.damaged.contains(&id);
         let mut is_whole = !was_damaged || self.has_directories(node, group);
-        for partition in group.partitions.iter() {
+        for partition in group.log.partitions.iter() {
             match self.find_loss(node, group, partition, was_damaged) {
                 Some(_) if was_damaged => is_whole = false,
                 Some(loss) => {
@@ -70,9 +70,9 @@ impl World {
     }
 
     fn has_directories(&self, node: usize, group: &Replica) -> bool {
-        let (dense, manifest) = (&self.hosts[node].disk.dense, &group.settled.manifest);
-        manifest.files().keys().all(|file| dense.directory((group.id, *file)).is_some())
-            && group.partitions.iter().all(|it| group.settled.missing(it).is_empty())
+        let (dense, manifest) = (&self.hosts[node].disk.dense, &group.log.settled.manifest);
+        manifest.files().keys().all(|file| dense.directory((group.log.id, *file)).is_some())
+            && group.log.partitions.iter().all(|it| group.log.settled.missing(it).is_empty())
     }
 
     /// The first records of a partition that a node should have and hasn't.
@@ -88,22 +88,22 @@ impl World {
         // After a crash, a node may have forgotten a log start for which it has removed files. But
         // damage is only over once the node itself knows that nobody can ask for the block.
         let known = partition.log_start();
-        let blocks = group.settled.manifest.blocks_from(key, known).iter();
+        let blocks = group.log.settled.manifest.blocks_from(key, known).iter();
         let is_gone = |block: &&Block| match reads_blocks {
-            true => dense.batches(group.id, key, block).is_none(),
-            false => !dense.files.contains_key(&(group.id, block.file)),
+            true => dense.batches(group.log.id, key, block).is_none(),
+            false => !dense.files.contains_key(&(group.log.id, block.file)),
         };
         if let Some(block) = blocks.clone().find(is_gone) {
             return Some(format!("{block:?} isn't on the disk"));
         }
         let mut next = Offset(history.log_start);
         for block in blocks {
-            if block.first <= next && group.settled.manifest.flaw(block).is_none() {
+            if block.first <= next && group.log.settled.manifest.flaw(block).is_none() {
                 next = next.max(block.next);
             }
         }
         let entry = *history.entries.get(next.0 as usize).filter(|_| next < partition.log_end())?;
-        let is_lost = next < partition.journal_from() || entry < group.journal.start();
+        let is_lost = next < partition.journal_from() || entry < group.log.journal.start();
         is_lost.then(|| format!("offset {next} is neither in a block nor in the journal"))
     }
 
@@ -128,18 +128,18 @@ impl World {
 
     fn check_deleted(&self, node: usize, group: &Replica, it: &Partition) -> Result<(), String> {
         let found = self.checks.compaction.orphans.get(&it.key).zip(self.history(it.key));
-        let found = found.filter(|_| group.settled.missing(it).is_empty());
+        let found = found.filter(|_| group.log.settled.missing(it).is_empty());
         let Some((orphans, (_, history))) = found else { return Ok(()) };
         let mut gone = BTreeSet::new();
-        for block in group.settled.manifest.blocks_from(it.key, Offset(history.log_start)) {
-            let lacking = self.check_block(node, group.id, it.key, block)?;
+        for block in group.log.settled.manifest.blocks_from(it.key, Offset(history.log_start)) {
+            let lacking = self.check_block(node, group.log.id, it.key, block)?;
             gone.extend(lacking.iter().map(|record| record.offset));
         }
         let kept = orphans.range(history.log_start..).filter(|(offset, _)| !gone.contains(*offset));
         for (offset, _) in kept {
             let value = &history.records[*offset as usize];
             let is_for_good = history.last_of_key(value).is_some_and(|last| gone.contains(&last));
-            if is_for_good || self.stays_clean(node, group.id) {
+            if is_for_good || self.stays_clean(node, group.log.id) {
                 let how = if is_for_good { "here" } else { "on another node" };
                 let key = it.key;
                 return Err(format!(
@@ -171,13 +171,14 @@ impl World {
     /// The broken rule.
     pub(crate) fn audit_manifests(&self) -> Result<(), String> {
         for (node, group) in self.replicas() {
-            if self.hosts[node].disk.dense.damaged.contains(&group.id) {
+            if self.hosts[node].disk.dense.damaged.contains(&group.log.id) {
                 continue;
             }
-            for (key, _) in group.settled.manifest.partitions() {
+            for (key, _) in group.log.settled.manifest.partitions() {
                 let Some((_, history)) = self.history(key) else { continue };
-                for block in group.settled.manifest.blocks_from(key, Offset(history.log_start)) {
-                    let checked = self.check_block(node, group.id, key, block);
+                for block in group.log.settled.manifest.blocks_from(key, Offset(history.log_start))
+                {
+                    let checked = self.check_block(node, group.log.id, key, block);
                     checked.map_err(|why| format!("dense: the disk of node {node}: {why}"))?;
                 }
             }
@@ -195,31 +196,33 @@ impl World {
         }
         self.replicas().find_map(|(node, group)| {
             let why = self.unfinished(node, group)?;
-            Some(format!("node {node}, group {}: {why}", group.id))
+            Some(format!("node {node}, group {}: {why}", group.log.id))
         })
     }
 
     fn unfinished(&self, node: usize, group: &Replica) -> Option<String> {
-        let (host, settled) = (&self.hosts[node], &group.settled);
+        let (host, settled) = (&self.hosts[node], &group.log.settled);
         let dense = &host.disk.dense;
-        if dense.damaged.contains(&group.id) {
+        if dense.damaged.contains(&group.log.id) {
             return Some("damage isn't mended".into());
         }
         let is_dead = |file| !settled.manifest.files().contains_key(file);
-        if dense.list(group.id).iter().any(|(file, _)| is_dead(file)) || dense.has_unfinished() {
+        if dense.list(group.log.id).iter().any(|(file, _)| is_dead(file)) || dense.has_unfinished()
+        {
             return Some("a dead file is left".into());
         }
         // The oldest segment stays until the journal has its size without it. One that no partition
         // needs stays until the next checkpoint.
         let segment = self.plan.segment_bytes;
         let size = self.plan.settling.journal_bytes(node).max(segment) + segment;
-        let length = group.applied().end.0.saturating_sub(group.journal.start().0);
-        let waits = group.checkpoint.position.0 < group.journal.start().0 + segment
+        let length = group.log.applied().end.0.saturating_sub(group.log.journal.start().0);
+        let waits = group.log.checkpoint.position.0 < group.log.journal.start().0 + segment
             && group
+                .log
                 .partitions
                 .iter()
                 .filter_map(Partition::oldest_position)
-                .all(|oldest| oldest.0 + size >= group.applied().end.0);
+                .all(|oldest| oldest.0 + size >= group.log.applied().end.0);
         if length > size && !waits {
             return Some(format!("the journal keeps {length} bytes"));
         }

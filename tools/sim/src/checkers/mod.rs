@@ -86,11 +86,11 @@ impl Checks {
         queues::turned(shard)?;
         let elected = self.consensus.turned(place.node, shard, now)?;
         self.majority.turned(place.node, shard, &self.consensus)?;
-        for group in shard.groups().iter().filter(|group| group.is_serving()) {
-            let (id, consensus) = (group.id.0, &self.consensus);
-            if consensus.is_newest(id, group.replica.term().0) {
+        for group in shard.groups().iter().filter(|group| group.log.is_serving()) {
+            let (id, consensus) = (group.log.id.0, &self.consensus);
+            if consensus.is_newest(id, group.log.replica.term().0) {
                 let is_kept = |name: &str| consensus.coordinator_for(name) == Some(id);
-                self.groups.kept(&group.consumer_groups, is_kept, now)?;
+                self.groups.kept(&group.log.consumer_groups, is_kept, now)?;
             }
         }
         Ok(elected)

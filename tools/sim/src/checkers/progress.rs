@@ -34,29 +34,29 @@ impl ProgressCheck {
         // as before. But its journal then begins where its leader's did, which may keep more.
         for group in shard.groups().iter() {
             if group.is_filling() {
-                self.last.entry((node, group.id)).and_modify(|it| it.start = Position(0));
+                self.last.entry((node, group.log.id)).and_modify(|it| it.start = Position(0));
                 continue;
             }
-            let progress = group.progress();
+            let progress = group.log.progress();
             let now = Positions {
-                start: group.journal.start(),
-                apply: group.applied().end,
+                start: group.log.journal.start(),
+                apply: group.log.applied().end,
                 commit: progress.commit,
                 received: progress.received,
                 flush: progress.flush,
                 append: progress.append,
             };
-            let ordered = now.start <= group.journal.entry_start(now.apply)
+            let ordered = now.start <= group.log.journal.entry_start(now.apply)
                 && now.apply <= now.commit
                 && now.commit.max(now.flush).max(now.received) <= now.append
-                && now.flush == group.journal.flush_position()
-                && now.append == group.journal.append_position();
+                && now.flush == group.log.journal.flush_position()
+                && now.append == group.log.journal.append_position();
             if !ordered {
-                return Err(format!("progress: group {} is out of order: {now:?}", group.id));
+                return Err(format!("progress: group {} is out of order: {now:?}", group.log.id));
             }
             // In a cluster, another leader may remove uncommitted entries.
-            let alone = group.replica.is_alone();
-            let went_back = self.last.insert((node, group.id), now).filter(|before| {
+            let alone = group.log.replica.is_alone();
+            let went_back = self.last.insert((node, group.log.id), now).filter(|before| {
                 now.start < before.start
                     || now.apply < before.apply
                     || now.commit < before.commit
@@ -65,7 +65,7 @@ impl ProgressCheck {
                     || alone && now.append < before.append
             });
             if let Some(before) = went_back {
-                let id = group.id;
+                let id = group.log.id;
                 return Err(format!("progress: group {id} went back from {before:?} to {now:?}"));
             }
         }

@@ -26,9 +26,9 @@ pub fn turned(shard: &Shard<MemoryPage>) -> Result<(), String> {
         return Err(format!("queues: {waiting} requests wait"));
     }
     for group in groups.iter() {
-        let out = group.journal.writes_in_flight();
+        let out = group.log.journal.writes_in_flight();
         if out > JOURNAL_WRITES_IN_FLIGHT_MAX {
-            return Err(format!("queues: group {} has {out} writes in flight", group.id));
+            return Err(format!("queues: group {} has {out} writes in flight", group.log.id));
         }
     }
     Ok(())

@@ -52,7 +52,7 @@ impl World {
                 for source in &mut task.sources {
                     let Some(round) = &mut source.round else { continue };
                     let ripe = (0..self.hosts.len()).filter(counts).filter_map(|other| {
-                        let manifest = &held(&self.hosts[other], job.group)?.settled.manifest;
+                        let manifest = &held(&self.hosts[other], job.group)?.log.settled.manifest;
                         let then = self.clocks(other).wallclock.0 - round.delete_retention_ms;
                         let cleaned = manifest.cleaned(source.key);
                         Some(cleaned.map_or(Offset(0), |it| it.until_at(Wallclock(then))))

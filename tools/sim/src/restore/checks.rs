@@ -84,20 +84,20 @@ impl World {
 
 impl Restored {
     fn partitions(&self) -> impl Iterator<Item = &Partition> {
-        self.shard.groups().iter().flat_map(|group| group.partitions.iter())
+        self.shard.groups().iter().flat_map(|group| group.log.partitions.iter())
     }
 
     /// Something that an open transaction has written, in words.
     fn unended(&self) -> Option<String> {
         self.shard.groups().iter().find_map(|group| {
             let is_open = |it: &&Partition| it.open_transactions().next().is_some();
-            let what = match group.partitions.iter().find(is_open) {
+            let what = match group.log.partitions.iter().find(is_open) {
                 Some(it) => format!("{:?} in {}", it.open_transactions().next(), it.key),
-                None if group.consumer_groups.staged_bytes() > 0 => "staged offsets".to_owned(),
+                None if group.log.consumer_groups.staged_bytes() > 0 => "staged offsets".to_owned(),
                 None => return None,
             };
-            let opened = Vec::from_iter(group.transactions.store.all_opened());
-            Some(format!("group {} has {what}, and has opened {opened:?}", group.id))
+            let opened = Vec::from_iter(group.log.transactions.store.all_opened());
+            Some(format!("group {} has {what}, and has opened {opened:?}", group.log.id))
         })
     }
 

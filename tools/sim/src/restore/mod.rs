@@ -66,8 +66,8 @@ impl World {
         let shard = &process.shards[usize::from(process.shard_of(id))].shard;
         let is_committed = shard.groups().get(id).is_some_and(|group| {
             !group.is_filling()
-                && group.last_entry().index == group.applied().index
-                && group.journal.is_at_rest()
+                && group.log.last_entry().index == group.log.applied().index
+                && group.log.journal.is_at_rest()
         });
         if is_committed && !host.is_damaged() && !host.disk.is_given_up(id) {
             backup.disk.put_folder(id, host.disk.folder(id));

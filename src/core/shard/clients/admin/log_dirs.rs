@@ -83,7 +83,7 @@ impl<P: Page> Admin<'_, P> {
             }
         }
         let directory = StrBytes::from_string(self.config.data_directory.clone());
-        let is_full = self.groups.iter().any(|group| group.suffers_from_full_disk());
+        let is_full = self.groups.iter().any(|group| group.log.suffers_from_full_disk());
         let code = if is_full { ErrorCode::KAFKA_STORAGE_ERROR } else { ErrorCode::NONE };
         DescribeLogDirsResult::default()
             .with_error_code(code.code())

@@ -183,7 +183,7 @@ impl<P: Page> Admin<'_, P> {
         let Some(id) = self.group_of(number) else {
             return failed(number, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         };
-        if let Some(group) = self.groups.get(id).filter(|group| group.is_serving()) {
+        if let Some(group) = self.groups.get(id).filter(|group| group.log.is_serving()) {
             return self.describe_led(number, group, now);
         }
         let unserved = failed(number, ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -205,12 +205,12 @@ impl<P: Page> Admin<'_, P> {
             return described;
         };
         let held = self.groups.get(id).filter(|group| !group.is_filling());
-        let (voters, learners) = match held.map(|group| group.replica.group_members()) {
+        let (voters, learners) = match held.map(|group| group.log.replica.group_members()) {
             Some(members) => (&members.voters[..], &members.learners[..]),
             None => (self.cluster.holders(id), &[][..]),
         };
         // The leader has at least the entries that it has sent.
-        let last = held.map_or(UNKNOWN, |group| group.replica.last_index().0 as i64);
+        let last = held.map_or(UNKNOWN, |group| group.log.replica.last_index().0 as i64);
         let leader = described.leader_id;
         let state = |node: &NodeId| {
             let state = self.replica_state(id, *node);
@@ -220,7 +220,7 @@ impl<P: Page> Admin<'_, P> {
                 .with_last_fetch_timestamp(UNKNOWN)
                 .with_last_caught_up_timestamp(UNKNOWN)
         };
-        let committed = held.map_or(UNKNOWN, |group| group.replica.committed().0.0 as i64);
+        let committed = held.map_or(UNKNOWN, |group| group.log.replica.committed().0.0 as i64);
         described
             .with_error_code(ErrorCode::NONE.code())
             .with_high_watermark(committed)
@@ -229,20 +229,20 @@ impl<P: Page> Admin<'_, P> {
     }
 
     fn describe_led(&self, number: i32, group: &RaftGroup<P>, now: Now) -> PartitionData {
-        let last = group.replica.last_index().0 as i64;
+        let last = group.log.replica.last_index().0 as i64;
         let mut described = PartitionData::default()
             .with_partition_index(number)
             .with_leader_id(BrokerId(self.cluster.own_id()))
-            .with_leader_epoch(group.replica.term().0 as i32)
-            .with_high_watermark(group.replica.committed().0.0 as i64);
-        for member in group.replica.members() {
+            .with_leader_epoch(group.log.replica.term().0 as i32)
+            .with_high_watermark(group.log.replica.committed().0.0 as i64);
+        for member in group.log.replica.members() {
             let mut state = match member.node == self.config.node {
                 true => self
-                    .replica_state(group.id, member.node)
+                    .replica_state(group.log.id, member.node)
                     .with_log_end_offset(last)
                     .with_last_fetch_timestamp(UNKNOWN)
                     .with_last_caught_up_timestamp(now.wallclock.0),
-                false => self.describe_member(group.id, member, last, now),
+                false => self.describe_member(group.log.id, member, last, now),
             };
             if let Some(progress) = group.snapshot_progress(member.node) {
                 progress.add_to(&mut state);

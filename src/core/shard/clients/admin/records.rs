@@ -71,7 +71,8 @@ impl<P: Page> Admin<'_, P> {
         let response = DeleteRecordsResponse::default().with_topics(topics);
         let response = Response::DeleteRecords(response);
         let mut deadline = deadline_after(now, request.timeout_ms);
-        let is_alone = |id| self.groups.get(id).is_some_and(|it| it.replica.members().len() == 1);
+        let is_alone =
+            |id| self.groups.get(id).is_some_and(|it| it.log.replica.members().len() == 1);
         if moves.iter().all(|(_, group, ..)| is_alone(*group)) {
             deadline = deadline.max(now + OWN_TIME);
         }
@@ -96,9 +97,9 @@ impl<P: Page> Admin<'_, P> {
         let topic = self.control.catalog.topic(topic.as_bytes());
         let placement = topic.and_then(|topic| place(topic, partition));
         let placement = placement.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        let group = self.groups.get(placement.group).filter(|group| group.is_serving());
+        let group = self.groups.get(placement.group).filter(|group| group.log.is_serving());
         let group = group.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-        let partition = group.partitions.by_key(placement.key);
+        let partition = group.log.partitions.by_key(placement.key);
         let partition = partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         if topic.is_some_and(|topic| topic.config.is_only_compacted) {
             return Err(ErrorCode::POLICY_VIOLATION);

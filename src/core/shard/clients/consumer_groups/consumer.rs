@@ -97,7 +97,7 @@ impl<P: Page> Coordination<'_, P> {
         described: DescribedGroup,
     ) -> DescribedGroup {
         let id = described.group_id.as_str();
-        let stored = group_of(self.groups, raft_group).consumer_groups.group(id);
+        let stored = group_of(self.groups, raft_group).log.consumer_groups.group(id);
         let live = self.state.coordinator(raft_group).and_then(|coordinator| coordinator.group(id));
         let is_classic = matches!(live, Some(LiveGroup::Classic(_)));
         let state = stored.and_then(|stored| stored.modern()).filter(|_| !is_classic);

@@ -66,7 +66,7 @@ impl<P: Page> Coordination<'_, P> {
         if let Some(LiveGroup::Classic(group)) = coordinator.group(&id) {
             return describe_members(group, described);
         }
-        let stored = group_of(self.groups, raft_group).consumer_groups.group(&id);
+        let stored = group_of(self.groups, raft_group).log.consumer_groups.group(&id);
         let modern = stored.is_some_and(|stored| stored.modern().is_some());
         if let Some(stored) = stored.filter(|_| !modern) {
             return described
@@ -102,7 +102,7 @@ impl<P: Page> Coordination<'_, P> {
                 let response = ListGroupsResponse::default().with_error_code(code);
                 return self.connections.respond(request_id, &header, &response);
             }
-            let listed = self.listed(group.id).into_iter();
+            let listed = self.listed(group.log.id).into_iter();
             groups.extend(
                 listed
                     .filter(|(id, _)| self.rights.has(ResourceKind::Group, id))
@@ -129,7 +129,7 @@ impl<P: Page> Coordination<'_, P> {
     /// The consumer groups of one coordinator.
     fn listed(&self, raft_group: RaftGroupId) -> BTreeMap<&str, Listed<'_>> {
         let Some(coordinator) = self.state.coordinator(raft_group) else { return BTreeMap::new() };
-        let stored = group_of(self.groups, raft_group).consumer_groups.groups();
+        let stored = group_of(self.groups, raft_group).log.consumer_groups.groups();
         let mut listed: BTreeMap<&str, Listed<'_>> = stored
             .map(|(id, stored)| {
                 let modern = stored.modern();

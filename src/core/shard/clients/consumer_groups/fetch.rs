@@ -108,7 +108,7 @@ impl<P: Page> Coordination<'_, P> {
         (member, epoch): (Option<&str>, i32),
     ) -> Result<Option<&StoredGroup>, ErrorCode> {
         let raft_group = self.route(id)?;
-        let stored = group_of(self.groups, raft_group).consumer_groups.group(id);
+        let stored = group_of(self.groups, raft_group).log.consumer_groups.group(id);
         if let Some(state) = stored.and_then(StoredGroup::modern) {
             state.check_fetch(member, epoch).map_err(|error| code_of(error.into()))?;
         }

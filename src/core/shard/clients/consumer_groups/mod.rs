@@ -127,7 +127,7 @@ impl ConsumerGroups {
         let decided = self.leading.iter_mut().filter(|(_, it)| it.coordinator.has_decided());
         for (raft_group, leading) in decided {
             let Some(group) = groups.get_mut(*raft_group) else { continue };
-            if group.refuses_decisions() {
+            if group.log.refuses_decisions() {
                 continue;
             }
             while let Some((batch, data)) = leading.coordinator.take_batch() {
@@ -154,7 +154,7 @@ impl<P: Page> Coordination<'_, P> {
     /// no longer leads.
     pub(crate) fn follow_leadership(&mut self) {
         let groups = &*self.groups;
-        let led = |group: &RaftGroup<P>| group.is_serving().then(|| group.replica.term());
+        let led = |group: &RaftGroup<P>| group.log.is_serving().then(|| group.log.replica.term());
         let known = self.state.leading.iter();
         let over = known.filter(|(raft_group, known)| {
             groups.get(**raft_group).and_then(led) != Some(known.term)
@@ -164,15 +164,15 @@ impl<P: Page> Coordination<'_, P> {
             self.resign(raft_group);
         }
         for group in self.groups.iter() {
-            let Some(term) = led(group).filter(|_| !self.state.leading.contains_key(&group.id))
+            let Some(term) = led(group).filter(|_| !self.state.leading.contains_key(&group.log.id))
             else {
                 continue;
             };
             let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
             let topics = &Known(self.catalog, self.rights);
             let env = Env { now: self.now.time, topics, settings: &settings };
-            let coordinator = Coordinator::recover(&group.consumer_groups, &env);
-            self.state.leading.insert(group.id, Leading { term, coordinator });
+            let coordinator = Coordinator::recover(&group.log.consumer_groups, &env);
+            self.state.leading.insert(group.log.id, Leading { term, coordinator });
             // Otherwise offsets would never expire while leaders change between the checks.
             let soon = self.now.time + RETENTION_INTERVAL;
             self.state.next_retention = self.state.next_retention.min(soon);
@@ -223,7 +223,7 @@ impl<P: Page> Coordination<'_, P> {
     /// one.
     fn route_recorded(&self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         let raft_group = self.route(id)?;
-        match group_of(self.groups, raft_group).refuses_records(0) {
+        match group_of(self.groups, raft_group).log.refuses_records(0) {
             true => Err(ErrorCode::NOT_COORDINATOR),
             false => Ok(raft_group),
         }
@@ -231,7 +231,7 @@ impl<P: Page> Coordination<'_, P> {
 
     /// Whether this shard leads the group but hasn't created its coordinator yet.
     fn is_loading(&self, group: &RaftGroup<P>) -> bool {
-        self.state.coordinator(group.id).is_none() && group.replica.is_leader()
+        self.state.coordinator(group.log.id).is_none() && group.log.replica.is_leader()
     }
 
     /// Like `route`, for requests that need a group id. All requests of members do.
@@ -264,7 +264,7 @@ impl<P: Page> Coordination<'_, P> {
         let modern = modern_settings(config);
         let topics = &Known(self.catalog, self.rights);
         let env = Env { now: self.now.time, topics, settings: &modern };
-        let store = &group_of(self.groups, raft_group).consumer_groups;
+        let store = &group_of(self.groups, raft_group).log.consumer_groups;
         let leading = self.state.leading.get_mut(&raft_group).expect("route has found it");
         let held_bytes = leading.coordinator.held_bytes();
         let context = Context { now: self.now, settings: &settings, store, held_bytes };

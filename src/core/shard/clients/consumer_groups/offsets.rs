@@ -198,7 +198,7 @@ impl<P: Page> Coordination<'_, P> {
             let is_drained = self.state.coordinator(*raft_group).is_none_or(|it| it.is_drained());
             // Decisions that wait for room on a full disk haven't been acknowledged to anybody, so
             // they can be ignored.
-            is_drained || group_of(self.groups, *raft_group).refuses_decisions()
+            is_drained || group_of(self.groups, *raft_group).log.refuses_decisions()
         };
         let missing: Vec<RaftGroupId> =
             raft_groups.into_iter().filter(|raft_group| !drained(raft_group)).collect();
@@ -276,7 +276,7 @@ impl<P: Page> Coordination<'_, P> {
                 }
             }
             Some(_) => Ok(Subscribed::To(BTreeSet::new())),
-            None if group_of(self.groups, raft_group).consumer_groups.group(id).is_some() => {
+            None if group_of(self.groups, raft_group).log.consumer_groups.group(id).is_some() => {
                 Ok(Subscribed::To(BTreeSet::new()))
             }
             None => Err(ErrorCode::GROUP_ID_NOT_FOUND),

@@ -39,10 +39,10 @@ impl<P: Page> Coordination<'_, P> {
         }
         // If the disk is full, the next check will do it.
         let has_room =
-            |raft_group: &RaftGroupId| !group_of(self.groups, *raft_group).refuses_records(0);
+            |raft_group: &RaftGroupId| !group_of(self.groups, *raft_group).log.refuses_records(0);
         let coordinators = self.state.coordinators().filter(|(raft_group, _)| has_room(raft_group));
         let records = coordinators.map(|(raft_group, coordinator)| {
-            let stored = group_of(self.groups, raft_group).consumer_groups.groups();
+            let stored = group_of(self.groups, raft_group).log.consumer_groups.groups();
             let expired = |(id, stored)| self.expired_of_group(coordinator, id, stored);
             (raft_group, stored.filter_map(expired).collect())
         });

@@ -221,7 +221,7 @@ impl<P: Page> FetchPartition<P> {
 
     /// Its partition, if this shard has that.
     pub(crate) fn partition_in<'a>(&self, groups: &'a RaftGroups<P>) -> Option<&'a Partition> {
-        groups.get(self.group?)?.partitions.by_key(self.asked.key)
+        groups.get(self.group?)?.log.partitions.by_key(self.asked.key)
     }
 
     /// The first offset to read.

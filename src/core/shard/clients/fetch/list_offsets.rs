@@ -151,11 +151,17 @@ fn find<P: Page>(
     };
     let error = check_leader(placement, wanted.current_leader_epoch, context);
     let group = context.groups.get(placement.group);
-    let found = group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
+    let found = group.and_then(|group| Some((group, group.log.partitions.by_key(placement.key)?)));
     match found {
         Some((group, partition)) if error.is_none() => {
             let end = readable_end(partition, committed_only);
-            find_in(partition, &group.settled.manifest, group.replica.term(), wanted.timestamp, end)
+            find_in(
+                partition,
+                &group.log.settled.manifest,
+                group.log.replica.term(),
+                wanted.timestamp,
+                end,
+            )
         }
         _ => Found::Error(error),
     }
@@ -335,12 +341,12 @@ pub(crate) fn on_leader_epoch<P: Page>(
             let error = check_leader(placement, wanted.current_leader_epoch, context);
             let group = context.groups.get(placement.group);
             let found =
-                group.and_then(|group| Some((group, group.partitions.by_key(placement.key)?)));
+                group.and_then(|group| Some((group, group.log.partitions.by_key(placement.key)?)));
             let (Some((group, partition)), true) = (found, error.is_none()) else {
                 return answer.with_error_code(error.code());
             };
             let asked = u64::try_from(wanted.leader_epoch).ok().map(Term);
-            match asked.and_then(|asked| partition.end_of_epoch(asked, group.replica.term())) {
+            match asked.and_then(|asked| partition.end_of_epoch(asked, group.log.replica.term())) {
                 Some((epoch, end)) => {
                     answer.with_leader_epoch(epoch.0 as i32).with_end_offset(end.0)
                 }

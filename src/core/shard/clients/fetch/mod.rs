@@ -240,9 +240,9 @@ impl<P: Page> Fetches<P> {
         };
         let bytes = self.chunks.bytes_needed(group, position);
         if let Some(group) = context.groups.get(group) {
-            let journal = &group.journal;
+            let journal = &group.log.journal;
             let reader = For::Job(id);
-            self.chunks.read(journal, group.id, position, bytes, reader, context.outputs);
+            self.chunks.read(journal, group.log.id, position, bytes, reader, context.outputs);
         }
         false
     }
@@ -266,7 +266,7 @@ impl<P: Page> Fetches<P> {
             part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             return;
         };
-        let Some(partition) = group.partitions.by_key(part.asked.key) else {
+        let Some(partition) = group.log.partitions.by_key(part.asked.key) else {
             part.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
             return;
         };
@@ -331,8 +331,8 @@ impl<P: Page> Fetches<P> {
                 self.keep_cursor(id, at);
             }
             Step::Chunk { position } => {
-                let there = allowed && self.chunks.find(group.id, position).is_some();
-                job.behind.put(at, group.id, position, there || !allowed);
+                let there = allowed && self.chunks.find(group.log.id, position).is_some();
+                job.behind.put(at, group.log.id, position, there || !allowed);
             }
             Step::Damaged(Cursor { position, previous_crc }) => {
                 let offset = reader.next_offset();
@@ -344,7 +344,7 @@ impl<P: Page> Fetches<P> {
                 if comes && part.lacked != Some(position) {
                     (part.lacks, part.lacked) = (Some(position), Some(position));
                     job.lacking += 1;
-                    let place = (group.id, group.journal.entry_start(position));
+                    let place = (group.log.id, group.log.journal.entry_start(position));
                     self.lacking.entry(place).or_default().push((id, at));
                 } else {
                     part.error = ErrorCode::KAFKA_STORAGE_ERROR;
@@ -420,7 +420,7 @@ impl<P: Page> Fetches<P> {
         // If the position was deleted meanwhile, nobody needs it any more. Its readers continue
         // after it.
         if let Err((position, failure)) = done
-            && context.groups.get(group).is_some_and(|own| own.journal.start() <= position)
+            && context.groups.get(group).is_some_and(|own| own.log.journal.start() <= position)
         {
             let line = format!("group {group}: a journal read failed: {failure:?}");
             context.outputs.push_back(Output::Log { level: LogLevel::Error, line });
@@ -451,14 +451,14 @@ impl<P: Page> Fetches<P> {
             let group =
                 context.groups.get(ahead.group).filter(|_| !self.is_crowded(context.memory));
             let Some(group) = group else { continue };
-            let journal = &group.journal;
+            let journal = &group.log.journal;
             let position = journal.entry_start(ahead.position);
             // An entry that isn't flushed yet can't be read from disk. If an entry didn't fit into
             // its segment, the flushed part of the journal may end before the cache begins.
             if position < journal.cache_start() && position < journal.flush_position() {
-                let bytes = self.chunks.bytes_needed(group.id, position);
+                let bytes = self.chunks.bytes_needed(group.log.id, position);
                 let later = For::Later(ahead);
-                self.chunks.read(journal, group.id, position, bytes, later, context.outputs);
+                self.chunks.read(journal, group.log.id, position, bytes, later, context.outputs);
             }
         }
     }
@@ -541,12 +541,12 @@ pub(crate) fn check_leader<P: Page>(
     let Some(group) = context.groups.get(placement.group) else {
         return ErrorCode::NOT_LEADER_OR_FOLLOWER;
     };
-    if !group.is_serving() {
+    if !group.log.is_serving() {
         return ErrorCode::NOT_LEADER_OR_FOLLOWER;
     }
-    let own = group.replica.term().0 as i32;
+    let own = group.log.replica.term().0 as i32;
     match epoch {
-        _ if group.partitions.slot(placement.key).is_none() => {
+        _ if group.log.partitions.slot(placement.key).is_none() => {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         }
         epoch if epoch >= 0 && epoch < own => ErrorCode::FENCED_LEADER_EPOCH,

@@ -178,16 +178,16 @@ impl<P: Page> PartitionReader<P> {
     /// next records come later, the reader continues there. Otherwise it continues after the
     /// damaged entry, or in the next segment.
     fn pass(&mut self, group: &RaftGroup<P>, partition: &Partition, scan: Position, then: Then) {
-        let mut next = group.journal.next_segment_start(scan);
+        let mut next = group.log.journal.next_segment_start(scan);
         self.passed.get_or_insert(Cursor { position: scan, previous_crc: self.previous_crc });
         if let Then::Damaged(entry) = then
             && self.continues(entry.previous_crc)
         {
             self.crc_before_damage.get_or_insert(entry.previous_crc);
             self.previous_crc = Some(entry.crc);
-            next = group.journal.entry_start(entry.end);
+            next = group.log.journal.entry_start(entry.end);
         }
-        let cached = group.journal.cache_start();
+        let cached = group.log.journal.cache_start();
         if let Some(Place::Journal(position)) = partition.index.locate(self.next, cached)
             && position > scan
         {
@@ -229,8 +229,8 @@ impl<P: Page> PartitionReader<P> {
                 return Step::Done;
             }
             // Committed entries may not be on this disk yet. All of those are in the cache.
-            let cached_from = group.journal.cache_start();
-            let cached = cached_from.min(group.journal.flush_position());
+            let cached_from = group.log.journal.cache_start();
+            let cached = cached_from.min(group.log.journal.flush_position());
             if self.scan.is_none_or(|scan| scan >= cached) {
                 match partition.index.locate(self.next, cached_from) {
                     Some(Place::Recent(at)) => return self.take_recent(group, partition, at),
@@ -244,7 +244,7 @@ impl<P: Page> PartitionReader<P> {
             if self.leave_what_is_gone(group, scan) {
                 continue;
             }
-            let chunk = chunks.as_mut().and_then(|chunks| chunks.find(group.id, scan));
+            let chunk = chunks.as_mut().and_then(|chunks| chunks.find(group.log.id, scan));
             let Some(chunk) =
                 chunk.filter(|chunk| *within.get_or_insert(chunk.start) == chunk.start)
             else {
@@ -261,7 +261,7 @@ impl<P: Page> PartitionReader<P> {
                 continue;
             };
             if !self.continues(entry.header.previous_crc) {
-                self.scan = Some(group.journal.next_segment_start(scan));
+                self.scan = Some(group.log.journal.next_segment_start(scan));
                 continue;
             }
             let (end, crc, previous_crc) = (entry.end(), entry.crc, entry.header.previous_crc);
@@ -279,7 +279,7 @@ impl<P: Page> PartitionReader<P> {
                     return Step::Done;
                 }
             }
-            self.go_behind(previous_crc, crc, group.journal.entry_start(end));
+            self.go_behind(previous_crc, crc, group.log.journal.entry_start(end));
         }
     }
 
@@ -298,7 +298,7 @@ impl<P: Page> PartitionReader<P> {
     /// index entry or a cursor is from before the log start. The wanted records all come later.
     /// Returns whether the place had been deleted.
     fn leave_what_is_gone(&mut self, group: &RaftGroup<P>, scan: Position) -> bool {
-        let start = group.journal.start();
+        let start = group.log.journal.start();
         if scan < start {
             (self.scan, self.previous_crc) = (Some(start), None);
         }
@@ -363,7 +363,7 @@ impl<P: Page> PartitionReader<P> {
             if run.base_offset >= self.end || self.is_satisfied() {
                 break;
             }
-            let entry = group.journal.cached(run.entry).expect("recent runs are in the cache");
+            let entry = group.log.journal.cached(run.entry).expect("recent runs are in the cache");
             let place = run.at as usize..run.at as usize + run.bytes as usize;
             if !self.take_run(&entry.page, place, run.last_offset, run.max_timestamp) {
                 break;

@@ -132,10 +132,10 @@ impl FetchSession {
         context: &FetchContext<'_, P>,
         sleepers: &mut Sleepers,
     ) {
-        let led = context.groups.iter().filter(|group| group.is_serving());
+        let led = context.groups.iter().filter(|group| group.log.is_serving());
         let checked = Some(Checked {
             catalog_version: context.catalog.version,
-            led: led.map(|group| (group.id, group.replica.term())).collect(),
+            led: led.map(|group| (group.log.id, group.log.replica.term())).collect(),
             connection,
             is_follower: is_follower(request),
             committed_only: request.isolation_level == READ_COMMITTED,

@@ -36,14 +36,14 @@ impl<P: Page> Fetches<P> {
         let is_only_part = job_parts.len() == 1;
         let (part, key) = (&mut job_parts[at], partition.key);
         // A lost file may have hidden older blocks, whose values were deleted long ago.
-        if group.settled.has_gap_behind(partition, part.from())
-            && !group.replica.is_alone()
+        if group.log.settled.has_gap_behind(partition, part.from())
+            && !group.log.replica.is_alone()
             && context.catalog.partition(key).is_some_and(|(it, _)| it.config.compaction.is_some())
         {
             part.lacks_block();
             return false;
         }
-        let (group, manifest) = (group.id, &group.settled.manifest);
+        let (group, manifest) = (group.log.id, &group.log.settled.manifest);
         let mut is_counted = std::mem::take(&mut part.needs_block);
         loop {
             let reader = part.reader.as_mut().expect("it has begun");
@@ -105,7 +105,7 @@ impl<P: Page> Fetches<P> {
         let mut damaged = Vec::new();
         for (of, page) in self.blocks.on_read(read, page, context.outputs) {
             let has_failed = page.is_none();
-            let manifest = context.groups.get(of.group).map(|group| &group.settled.manifest);
+            let manifest = context.groups.get(of.group).map(|group| &group.log.settled.manifest);
             for (id, at) in self.blocks.arrive(&of, page) {
                 let job = &mut self.jobs[id];
                 job.reads.waiting -= 1;

@@ -355,8 +355,8 @@ impl<'a, P: Page> Produce<'a, P> {
         let placement = placement.ok_or(ProduceOutcome::UnknownPartition)?;
         let elsewhere = ProduceOutcome::Elsewhere(placement.group);
         let group = self.groups.index(placement.group).ok_or(elsewhere)?;
-        let leads = self.groups.at(group).is_serving();
-        let slot = self.groups.at(group).partitions.slot(placement.key);
+        let leads = self.groups.at(group).log.is_serving();
+        let slot = self.groups.at(group).log.partitions.slot(placement.key);
         let slot = slot.filter(|_| leads).ok_or(elsewhere)?;
         let config = &topic.config;
         let ack_level = AckLevel::from_acks(request.acks, config.acks_one, config.acks_all);
@@ -383,7 +383,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let partition = slot;
         let goes_on = batch.base_sequence > 0
             && !self.deleted_topics.is_empty()
-            && self.groups.at(group).partitions.get(slot).is_some_and(Partition::is_new)
+            && self.groups.at(group).log.partitions.get(slot).is_some_and(Partition::is_new)
             && self.deleted_topics.has(&topic.name);
         Ok((
             topic,

@@ -188,7 +188,8 @@ impl<P: Page> Transacting<'_, P> {
         let is_end =
             self.leader(coordinator).zip(ends).is_some_and(|(it, ends)| it.is_open(id, ends));
         let group = self.groups.get(coordinator).expect("it has a leader here");
-        let is_full = if is_end { group.refuses_decisions() } else { group.refuses_records(0) };
+        let is_full =
+            if is_end { group.log.refuses_decisions() } else { group.log.refuses_records(0) };
         if is_full { Err(ErrorCode::NOT_COORDINATOR) } else { Ok(coordinator) }
     }
 

@@ -114,13 +114,14 @@ impl<P: Page> Transacting<'_, P> {
         let pattern = request.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
         let pattern = pattern.map(Pattern::compile).transpose();
         let pattern = pattern.map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)?;
-        if self.groups.iter().any(|group| group.replica.is_leader() && !group.is_serving()) {
+        if self.groups.iter().any(|group| group.log.replica.is_leader() && !group.log.is_serving())
+        {
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         let states: BTreeSet<&str> = request.state_filters.iter().map(|it| it.as_str()).collect();
         let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
-        let led = self.groups.iter().filter(|group| group.is_serving());
-        let ids = led.flat_map(|group| group.transactions.store.ids());
+        let led = self.groups.iter().filter(|group| group.log.is_serving());
+        let ids = led.flat_map(|group| group.log.transactions.store.ids());
         let wanted = ids.filter(|(id, StoredId { state, .. })| {
             let is_old = self.now.wallclock.0 - state.since.0 > request.duration_filter;
             (states.is_empty() || states.contains(STATES[state.phase as usize]))
@@ -200,7 +201,7 @@ impl<P: Page> Transacting<'_, P> {
         let elsewhere = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         // Followers answer as well, because Kafka's tool asks a broker about all its replicas.
         let group = self.groups.get(group).ok_or(elsewhere)?;
-        let partition = group.partitions.by_key(key).ok_or(elsewhere)?;
+        let partition = group.log.partitions.by_key(key).ok_or(elsewhere)?;
         let unknown = |id| {
             ProducerState::default()
                 .with_producer_id(ProducerId(id))
@@ -215,7 +216,7 @@ impl<P: Page> Transacting<'_, P> {
         for (id, first) in partition.open_transactions() {
             let state = states.entry(id).or_insert_with(|| unknown(id));
             state.current_txn_start_offset = first.0;
-            if let Some(opened) = group.transactions.store.opened(id) {
+            if let Some(opened) = group.log.transactions.store.opened(id) {
                 // Kafka's tool finds hanging transactions by this time.
                 state.last_timestamp = opened.since.0;
                 state.producer_epoch = opened.producer.epoch.into();

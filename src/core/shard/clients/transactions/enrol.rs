@@ -121,7 +121,7 @@ impl<P: Page> Transacting<'_, P> {
         for (group, parts) in parts {
             let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
             let has_room = self.groups.get_mut(*group).is_some_and(|group| {
-                !group.refuses_records(0) && !group.log.has_too_many_aborted(now.time)
+                !group.log.refuses_records(0) && !group.log.has_too_many_aborted(now.time)
             });
             if let Some(leader) = self.leader(*group).filter(|_| has_room)
                 && leader.admitted(&enrolment).is_none()

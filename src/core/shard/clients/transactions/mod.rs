@@ -64,7 +64,10 @@ impl<P: Page> Transacting<'_, P> {
         match self.leader(coordinator).is_some() {
             true => Ok(coordinator),
             false
-                if self.groups.get(coordinator).is_some_and(|group| group.replica.is_leader()) =>
+                if self
+                    .groups
+                    .get(coordinator)
+                    .is_some_and(|group| group.log.replica.is_leader()) =>
             {
                 Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             }
@@ -79,7 +82,8 @@ impl<P: Page> Transacting<'_, P> {
 
     /// Lets a group's leader decide something, if this shard has it and the disk has room.
     fn with(&mut self, group: RaftGroupId, decide: impl FnOnce(&mut Leader, &mut Context<'_>)) {
-        let Some(group) = self.groups.get_mut(group).filter(|it| !it.refuses_decisions()) else {
+        let Some(group) = self.groups.get_mut(group).filter(|it| !it.log.refuses_decisions())
+        else {
             return;
         };
         let mut context = Context {
@@ -87,7 +91,7 @@ impl<P: Page> Transacting<'_, P> {
             id_expiration_ms: self.catalog.broker_config().transactions.id_expiration_ms,
             epoch_max: self.config.producer_epoch_max,
             producer_id: &mut || self.producer_ids.take(),
-            is_disk_full: group.refuses_records(0),
+            is_disk_full: group.log.refuses_records(0),
             is_given_up: &|group| self.catalog.layout().is_given_up(group),
         };
         if let Some(leader) = &mut group.log.transactions.leader {
@@ -98,7 +102,7 @@ impl<P: Page> Transacting<'_, P> {
     /// Lets the leaders do what is due, and passes on their answers and messages.
     pub fn advance(&mut self, is_serving: bool) {
         for index in 0..self.groups.len() {
-            let group = self.groups.at(index).id;
+            let group = self.groups.at(index).log.id;
             if self.leader(group).is_some() && is_serving {
                 self.with(group, Leader::expire);
             }
@@ -106,7 +110,7 @@ impl<P: Page> Transacting<'_, P> {
         self.exchange(is_serving);
         for index in 0..self.groups.len() {
             let group = self.groups.at_mut(index);
-            let (id, leader) = (group.id, group.log.transactions.leader.as_mut());
+            let (id, leader) = (group.log.id, group.log.transactions.leader.as_mut());
             for (caller, answer) in leader.map(|it| it.take_answers()).unwrap_or_default() {
                 self.answered(id, caller, answer);
             }

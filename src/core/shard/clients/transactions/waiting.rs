@@ -142,8 +142,8 @@ impl Transactions {
 
     /// When a request's time is up, or a leader has something to do.
     pub fn next_deadline<P: Page>(&self, groups: &RaftGroups<P>, is_serving: bool) -> Option<Time> {
-        let deciding = groups.iter().filter(|group| is_serving && !group.refuses_decisions());
-        let leaders = deciding.filter_map(|group| group.transactions.leader.as_ref());
+        let deciding = groups.iter().filter(|group| is_serving && !group.log.refuses_decisions());
+        let leaders = deciding.filter_map(|group| group.log.transactions.leader.as_ref());
         leaders.filter_map(|leader| leader.next_deadline()).chain(self.next_look).min()
     }
 }

@@ -299,7 +299,7 @@ impl<P: Page> RaftGroup<P> {
         !self.log.replica.is_leader()
             && !following.is_closed()
             && !following.is_withdrawn()
-            && !self.led()
+            && !self.log.led()
     }
 
     fn filling_mut(&mut self) -> &mut Filling {
@@ -441,7 +441,7 @@ impl<P: Page> RaftGroup<P> {
     /// Whether parts of a snapshot wait for a segment for which the disk has no space.
     pub(crate) fn snapshot_lacks_segment(&self) -> bool {
         let waits = self.filling.as_ref().is_some_and(|filling| !filling.waiting.is_empty());
-        waits && self.space_deadline().is_some()
+        waits && self.log.space_deadline().is_some()
     }
 
     /// Whether the log says that the disk has no space for the snapshot.
@@ -451,7 +451,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// Notices that the snapshot is stuck on a full disk.
     fn watch_room(&mut self, now: Time, work: &mut Vec<FillWork<P>>) {
-        let lacks_room = self.snapshot_lacks_segment() || self.space.refused.is_some();
+        let lacks_room = self.snapshot_lacks_segment() || self.log.space.refused.is_some();
         let filling = self.filling_mut();
         filling.full_since = lacks_room.then_some(filling.full_since.unwrap_or(now));
         if filling.full_since.is_none_or(|since| now.since(since) < STUCK_AFTER) {
@@ -481,7 +481,7 @@ impl<P: Page> RaftGroup<P> {
         let is_closed = self.following.is_closed();
         let filling = self.filling_mut();
         let (is_marked, may_write) = (filling.marked, filling.may_write_checkpoint(now));
-        if is_closed || !self.is_quiet() || !may_write {
+        if is_closed || !self.log.is_quiet() || !may_write {
             return;
         }
         if is_marked {
@@ -491,7 +491,7 @@ impl<P: Page> RaftGroup<P> {
         filling.stage = Stage::Marking;
         let given_up = filling.given_up;
         self.log.checkpoint.begin();
-        let bytes = marker(self.id, given_up).into();
+        let bytes = marker(self.log.id, given_up).into();
         work.push(FillWork::WriteCheckpoint { position: self.log.checkpoint.position, bytes });
     }
 

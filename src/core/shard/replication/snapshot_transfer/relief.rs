@@ -88,10 +88,10 @@ impl<P: Page> RaftGroup<P> {
         standing: Standing,
         now: Time,
     ) -> Option<CatchUpWork<P>> {
-        if !self.fitness.is_full(node, now) || !self.is_serving() {
+        if !self.fitness.is_full(node, now) || !self.log.is_serving() {
             return None;
         }
-        let own = self.applied();
+        let own = self.log.applied();
         let (last, knows, compaction_helps) = match standing {
             // The member lacks a committed entry, so a majority without it has all it gives up.
             Standing::Reaches(reach)
@@ -108,9 +108,9 @@ impl<P: Page> RaftGroup<P> {
             }
             _ => return None,
         };
-        let compacted_bytes = self.settled.metrics.compacted_bytes;
+        let compacted_bytes = self.log.settled.metrics.compacted_bytes;
         let (freed, bytes) =
-            (Freed { entry: self.space.freed, compacted_bytes }, self.live_bytes());
+            (Freed { entry: self.log.space.freed, compacted_bytes }, self.log.live_bytes());
         let member = self.snapshots.full.entry(node).or_default();
         member.peak_bytes = member.peak_bytes.max(bytes);
         let is_news = freed.entry > knows.max(member.known.entry)

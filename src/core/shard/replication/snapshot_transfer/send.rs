@@ -33,11 +33,11 @@ impl<P: Page> RaftGroup<P> {
         let sending = self.snapshots.members.get(&node)?;
         let (start, end) = match sending.stage {
             Stage::Done => return None,
-            Stage::Wanting(_) => (self.journal.start(), self.applied().end),
+            Stage::Wanting(_) => (self.log.journal.start(), self.log.applied().end),
             _ => (sending.offer.start, sending.offer.until.end),
         };
         let journal = end.0.saturating_sub(start.0);
-        let settled = self.settled.manifest.file_bytes().max(sending.settled_bytes);
+        let settled = self.log.settled.manifest.file_bytes().max(sending.settled_bytes);
         let bytes = sending.has.0.saturating_sub(start.0).min(journal) + sending.settled_bytes;
         Some(SnapshotProgress { bytes, bytes_max: journal + settled })
     }
@@ -52,7 +52,7 @@ impl<P: Page> RaftGroup<P> {
         let mut work = self.snapshots.offer(now);
         // This also happens before the leader serves, since it may have no majority without this
         // member.
-        let applied = self.applied();
+        let applied = self.log.applied();
         if self.snapshots.wants_checkpoint(&applied, now) {
             self.log.checkpoint.hurry(applied.end);
         }
@@ -194,7 +194,7 @@ impl<P: Page> RaftGroup<P> {
         if let Some(wanting) = self.snapshots.members.get_mut(&from) {
             wanting.proof = Some(proof);
         }
-        if last < proof && self.is_serving() && !self.changes_members() {
+        if last < proof && self.log.is_serving() && !self.log.changes_members() {
             // The same members once more: nodes of every release apply that as no change.
             let members = self.log.replica.group_members().clone();
             self.log.control.push(ControlItem::Members(members));
@@ -271,10 +271,10 @@ impl<P: Page> RaftGroup<P> {
     /// forgotten. If the member has the checkpoint, any leader can send the rest.
     fn take_over(&mut self, from: NodeId, filled: &Filled, at: Position, now: Time) {
         let offer = filled.offer;
-        let has_rest = self.is_serving()
+        let has_rest = self.log.is_serving()
             && filled.checkpoint == offer.checkpoint_bytes
             && at >= self.log.journal.start()
-            && offer.until.end <= self.applied().end;
+            && offer.until.end <= self.log.applied().end;
         if !has_rest {
             // The member took the offer, so it has given up nothing that counts behind its last
             // entry.

@@ -94,8 +94,8 @@ impl World {
         if running.turn_scheduled || asked.arrived_at.is_none() {
             return Ok(());
         }
-        let led = running.shard.groups().iter().filter(|group| group.is_serving());
-        for partition in led.flat_map(|group| group.partitions.iter()) {
+        let led = running.shard.groups().iter().filter(|group| group.log.is_serving());
+        for partition in led.flat_map(|group| group.log.partitions.iter()) {
             let id = self.checks.consensus.placement.ids.get(&partition.key);
             let stable = partition.log_start().0..partition.stable_offset().0;
             if wanted.iter().any(|(it, from)| Some(it) == id && stable.contains(from)) {

@@ -42,7 +42,7 @@ impl World {
     pub(crate) fn check_replicas(&mut self, Place { node, shard }: Place) -> Result<(), String> {
         let Some(process) = &self.hosts[node].node else { return Ok(()) };
         for group in process.shards[usize::from(shard)].shard.groups().iter() {
-            let (id, index) = (group.id, group.applied().index.0);
+            let (id, index) = (group.log.id, group.log.applied().index.0);
             let checked = &mut self.checks.transactions.replicas.checked;
             if group.is_filling() || checked.insert((node, id), index) == Some(index) {
                 continue;
@@ -50,10 +50,10 @@ impl World {
             let wrong =
                 |why| Err(format!("replicas: node {node}, group {id}, entry {index}: {why}"));
             let mut parts = vec![
-                (Part::Transactions, sum(|out| group.transactions.store.encode(out))),
-                (Part::ConsumerGroups, sum(|out| group.consumer_groups.encode(out))),
+                (Part::Transactions, sum(|out| group.log.transactions.store.encode(out))),
+                (Part::ConsumerGroups, sum(|out| group.log.consumer_groups.encode(out))),
             ];
-            for it in group.partitions.iter() {
+            for it in group.log.partitions.iter() {
                 let Some((topic, history)) = self.history(it.key) else { continue };
                 if let Some(why) = difference(it, history) {
                     return wrong(format!("partition key {} {why}", it.key));
@@ -78,17 +78,20 @@ impl World {
     pub(crate) fn replicas_have_caught_up(&self) -> bool {
         let mut applied = BTreeMap::new();
         self.replicas().all(|(_, group)| {
-            let index = group.applied().index;
-            *applied.entry(group.id).or_insert(index) == index
+            let index = group.log.applied().index;
+            *applied.entry(group.log.id).or_insert(index) == index
         })
     }
 
     /// Checks that no leader has an open transaction or an unconfirmed outcome.
     pub(super) fn leaders_at_rest(&self) -> Result<(), String> {
-        for (node, group) in self.replicas().filter(|(_, group)| group.is_serving()) {
-            let numbers = group.transaction_numbers(self.clocks(node).wallclock);
+        for (node, group) in self.replicas().filter(|(_, group)| group.log.is_serving()) {
+            let numbers = group.log.transaction_numbers(self.clocks(node).wallclock);
             if numbers.open + numbers.hanging + numbers.unconfirmed > 0 {
-                return Err(format!("transactions: group {} is left with {numbers:?}", group.id));
+                return Err(format!(
+                    "transactions: group {} is left with {numbers:?}",
+                    group.log.id
+                ));
             }
         }
         Ok(())
