@@ -1,5 +1,6 @@
 //! Asks a cluster for its state. One node tells which others there are, and each of them tells
-//! which groups it leads.
+//! which groups it leads. That is Kafka's request DescribeQuorum, in which partition g of
+//! `__cluster_metadata` stands for group g.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
