@@ -58,7 +58,7 @@ pub struct Args {
     pub transactions: bool,
 
     /// Where performance.md goes, and a folder benchmarks with the results [default: docs, with the
-    /// results in benches/results and four figures in README.md]
+    /// results in benches/results and some in other pages]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
 

@@ -41,6 +41,9 @@ use results::Results;
 /// As a shell has it for a run that Ctrl-C ended.
 const EXIT_INTERRUPTED: u8 = 130;
 
+/// The other pages of the project that have figures.
+const OTHER_PAGES: [&str; 2] = ["README.md", "docs/dev/benches.md"];
+
 fn main() -> ExitCode {
     match compare(&Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
@@ -53,9 +56,9 @@ fn main() -> ExitCode {
 }
 
 fn compare(args: &Args) -> anyhow::Result<()> {
-    let (docs, saved, readme) = match &args.out {
-        Some(out) if out != Path::new("docs") => (out.clone(), out.join("benchmarks"), None),
-        _ => ("docs".into(), "benches/results".into(), Some(PathBuf::from("README.md"))),
+    let (docs, saved, others) = match &args.out {
+        Some(out) if out != Path::new("docs") => (out.clone(), out.join("benchmarks"), Vec::new()),
+        _ => ("docs".into(), "benches/results".into(), OTHER_PAGES.map(PathBuf::from).into()),
     };
     let mut results = Results::read(&saved)?;
     if args.render {
@@ -64,7 +67,7 @@ fn compare(args: &Args) -> anyhow::Result<()> {
         run::run(args, &mut results, |it| write(&saved.join(results::FILE), &it.to_json()))?;
     }
     let page = docs.join("performance.md");
-    for file in readme.iter().filter(|file| file.exists()).chain([&page]) {
+    for file in others.iter().filter(|file| file.exists()).chain([&page]) {
         let text = match fs::read_to_string(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => page::bare(),
             text => text.with_context(|| format!("can't read {}", file.display()))?,

@@ -58,11 +58,11 @@ fn row(system: &str, p99_ms: [f64; 2]) -> Value {
 #[test]
 fn the_manual_has_the_figures_of_the_saved_results() {
     let folder = Folder::new("manual");
-    for file in [RESULTS, PAGE, "README.md"] {
+    for file in [RESULTS, PAGE, "README.md", "docs/dev/benches.md"] {
         folder.write(file, &published(file));
     }
     assert!(folder.render(&[]).status.success());
-    for file in [PAGE, "README.md", "docs/images/latency.svg"] {
+    for file in [PAGE, "README.md", "docs/dev/benches.md", "docs/images/latency.svg"] {
         assert!(folder.read(file) == published(file), "{file} needs hutong-compare --render");
     }
 }
