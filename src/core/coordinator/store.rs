@@ -2,7 +2,7 @@
 //! so far.
 //!
 //! Every replica of the Raft group has it, in memory and in its checkpoint. Only [`Store::apply`]
-//! and [`Store::end_transaction`] change it. So equal journals produce equal stores, byte for byte.
+//! and `Store::end_transaction` change it. So equal journals produce equal stores, byte for byte.
 //!
 //! This is the encoded form, with the notation of `record`:
 //!

@@ -2,7 +2,7 @@
 //!
 //! An entry lies right behind the one before it or, if it didn't fit there or the segment was
 //! closed, at the start of the next segment. A shard must not wait for the disk, so it reads a
-//! page and has it [scanned](scan). Code that may wait moves a [`Window`] over the files.
+//! page and has it [scanned](scan). Code that may wait moves a `Window` over the files.
 
 use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES};
 use crate::journal::source::SegmentSource;

@@ -82,7 +82,7 @@ pub enum Command {
     },
     /// Allocates a block of producer ids.
     AllocateProducerIds {
-        /// 1 to [`PRODUCER_IDS_PER_BLOCK_MAX`].
+        /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
     },
     /// Replaces the layout: the nodes, and the groups that they hold.

@@ -70,7 +70,7 @@ use hutong_protocol::model::ids::{PartitionKey, TopicId};
 /// What a command changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// A topic was created. Its placement is in [`Catalog::topic_by_id`].
+    /// A topic was created. Its placement is in `Catalog::topic_by_id`.
     TopicCreated {
         /// The new topic.
         id: TopicId,

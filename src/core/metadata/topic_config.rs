@@ -1,6 +1,6 @@
 //! The settings of one topic. They are parsed only once, because every request reads them.
 //!
-//! The typed fields always match `raw` and the defaults for all topics. [`TopicConfig::from_map`]
+//! The typed fields always match `raw` and the defaults for all topics. `TopicConfig::from_map`
 //! sets all of them together, and nothing changes one of them alone.
 
 use std::collections::BTreeMap;
@@ -185,7 +185,7 @@ impl TopicConfig {
     /// Returns these settings with changes. With `replace_all`, settings that aren't named return
     /// to their defaults.
     ///
-    /// It refuses what [`TopicConfig::from_map`] refuses, settings that are named twice, and
+    /// It refuses what `TopicConfig::from_map` refuses, settings that are named twice, and
     /// `Append` or `Subtract` for a setting that isn't a list.
     pub fn changed(
         &self,

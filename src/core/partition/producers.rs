@@ -60,7 +60,7 @@ pub(crate) const NO_MARKER: i32 = -1;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: i16,
-    /// The coordinator's epoch in its last marker, or [`NO_MARKER`]. Checkpoints don't have it.
+    /// The coordinator's epoch in its last marker, or `NO_MARKER`. Checkpoints don't have it.
     pub coordinator_epoch: i32,
     pub batches: VecDeque<Remembered>,
 }

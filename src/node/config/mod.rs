@@ -16,7 +16,7 @@
 //! option has set, once the data directory is known. `memory` divides a memory limit among caches,
 //! queues and jobs.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -96,7 +96,7 @@ pub struct Config {
     pub settling: Settling,
     pub journal_cache_bytes: usize,
     pub memory: MemorySizes,
-    /// They take effect by [`Config::with_shards`] and [`Config::fit_memory`].
+    /// They take effect by `Config::with_shards` and `Config::fit_memory`.
     pub limits: ContainerLimits,
     pub given: Given,
     /// For all shards together. 0 turns the scrub off.

@@ -2,7 +2,7 @@
 //!
 //! A reader that has put frames in waits for the turn that takes them. So there is never more than
 //! one read of a connection in the inbox. All of them together have no more than
-//! [`INBOX_FRAME_BYTES_MAX`] and one more read.
+//! `INBOX_FRAME_BYTES_MAX` and one more read.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -43,7 +43,7 @@ pub struct Context<'a> {
     pub now: Now,
     pub settings: &'a GroupSettings,
     pub store: &'a Store,
-    /// [`Coordinator::held_bytes`](crate::coordinator::Coordinator::held_bytes) before the event.
+    /// `Coordinator::held_bytes` before the event.
     pub held_bytes: usize,
 }
 

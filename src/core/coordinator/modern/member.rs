@@ -97,7 +97,7 @@ pub enum MemberState {
 /// A member's partitions and epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Current {
-    /// The last epoch that the member was told, or [`LEAVE_STATIC_EPOCH`] while a static member is
+    /// The last epoch that the member was told, or `LEAVE_STATIC_EPOCH` while a static member is
     /// away.
     pub epoch: i32,
     /// The epoch before it, in case the answer with the new one was lost.

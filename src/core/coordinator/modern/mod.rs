@@ -7,7 +7,7 @@
 //! The shard that leads a group works with a [`ConsumerGroup`]. Each call applies its records to
 //! the group at once and returns them in an [`Outcome`]. The caller must
 //!
-//! 1. append the records to the journal as one batch ([`encode_batch`](record::encode_batch)), in
+//! 1. append the records to the journal as one batch (`encode_batch`), in
 //!    the order of the calls, and each of them once.
 //! 2. hold the answer until that batch and all earlier batches of the group are committed. An
 //!    answer without records may depend on the group's last batch, so it waits for that one. So a

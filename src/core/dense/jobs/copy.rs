@@ -15,7 +15,7 @@ pub struct Parcel {
     pub key: PartitionKey,
     pub offsets: Range<Offset>,
     pub max_timestamp: i64,
-    /// The giver's [`Cleaned::purged`] and [`Cleaned::dropped`].
+    /// The giver's `Cleaned::purged` and [`Cleaned::dropped`].
     pub purged: Offset,
     pub dropped: Offset,
     pub batches: Bytes,

@@ -5,7 +5,7 @@
 //! replica is costly to move, so each change says which replicas may. Leaders may always move.
 //!
 //! The catalog stores the planner's results and never calls it, so a later release may plan in
-//! another way. Below [`SHARDS_FROM`] the layout has no numbers of shards, and each node counts as
+//! another way. Below `SHARDS_FROM` the layout has no numbers of shards, and each node counts as
 //! one shard.
 
 use super::spread::{Duty, MayMove};
@@ -66,7 +66,7 @@ impl Layout {
     /// news. The first numbers are recorded for all nodes at once.
     ///
     /// Groups move in two cases, in which they were placed without these numbers. A cluster that
-    /// `is_formed_so`, at [`SHARDS_FROM`] or later, is balanced with its first numbers. And an
+    /// `is_formed_so`, at `SHARDS_FROM` or later, is balanced with its first numbers. And an
     /// added node gets another share if it has another number than was assumed. An older cluster,
     /// or one whose node has restarted with another number, stays as it is until it is balanced.
     pub fn with_shards(
@@ -98,7 +98,7 @@ impl Layout {
         Some(next)
     }
 
-    /// The layout as releases before [`SHARDS_FROM`] can read it.
+    /// The layout as releases before `SHARDS_FROM` can read it.
     pub(crate) fn without_shards(&self) -> Layout {
         let mut plain = self.clone();
         plain.nodes.values_mut().for_each(|node| node.shards = 0);

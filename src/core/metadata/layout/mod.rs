@@ -57,7 +57,7 @@ pub struct LayoutNode {
     /// The random number of its data directory. 0 until the node was first seen.
     pub directory: u128,
     /// Its number of shards when it was last seen. 0 until then, and below
-    /// [`SHARDS_FROM`](balance::SHARDS_FROM).
+    /// `SHARDS_FROM`.
     pub shards: u16,
     pub state: NodeState,
 }

@@ -104,7 +104,7 @@ impl DenseFiles {
     }
 
     /// Removes the name of a finished file. A backup that has it open can read on. Its space comes
-    /// back with [`DenseFiles::free_removed`].
+    /// back with `DenseFiles::free_removed`.
     pub fn remove(&mut self, group: RaftGroupId, file: DenseId) {
         remove_or_warn(&dense_path(&self.data_dir, group, file), remove_later);
         self.erasing.erase(&self.data_dir, group);
