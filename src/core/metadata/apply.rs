@@ -8,9 +8,10 @@ use std::rc::Rc;
 
 use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, PartitionPlacement, Topic};
-use super::command::{Command, ConfigChange, Down, PRODUCER_IDS_PER_BLOCK_MAX};
+use super::command::{Command, Down, PRODUCER_IDS_PER_BLOCK_MAX};
 use super::layout::Layout;
 use super::placement::place;
+use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
 use super::{Applied, CatalogError, name};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use super::broker_config::{self, FETCH_SESSION_SLOTS};
-use super::command::ConfigChange;
 use super::setting::{
-    ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one, change_settings, find,
+    ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one,
+    change_settings, find,
 };
 use super::topic_config::{ForAllTopics, TopicConfig};
 use super::topic_settings::{

@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::command::ConfigChange;
 use super::setting::{
-    ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule, Setting, Tables,
-    Value, change_settings, find,
+    ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
+    Setting, Tables, Value, change_settings, find,
 };
 use super::topic_config::ForAllTopics;
 use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS_DEFAULT, stands_for};

@@ -10,14 +10,16 @@
 
 use std::collections::BTreeMap;
 
-use super::Layout;
 use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
+use super::layout::Layout;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
 use hutong_protocol::limits::{NODES_MAX, TOPIC_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
 use hutong_protocol::model::ids::{NodeId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
+
+pub use super::setting::ConfigChange;
 
 const FORMAT_VERSION: u8 = 1;
 
@@ -102,19 +104,6 @@ pub enum Command {
     Access(AccessChange),
     /// Sets the feature `transaction.version` to 1 or 2.
     SetTransactionVersion(i16),
-}
-
-/// A change of one setting.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ConfigChange {
-    /// Sets this value.
-    Set(String),
-    /// Returns to the default.
-    Delete,
-    /// Adds these items to a list, unless it has them already. They are separated by commas.
-    Append(String),
-    /// Removes these items from a list. They are separated by commas.
-    Subtract(String),
 }
 
 impl Command {

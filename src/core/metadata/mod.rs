@@ -14,6 +14,7 @@
 //!
 //! - `catalog`: the state and its lookups
 //! - `command`, `apply`: the commands, and the code that checks them and carries them out
+//! - `error`: the reasons for which a command is refused
 //! - `snapshot`, `codec`: the encoded catalog
 //! - `placement`: chooses the groups for new partitions and for consumer groups
 //! - `layout/`: which nodes the cluster has, and which of them should hold each group. It computes
@@ -40,6 +41,7 @@ pub mod broker_config;
 mod catalog;
 mod codec;
 pub mod command;
+mod error;
 pub mod layout;
 pub mod name;
 pub mod placement;
@@ -57,9 +59,10 @@ mod tests;
 pub use asked::Asked;
 pub use broker_config::{BrokerConfig, BrokerFacts, ConsumerGroupConfig};
 pub use catalog::{Catalog, PartitionPlacement, Topic};
-pub use command::{Command, ConfigChange};
+pub use command::Command;
+pub use error::CatalogError;
 pub use layout::Layout;
-pub use setting::{ConfigError, ConfigKind, ConfigSource, DescribedConfig};
+pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
 pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
@@ -116,65 +119,4 @@ pub enum Applied {
     LevelRaised,
     /// Users, ACLs, quotas or their settings have changed.
     AccessChanged,
-}
-
-/// Why a command was refused. The text is shown to users.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CatalogError {
-    /// A topic with this name exists.
-    #[error("Topic '{0}' already exists.")]
-    TopicExists(String),
-    /// No topic has this id.
-    #[error("There is no topic with id {0}. It may have been deleted.")]
-    UnknownTopic(TopicId),
-    /// The name breaks a rule.
-    #[error("{0}")]
-    InvalidName(String),
-    /// The name differs from another topic's only in '.' and '_'.
-    #[error("{0}")]
-    CollidingName(String),
-    /// The id is all zeros or belongs to another topic. Ids are random, so the caller should choose
-    /// another one.
-    #[error("Topic id {0} can't be used: it is zero or another topic has it.")]
-    InvalidTopicId(TopicId),
-    /// The number of partitions is out of bounds, or isn't an increase.
-    #[error("{0}")]
-    InvalidPartitions(String),
-    /// The replication factor is zero, or higher than the number of nodes.
-    #[error("{0}")]
-    InvalidReplicationFactor(String),
-    /// A setting is unknown, its value isn't allowed, or it can't be changed this way.
-    #[error("{0}")]
-    InvalidConfig(String),
-    /// All topics together would have too many partitions.
-    #[error("{0}")]
-    TooManyPartitions(String),
-    /// The catalog has no leader, or has lost it while it handled the command. The catalog shows
-    /// whether the command was carried out. Applying a command never returns this.
-    #[error("The cluster has no controller at the moment. Try again.")]
-    NoLeader,
-    /// Somebody else has changed the layout in the meantime.
-    #[error("The nodes of the cluster were changed by somebody else just now. Try again.")]
-    LayoutChanged,
-    /// Not all nodes support the level that was asked for. Applying a command never returns this.
-    #[error("{0}")]
-    HeldUp(String),
-    /// The layout is invalid or too large.
-    #[error("{0}")]
-    InvalidLayout(String),
-    /// The number of producer ids is out of bounds, or there are none left.
-    #[error("{0}")]
-    InvalidProducerIds(String),
-    /// A change of users, ACLs or quotas can't be made.
-    #[error("{1}")]
-    Access(access::AccessFault, String),
-    /// The client is over its quota for partitions. Applying a command never returns this.
-    #[error("The client's controller_mutation_rate is used up. Try again later.")]
-    Throttled,
-}
-
-impl From<ConfigError> for CatalogError {
-    fn from(error: ConfigError) -> Self {
-        CatalogError::InvalidConfig(error.0)
-    }
 }

@@ -7,14 +7,25 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::command::ConfigChange;
-
 /// The maximum number of settings of a topic, of a broker, or in one command.
 pub(crate) const SETTINGS_MAX: usize = 256;
 /// The maximum length of a setting's name.
 pub(crate) const SETTING_NAME_BYTES_MAX: usize = 128;
 /// The maximum length of a setting's value.
 pub(crate) const SETTING_VALUE_BYTES_MAX: usize = 1024;
+
+/// A change of one setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConfigChange {
+    /// Sets this value.
+    Set(String),
+    /// Returns to the default.
+    Delete,
+    /// Adds these items to a list, unless it has them already. They are separated by commas.
+    Append(String),
+    /// Removes these items from a list. They are separated by commas.
+    Subtract(String),
+}
 
 /// The type of a setting, for DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use super::command::ConfigChange;
 use super::setting::{
-    ConfigError, ConfigSource, DescribedConfig, Setting, Value, change_settings, find, list_items,
+    ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Value, change_settings,
+    find, list_items,
 };
 use super::topic_settings::{
     self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELETE,

@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use super::catalog::Catalog;
+use super::error::CatalogError;
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting};
-use super::{Catalog, CatalogError};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The first level of a cluster that has transactions.

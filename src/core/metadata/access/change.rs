@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::quota::{Entity, QuotaKey, Rate};
 use super::{Access, settings};
-use crate::metadata::CatalogError;
+use crate::metadata::error::CatalogError;
 use hutong_protocol::limits::{
     ACL_CHANGE_BYTES_MAX, ACLS_BYTES_MAX, ACLS_MAX, ACLS_PER_CHANGE_MAX, QUOTAS_MAX,
     SALT_BYTES_MAX, SUPER_USERS_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX,

@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 
 use super::{Access, AccessChange};
-use crate::metadata::setting::{DefaultValue, Rule, Setting, Value};
-use crate::metadata::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
+use crate::metadata::setting::{
+    ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
+    Setting, Value,
+};
 
 const AUTHORIZER: Setting = Setting {
     name: "hutong.authorizer",

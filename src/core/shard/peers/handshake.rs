@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::hello::{self, FeatureLevels, Hello, VISITOR};
+use crate::shard::peers::hello::{self, FeatureLevels, Hello, Refusal, VISITOR};
 use crate::shard::peers::link::{Asked, Peer, Place};
-use crate::shard::peers::refusal::{Refusal, refusal_of_visitor};
+use crate::shard::peers::refusal::refusal_of_visitor;
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::{PeerEvent, Peers};
 use hutong_protocol::model::ids::{ConnectionId, NodeId, ShardId, shard_of_group};

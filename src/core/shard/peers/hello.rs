@@ -5,8 +5,7 @@
 //! last.
 
 use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
-use crate::shard::peers::refusal::Refusal;
-use crate::shard::peers::wire::{
+use crate::shard::peers::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, nodes, put_nodes, put_text,
 };
 use hutong_protocol::limits::SHARDS_MAX;
@@ -291,5 +290,41 @@ pub(super) mod tests {
         let bytes = [said(&later), vec![9; 30]].concat();
         assert_eq!(Request::decode(&bytes), Ok(Request::Hello(later)));
         assert_eq!(Request::decode(&[said(&hello()), vec![9]].concat()), Err(NotUnderstood));
+    }
+}
+
+/// Why a node refuses to talk to another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// The reason, for the log of both nodes.
+    pub why: String,
+    /// The cluster knows the refused node with another data directory.
+    pub is_lost: bool,
+    /// The newest version of the peer protocol that the refusing node speaks.
+    pub speaks: u16,
+}
+
+impl From<String> for Refusal {
+    fn from(why: String) -> Refusal {
+        Refusal { why, is_lost: false, speaks: PROTOCOL_VERSION }
+    }
+}
+
+impl Refusal {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        put_text(&self.why, out);
+        out.push(u8::from(self.is_lost));
+        if self.speaks >= RANGES_FROM {
+            out.extend(self.speaks.to_le_bytes());
+        }
+    }
+
+    /// In other versions, everything after the reason may be missing.
+    pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<Refusal, NotUnderstood> {
+        Ok(Refusal {
+            why: reader.text()?,
+            is_lost: reader.u8().is_ok_and(|is_lost| is_lost == 1),
+            speaks: reader.u16().unwrap_or(PEER_PROTOCOL_OLDEST),
+        })
     }
 }

@@ -14,6 +14,7 @@
 //!
 //! - `kinds`: the list of all requests between nodes. A new request begins with a line here
 //! - `wire`: the bytes of the messages between nodes
+//! - `fields`: the fields that many messages have
 //! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
 //!   questions about journals and settled records
 //! - `visit`: the bytes of requests from tools and from nodes that want to join
@@ -21,7 +22,7 @@
 //! - `link`: one connection
 //! - `dials`: decides which shards of other nodes this shard dials, and when
 //! - `greetings`: dials nodes that should have dialed this one
-//! - `hello`: the first message of each side
+//! - `hello`: the first message of each side, and the refusal that may answer it
 //! - `handshake`: checks who the other node is, and which protocol version both nodes speak
 //! - `trust`: the right that each request needs
 //! - `refusal`: why two nodes refuse to work together
@@ -49,6 +50,7 @@ use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Releas
 use hutong_protocol::model::time::Time;
 
 mod dials;
+mod fields;
 mod greetings;
 pub mod handshake;
 mod hearing;

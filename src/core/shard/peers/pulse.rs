@@ -1,6 +1,6 @@
 //! The few numbers of a shard that the page of any node shows, and their bytes.
 
-use crate::shard::peers::wire::{NotUnderstood, PeerFields};
+use crate::shard::peers::fields::{NotUnderstood, PeerFields};
 
 /// The stages of a produce request that a pulse has. The first three add up to the last.
 pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];

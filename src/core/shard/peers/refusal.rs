@@ -2,56 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use crate::shard::peers::hello::{Hello, RANGES_FROM};
+use crate::shard::peers::hello::Hello;
 use crate::shard::peers::link::Place;
-use crate::shard::peers::wire::{NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text};
 use crate::shard::peers::{ALIVE, PeerEvent, Peers};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::Time;
 
+pub use crate::shard::peers::hello::Refusal;
+
 /// Anyone who connects may claim any node id, so the number of remembered reasons is limited.
 const REFUSED_MAX: usize = 2 * NODES_MAX;
 
-/// Why a node refuses to talk to another one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// The reason, for the log of both nodes.
-    pub why: String,
-    /// The cluster knows the refused node with another data directory.
-    pub is_lost: bool,
-    /// The newest version of the peer protocol that the refusing node speaks.
-    pub speaks: u16,
-}
-
 /// Why nodes were refused, or have refused this one, since they were last connected.
 pub type Refused = BTreeSet<(NodeId, String)>;
-
-impl From<String> for Refusal {
-    fn from(why: String) -> Refusal {
-        Refusal { why, is_lost: false, speaks: PROTOCOL_VERSION }
-    }
-}
-
-impl Refusal {
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        put_text(&self.why, out);
-        out.push(u8::from(self.is_lost));
-        if self.speaks >= RANGES_FROM {
-            out.extend(self.speaks.to_le_bytes());
-        }
-    }
-
-    /// In other versions, everything after the reason may be missing.
-    pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<Refusal, NotUnderstood> {
-        Ok(Refusal {
-            why: reader.text()?,
-            is_lost: reader.u8().is_ok_and(|is_lost| is_lost == 1),
-            speaks: reader.u16().unwrap_or(PEER_PROTOCOL_OLDEST),
-        })
-    }
-}
 
 /// The newest version of the peer protocol that both sides speak, if there is one.
 pub(crate) fn common_version(own: &Hello, other: &Hello) -> Option<u16> {

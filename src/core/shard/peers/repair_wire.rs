@@ -4,8 +4,8 @@
 //! checksum if it is known. The next entry lies at that position. If it didn't fit there, it lies
 //! at the start of the next segment.
 
+use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads};
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::wire::{NotUnderstood, PeerFields, PeerReads};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Position, Term};
 

@@ -6,13 +6,11 @@ use bytes::Bytes;
 
 use crate::dense::jobs::copy::Parcel;
 use crate::journal::format::checksum;
-use crate::shard::peers::Peers;
+use crate::shard::peers::fields::{NotUnderstood, PeerFields};
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::link::{Asked, Place};
-use crate::shard::peers::wire::{NotUnderstood, PeerFields, Request};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
-use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// Offsets of a partition.
@@ -167,18 +165,4 @@ fn items<T>(
         items.push(item(PartitionKey(reader.u32()?), &mut reader)?);
     }
     reader.end().map(|()| items)
-}
-
-impl<P> Peers<P> {
-    /// Asks another member. The answer comes with `number`. Returns whether the request was sent.
-    pub(crate) fn ask_settled(
-        &mut self,
-        to: NodeId,
-        group: RaftGroupId,
-        number: u64,
-        question: SettledQuestion,
-    ) -> bool {
-        let place = Place { node: to, shard: self.shard_of(to, group) };
-        self.ask(place, Asked::Settled { group, number }, &Request::Settled { group, question })
-    }
 }

@@ -1,12 +1,8 @@
 //! Messages for sending a snapshot to a member that lacks entries which its leader has trimmed.
 //! `docs/dev/peer-protocol.md` shows their bytes, and `replication/snapshot_transfer` uses them.
 
-use crate::shard::boundary::output::ResponseSlice;
-use crate::shard::peers::Peers;
-use crate::shard::peers::link::{Asked, Place};
-use crate::shard::peers::wire::{NotUnderstood, Reach, Request};
+use crate::shard::peers::fields::NotUnderstood;
 use hutong_protocol::model::fields::Fields;
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 const REACHES: u8 = 0;
@@ -56,6 +52,15 @@ pub struct Filled {
     pub last: Chain,
     /// Everything before this is on its disk.
     pub flushed: Position,
+}
+
+/// How far a journal reaches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reach {
+    /// The last entry in the journal.
+    pub last: Chain,
+    /// The last applied entry. No leader can ever replace it.
+    pub applied: Chain,
 }
 
 /// The state of a member's replica of a group.
@@ -188,46 +193,6 @@ fn chain(reader: &mut Fields<'_, NotUnderstood>) -> Result<Chain, NotUnderstood>
         crc: reader.u32()?,
         end: Position(reader.u64()?),
     })
-}
-
-impl<P> Peers<P> {
-    /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
-    /// whether the offer was sent.
-    pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
-        let request = Request::Offer { group, offer };
-        let place = self.place_of(to, group);
-        self.ask(place, Asked::Where { group }, &request)
-    }
-
-    /// Sends a part of a snapshot. The member answers with its standing once the part is on its
-    /// disk. Returns whether the part was sent.
-    pub(crate) fn send_part(
-        &mut self,
-        to: NodeId,
-        group: RaftGroupId,
-        head: PartHead,
-        part: ResponseSlice<P>,
-    ) -> bool {
-        let request = Request::Part { group, head, bytes: &[] };
-        let place = self.place_of(to, group);
-        self.ask_with(place, Asked::Where { group }, &request, |_| {}, vec![part])
-    }
-
-    /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
-    pub(crate) fn tell_standing(
-        &mut self,
-        to: NodeId,
-        group: RaftGroupId,
-        standing: Standing,
-    ) -> bool {
-        let request = Request::Standing { group, standing };
-        let place = self.place_of(to, group);
-        self.ask(place, Asked::Nothing, &request)
-    }
-
-    fn place_of(&self, node: NodeId, group: RaftGroupId) -> Place {
-        Place { node, shard: self.shard_of(node, group) }
-    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::peers::link::{Asked, Place};
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
+use crate::shard::peers::settled_wire::SettledQuestion;
+use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::wire::Request;
 use hutong_protocol::limits::PEER_ANSWERS_HELD_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
@@ -25,7 +27,7 @@ impl<P> Peers<P> {
     ) -> bool {
         // The message is written behind the rest of the request, without a copy.
         let request = Request::Raft { group, at_once, message: &[] };
-        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let place = self.place_of(to, group);
         self.ask_with(place, Asked::Raft { group }, &request, message, pages)
     }
 
@@ -38,7 +40,7 @@ impl<P> Peers<P> {
 
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
     pub(crate) fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
-        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let place = self.place_of(to, group);
         let request = Request::Where { group };
         self.ask(place, Asked::Where { group }, &request)
     }
@@ -46,14 +48,14 @@ impl<P> Peers<P> {
     /// Asks a node for a journal entry. Returns whether the request was sent.
     pub(crate) fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
         let JournalPlace { group, at, .. } = place;
-        let to = Place { node: to, shard: self.shard_of(to, group) };
+        let to = self.place_of(to, group);
         let request = Request::Journal(JournalQuestion::Entry(place));
         self.ask(to, Asked::Entry { group, at }, &request)
     }
 
     /// Asks the leader of a group for the group's members.
     pub(crate) fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
-        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let place = self.place_of(to, group);
         let request = Request::Members { group };
         self.ask(place, Asked::Members { group }, &request)
     }
@@ -82,14 +84,14 @@ impl<P> Peers<P> {
     /// Tells another member of a group that this node can't write to its disk now, because it
     /// `is_full` or too slow.
     pub(crate) fn tell_unfit(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
-        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let place = self.place_of(to, group);
         let request = Request::Unfit { group, is_full };
         self.ask(place, Asked::Nothing, &request);
     }
 
     /// Sends messages about transactions to the leader of a group.
     pub(crate) fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
-        let place = Place { node: to, shard: self.shard_of(to, group) };
+        let place = self.place_of(to, group);
         self.ask(place, Asked::Nothing, &Request::Transact { group, messages });
     }
 
@@ -98,6 +100,52 @@ impl<P> Peers<P> {
         let place = Place { node: to, shard: ShardId(0) };
         let request = Request::Mark { level };
         self.ask(place, Asked::Mark, &request)
+    }
+
+    /// Asks another member. The answer comes with `number`. Returns whether the request was sent.
+    pub(crate) fn ask_settled(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        number: u64,
+        question: SettledQuestion,
+    ) -> bool {
+        let place = self.place_of(to, group);
+        self.ask(place, Asked::Settled { group, number }, &Request::Settled { group, question })
+    }
+
+    /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
+    /// whether the offer was sent.
+    pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
+        let request = Request::Offer { group, offer };
+        let place = self.place_of(to, group);
+        self.ask(place, Asked::Where { group }, &request)
+    }
+
+    /// Sends a part of a snapshot. The member answers with its standing once the part is on its
+    /// disk. Returns whether the part was sent.
+    pub(crate) fn send_part(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        head: PartHead,
+        part: ResponseSlice<P>,
+    ) -> bool {
+        let request = Request::Part { group, head, bytes: &[] };
+        let place = self.place_of(to, group);
+        self.ask_with(place, Asked::Where { group }, &request, |_| {}, vec![part])
+    }
+
+    /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
+    pub(crate) fn tell_standing(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        standing: Standing,
+    ) -> bool {
+        let request = Request::Standing { group, standing };
+        let place = self.place_of(to, group);
+        self.ask(place, Asked::Nothing, &request)
     }
 
     /// Answers a request. Each write wakes up the other side, so an answer that nobody waits for is
@@ -150,5 +198,9 @@ impl<P> Peers<P> {
     pub(super) fn shard_of(&self, node: NodeId, group: RaftGroupId) -> ShardId {
         let shards = self.shards.get(&node).copied().unwrap_or(self.hello.shards);
         shard_of_group(group, shards)
+    }
+
+    fn place_of(&self, node: NodeId, group: RaftGroupId) -> Place {
+        Place { node, shard: self.shard_of(node, group) }
     }
 }

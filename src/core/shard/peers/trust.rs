@@ -1,9 +1,8 @@
 //! The right that each request of the peer protocol needs. `clients/access/gate` says who has it.
 
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::hello::{self, VISITOR};
+use crate::shard::peers::hello::{self, Refusal, VISITOR};
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::visit::{self, Visit};
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::{PeerEvent, Peers};

@@ -12,10 +12,10 @@
 use crate::metadata::{CatalogError, Layout};
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
-use crate::shard::peers::hello::RANGES_FROM;
-use crate::shard::peers::wire::{
+use crate::shard::peers::fields::{
     self, NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
+use crate::shard::peers::hello::RANGES_FROM;
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
@@ -360,12 +360,12 @@ impl Formation {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.groups.to_le_bytes());
         out.extend(self.segment_bytes.to_le_bytes());
-        wire::put_nodes(&self.nodes, out);
+        fields::put_nodes(&self.nodes, out);
     }
 
     fn decode(reader: &mut PeerFields<'_>) -> Result<Formation, NotUnderstood> {
         let (groups, segment_bytes) = (reader.u32()?, reader.u64()?);
-        let nodes = wire::nodes(reader)?;
+        let nodes = fields::nodes(reader)?;
         Ok(Formation { nodes, groups, segment_bytes, level: FeatureLevel::FIRST })
     }
 }

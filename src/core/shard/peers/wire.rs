@@ -8,35 +8,23 @@ use bytes::Bytes;
 
 use crate::metadata::Layout;
 use crate::replica::Members;
-use crate::shard::peers::hello::Hello;
+use crate::shard::peers::fields::{PeerFields, PeerReads, put_text};
+use crate::shard::peers::hello::{Hello, Refusal};
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion, last_place};
 use crate::shard::peers::settled_wire::SettledQuestion;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::{self, Visit};
-use hutong_protocol::limits::NODES_MAX;
-use hutong_protocol::model::fields::{BadEnd, Fields};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::position::{Chain, LogIndex, Term};
-use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL};
+use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::release::FeatureLevel;
 
-/// The newest version of the messages here and in `replica/wire`. Two nodes use the newest version
-/// that both know.
-pub const PROTOCOL_VERSION: u16 = PEER_PROTOCOL;
+pub use crate::shard::peers::fields::{NotUnderstood, PROTOCOL_VERSION};
+pub use crate::shard::peers::snapshot_wire::Reach;
 
 /// The start of the first request on a connection. Read as a Kafka request, it would be Produce
 /// version 0, which is refused, with a client id that is longer than any hello.
 const MAGIC: &[u8; 8] = b"HUTONG\x7f\xff";
-
-/// The maximum length of a text, such as a host, a cluster id or a reason.
-const TEXT_BYTES_MAX: usize = 1024;
-
-/// Bytes that aren't a valid message. The other side runs other code, so the connection must be
-/// closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("bytes that are no message of the peer protocol, up to version {PROTOCOL_VERSION}")]
-pub struct NotUnderstood;
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,15 +116,6 @@ pub enum Request<'a> {
         place: JournalPlace,
         entry: &'a [u8],
     },
-}
-
-/// How far a journal reaches.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
-    /// The last entry in the journal.
-    pub last: Chain,
-    /// The last applied entry. No leader can ever replace it.
-    pub applied: Chain,
 }
 
 /// Whether a frame looks like the first one of a node or a visitor.
@@ -406,61 +385,6 @@ pub fn layout(payload: &[u8]) -> Result<Option<Layout>, NotUnderstood> {
 /// Returns `payload`, which is a slice of `frames`, without copying it.
 pub fn share(frames: &Bytes, payload: &[u8]) -> Bytes {
     frames.slice_ref(payload)
-}
-
-pub(super) fn put_nodes(nodes: &[NodeId], out: &mut Vec<u8>) {
-    out.extend((nodes.len() as u16).to_le_bytes());
-    nodes.iter().for_each(|node| out.extend(node.0.to_le_bytes()));
-}
-
-pub(super) fn nodes(reader: &mut PeerFields<'_>) -> Result<Vec<NodeId>, NotUnderstood> {
-    let count = usize::from(reader.u16()?);
-    if count > NODES_MAX {
-        return Err(NotUnderstood);
-    }
-    (0..count).map(|_| Ok(NodeId(reader.u32()?))).collect()
-}
-
-pub(super) fn put_text(text: &str, out: &mut Vec<u8>) {
-    let mut end = text.len().min(TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    out.extend((end as u16).to_le_bytes());
-    out.extend(&text.as_bytes()[..end]);
-}
-
-pub(super) type PeerFields<'a> = Fields<'a, NotUnderstood>;
-
-impl From<BadEnd> for NotUnderstood {
-    fn from(_: BadEnd) -> NotUnderstood {
-        NotUnderstood
-    }
-}
-
-/// Reads the fields that many messages between nodes have.
-pub(super) trait PeerReads {
-    fn group(&mut self) -> Result<RaftGroupId, NotUnderstood>;
-    fn term(&mut self) -> Result<Term, NotUnderstood>;
-    fn text(&mut self) -> Result<String, NotUnderstood>;
-}
-
-impl PeerReads for PeerFields<'_> {
-    fn group(&mut self) -> Result<RaftGroupId, NotUnderstood> {
-        self.u32().map(RaftGroupId)
-    }
-
-    fn term(&mut self) -> Result<Term, NotUnderstood> {
-        self.u64().map(Term)
-    }
-
-    fn text(&mut self) -> Result<String, NotUnderstood> {
-        let length = usize::from(self.u16()?);
-        if length > TEXT_BYTES_MAX {
-            return Err(NotUnderstood);
-        }
-        std::str::from_utf8(self.take(length)?).map(str::to_owned).map_err(|_| NotUnderstood)
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,66 @@
+//! The reasons for which the catalog refuses a command.
+
+use super::access::AccessFault;
+use super::setting::ConfigError;
+use hutong_protocol::model::ids::TopicId;
+
+/// Why a command was refused. The text is shown to users.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CatalogError {
+    /// A topic with this name exists.
+    #[error("Topic '{0}' already exists.")]
+    TopicExists(String),
+    /// No topic has this id.
+    #[error("There is no topic with id {0}. It may have been deleted.")]
+    UnknownTopic(TopicId),
+    /// The name breaks a rule.
+    #[error("{0}")]
+    InvalidName(String),
+    /// The name differs from another topic's only in '.' and '_'.
+    #[error("{0}")]
+    CollidingName(String),
+    /// The id is all zeros or belongs to another topic. Ids are random, so the caller should choose
+    /// another one.
+    #[error("Topic id {0} can't be used: it is zero or another topic has it.")]
+    InvalidTopicId(TopicId),
+    /// The number of partitions is out of bounds, or isn't an increase.
+    #[error("{0}")]
+    InvalidPartitions(String),
+    /// The replication factor is zero, or higher than the number of nodes.
+    #[error("{0}")]
+    InvalidReplicationFactor(String),
+    /// A setting is unknown, its value isn't allowed, or it can't be changed this way.
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// All topics together would have too many partitions.
+    #[error("{0}")]
+    TooManyPartitions(String),
+    /// The catalog has no leader, or has lost it while it handled the command. The catalog shows
+    /// whether the command was carried out. Applying a command never returns this.
+    #[error("The cluster has no controller at the moment. Try again.")]
+    NoLeader,
+    /// Somebody else has changed the layout in the meantime.
+    #[error("The nodes of the cluster were changed by somebody else just now. Try again.")]
+    LayoutChanged,
+    /// Not all nodes support the level that was asked for. Applying a command never returns this.
+    #[error("{0}")]
+    HeldUp(String),
+    /// The layout is invalid or too large.
+    #[error("{0}")]
+    InvalidLayout(String),
+    /// The number of producer ids is out of bounds, or there are none left.
+    #[error("{0}")]
+    InvalidProducerIds(String),
+    /// A change of users, ACLs or quotas can't be made.
+    #[error("{1}")]
+    Access(AccessFault, String),
+    /// The client is over its quota for partitions. Applying a command never returns this.
+    #[error("The client's controller_mutation_rate is used up. Try again later.")]
+    Throttled,
+}
+
+impl From<ConfigError> for CatalogError {
+    fn from(error: ConfigError) -> Self {
+        CatalogError::InvalidConfig(error.0)
+    }
+}
