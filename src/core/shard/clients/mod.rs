@@ -21,20 +21,7 @@
 //! - `transactions/waiting`, `transactions/codes`: the requests that wait, their responses, and the
 //!   error codes of each version
 //! - `transactions/post`: carries messages between groups
-//! - `fetch/job`: the progress of one fetch request
-//! - `fetch/reader`: collects the batches of one partition
-//! - `fetch/behind`, `fetch/chunks`: read records from disk that are no longer in the journal cache
-//! - `fetch/settled`, `fetch/blocks`: read records from dense files
-//! - `fetch/sweeps`: reads the blocks of one kept segment together
-//! - `fetch/long_poll`: fetch requests that found too few records, and wait for new ones
-//! - `fetch/incremental`: requests that open, continue or close a fetch session, and the jobs of
-//!   sessions
-//! - `fetch/session`, `fetch/session_cache`: the partitions of one fetch session, and the eviction
-//!   of sessions
-//! - `fetch/sieve`: leaves aborted batches out for readers of committed records
-//! - `fetch/response`: writes the response to a fetch
-//! - `fetch/list_offsets`: ListOffsets and OffsetForLeaderEpoch: find the offset for a timestamp or
-//!   a leader epoch
+//! - `fetch/`: Fetch, ListOffsets and OffsetForLeaderEpoch: reads records, and answers with them
 //! - `admin/topics`: CreateTopics, DeleteTopics and CreatePartitions
 //! - `admin/configs`: describes and changes the settings of topics and brokers
 //! - `admin/describe`: requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions

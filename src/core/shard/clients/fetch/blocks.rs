@@ -6,6 +6,7 @@ use crate::dense::Block;
 use crate::dense::gather::Read;
 use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
+use crate::shard::clients::fetch::ids::PartId;
 use crate::shard::clients::fetch::sweeps::Sweeps;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
@@ -19,9 +20,6 @@ pub struct BlockOf {
 }
 
 type Place = (RaftGroupId, (DenseId, u64));
-
-/// A job, and the index of its part.
-pub(crate) type Waiter = (usize, usize);
 
 impl BlockOf {
     fn place(&self) -> Place {
@@ -47,7 +45,7 @@ pub struct Blocks<P> {
     kept_bytes: usize,
     kept_bytes_max: usize,
     reads_max: usize,
-    waiters: BTreeMap<Place, Vec<Waiter>>,
+    waiters: BTreeMap<Place, Vec<PartId>>,
     queued: VecDeque<BlockOf>,
     sweeps: Sweeps<P>,
     reads: BTreeMap<u64, Reading>,
@@ -79,7 +77,7 @@ impl<P: Page> Blocks<P> {
     }
 
     /// Reads a block. Without a waiter it is read ahead, but only if the disk isn't busy.
-    pub fn read(&mut self, of: BlockOf, waiter: Option<Waiter>, outputs: &mut VecDeque<Output<P>>) {
+    pub fn read(&mut self, of: BlockOf, waiter: Option<PartId>, outputs: &mut VecDeque<Output<P>>) {
         let is_busy = self.waiters.len() >= self.reads_max.div_ceil(4);
         if waiter.is_none() && (is_busy || self.get(&of).is_some()) {
             return;
@@ -135,7 +133,7 @@ impl<P: Page> Blocks<P> {
     }
 
     /// Keeps a block that was read. Returns who has waited for it.
-    pub(crate) fn arrive(&mut self, of: &BlockOf, page: Option<P>) -> Vec<Waiter> {
+    pub(crate) fn arrive(&mut self, of: &BlockOf, page: Option<P>) -> Vec<PartId> {
         if let Some(page) = page {
             self.kept_bytes += page.bytes().len();
             while self.kept_bytes > self.kept_bytes_max

@@ -16,6 +16,7 @@ use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::Output;
+use crate::shard::clients::fetch::ids::JobId;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, READ_AHEAD_CHUNKS, READ_CHUNK_BYTES, READ_CHUNKS_KEPT,
 };
@@ -56,9 +57,6 @@ pub struct Damaged {
     pub crc: u32,
     pub end: Position,
 }
-
-/// The job of a reader that waits for a chunk.
-pub(crate) type JobId = usize;
 
 /// The chunks in a shard's memory, and the reads in progress.
 #[derive(Debug)]

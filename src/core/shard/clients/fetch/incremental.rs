@@ -9,6 +9,7 @@ use kafka_protocol::messages::FetchRequest;
 use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
 use crate::shard::clients::fetch::session::FetchSession;
 use crate::shard::clients::fetch::{FetchContext, Fetches};
@@ -112,7 +113,7 @@ impl<P: Page> Fetches<P> {
     /// Gives a new job the partitions of a session that are awake.
     pub(super) fn attach(
         &mut self,
-        id: usize,
+        id: JobId,
         session_id: i32,
         request: &FetchRequest,
         context: &FetchContext<'_, P>,
@@ -143,25 +144,25 @@ impl<P: Page> Fetches<P> {
 
     #[inline(never)]
     fn rouse_sleepers(&mut self, key: PartitionKey) {
-        while let Some((&(_, session_id), (name, group))) =
+        while let Some((&(_, session_id), (name, group_id))) =
             self.session_cache.sleepers.range((key, 0)..).next().filter(|(at, _)| at.0 == key)
         {
-            let (name, placement) = (name.clone(), PartitionPlacement { key, group: *group });
+            let (name, placement) = (name.clone(), PartitionPlacement { key, group: *group_id });
             let (session, sleepers) = self.session_cache.get_mut(session_id).expect("a session");
             let part = session.rouse(&name, placement, sleepers);
             let Some(id) = session.job else { continue };
             let job = &mut self.jobs[id];
             if let Purpose::Fetch(fetch) = &mut job.purpose {
                 push_partition(&mut fetch.topics, &name.0);
-                job.parts.push(part);
+                job.progress.parts.push(part);
                 self.park_last_part(id);
             }
         }
     }
 
     /// Wakes all partitions of a group.
-    pub(super) fn rouse_group(&mut self, group: RaftGroupId) {
-        let sleepers = self.session_cache.sleepers.iter().filter(|(_, (_, of))| *of == group);
+    pub(super) fn rouse_group(&mut self, group_id: RaftGroupId) {
+        let sleepers = self.session_cache.sleepers.iter().filter(|(_, (_, of))| *of == group_id);
         let keys: Vec<PartitionKey> = sleepers.map(|((key, _), _)| *key).collect();
         keys.into_iter().for_each(|key| self.rouse(key));
     }
@@ -172,7 +173,7 @@ impl<P: Page> Fetches<P> {
     /// The code for the response, if the session has ended or has gone on with a later request.
     pub(super) fn keep_news(
         &mut self,
-        id: usize,
+        id: JobId,
         job: &mut Job<P>,
         context: &FetchContext<'_, P>,
     ) -> Result<(), ErrorCode> {
@@ -183,7 +184,7 @@ impl<P: Page> Fetches<P> {
         match self.session_cache.get_mut(fetch.session_id) {
             Some((session, sleepers)) if session.job == Some(id) => {
                 session.job = None;
-                session.keep_news(&mut fetch.topics, &mut job.parts, context, sleepers);
+                session.keep_news(&mut fetch.topics, &mut job.progress.parts, context, sleepers);
             }
             Some(_) => return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH),
             // The first job has all partitions, so it can do without the session.
@@ -195,7 +196,7 @@ impl<P: Page> Fetches<P> {
 
     /// Notes that a job gets no response, because its client is gone. The session stays for the
     /// client's next connection, unless the client has never learnt its id.
-    pub(super) fn abandon(&mut self, id: usize, job: &Job<P>) {
+    pub(super) fn abandon(&mut self, id: JobId, job: &Job<P>) {
         if let Purpose::Fetch(fetch) = &job.purpose
             && let Some((session, _)) = self.session_cache.get_mut(fetch.session_id)
             && session.job.take_if(|own| *own == id).is_some()

@@ -1,4 +1,4 @@
-//! The progress of a request that reads partitions.
+//! A request that reads partitions: the records that it asks for, and how it is answered.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,20 +7,16 @@ use kafka_protocol::messages::{FetchRequest, fetch_request};
 
 use crate::journal::page::Page;
 use crate::metadata::{PartitionPlacement, Topic};
-use crate::partition::Partition;
 use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::fetch::behind::Behind;
+use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::list_offsets::ListOffsets;
-use crate::shard::clients::fetch::reader::{Goal, PartitionReader};
-use crate::shard::clients::fetch::settled::Reads;
-use crate::shard::clients::fetch::{Cursors, FetchContext, check_leader, place};
-use crate::shard::replication::groups::RaftGroups;
+use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED};
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, FETCH_WAIT_MS_MAX};
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
-use hutong_protocol::model::position::{Offset, Position};
+use hutong_protocol::model::ids::{PartitionKey, TopicId};
+use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
 /// A request that reads partitions.
@@ -29,32 +25,19 @@ pub struct Job<P> {
     pub request_id: RequestId,
     pub header: RequestHeader,
     pub purpose: Purpose,
-    pub parts: Vec<FetchPartition<P>>,
-    /// The first part that hasn't begun yet.
-    pub at: usize,
-    /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
-    /// partitions.
-    pub taken: usize,
-    /// The first part that has something to read. As in Kafka, it gets a batch of any size.
-    pub first: usize,
-    /// The parts whose records aren't in the cache, and how far they are.
-    pub behind: Behind,
-    /// The blocks of dense files that it reads.
-    pub reads: Reads,
-    /// How many parts wait for a damaged entry to be repaired.
-    pub lacking: usize,
+    pub progress: Progress<P>,
     /// Whether the request waits until more records are committed.
     pub parked: bool,
 }
 
-/// What the records are read for.
+/// The kind of response that the records are read for.
 #[derive(Debug)]
 pub(crate) enum Purpose {
     Fetch(Fetch),
     ListOffsets(ListOffsets),
 }
 
-/// The limits of a whole fetch.
+/// The topics, the session and the wait of a Fetch request.
 #[derive(Debug)]
 pub struct Fetch {
     /// Each topic with its number of partitions, in the order of the job's parts.
@@ -63,8 +46,6 @@ pub struct Fetch {
     pub session_id: i32,
     /// Whether it is the first request of that session.
     pub opens_session: bool,
-    pub bytes_max: usize,
-    pub bytes_min: usize,
     pub deadline: Time,
     /// How many more bytes must be committed before it is worth checking again.
     pub missing: i64,
@@ -146,48 +127,7 @@ impl Wanted {
     }
 }
 
-/// One partition of a request.
-#[derive(Debug)]
-pub struct FetchPartition<P> {
-    pub partition: i32,
-    pub group: Option<RaftGroupId>,
-    pub error: ErrorCode,
-    /// The reader is only created when there is something to read. A long poll may name 100,000
-    /// partitions, and needs none.
-    pub reader: Option<Box<PartitionReader<P>>>,
-    /// The position of the damaged entry that it waits for.
-    pub lacks: Option<Position>,
-    /// The position of the last damaged entry that it waited for.
-    pub lacked: Option<Position>,
-    /// Whether a block is being read for it.
-    pub needs_block: bool,
-    /// The stable offset at its last step, if that kept records from it.
-    pub held_at: Option<Offset>,
-    pub asked: Asked,
-}
-
 impl<P: Page> FetchPartition<P> {
-    /// A partition of a fetch. `error` says what is wrong with it, if anything is.
-    pub(super) fn of_fetch(
-        partition: i32,
-        placement: Option<PartitionPlacement>,
-        error: ErrorCode,
-        asked: Asked,
-    ) -> FetchPartition<P> {
-        let group = placement.map(|placement| placement.group);
-        FetchPartition {
-            partition,
-            group,
-            error,
-            reader: None,
-            lacks: None,
-            lacked: None,
-            needs_block: false,
-            held_at: None,
-            asked,
-        }
-    }
-
     /// A partition of a fetch that has passed its checks before.
     pub(super) fn of_checked(
         partition: i32,
@@ -196,116 +136,19 @@ impl<P: Page> FetchPartition<P> {
         committed_only: bool,
     ) -> FetchPartition<P> {
         let asked = wanted.asked(placement.key, committed_only);
-        FetchPartition::of_fetch(partition, Some(placement), ErrorCode::NONE, asked)
-    }
-
-    /// A partition of a ListOffsets request, where records are searched from `offset` on.
-    pub(crate) fn of_lookup(
-        placement: PartitionPlacement,
-        goal: Goal,
-        offset: Offset,
-    ) -> FetchPartition<P> {
-        let key = placement.key;
-        FetchPartition {
-            partition: 0,
-            group: Some(placement.group),
-            error: ErrorCode::NONE,
-            reader: Some(Box::new(PartitionReader::new(key, goal, offset, None))),
-            lacks: None,
-            lacked: None,
-            needs_block: false,
-            held_at: None,
-            asked: Asked { key, offset, bytes_max: usize::MAX, committed_only: false },
-        }
-    }
-
-    /// Its partition, if this shard has that.
-    pub(crate) fn partition_in<'a>(&self, groups: &'a RaftGroups<P>) -> Option<&'a Partition> {
-        groups.get(self.group?)?.log.partitions.by_key(self.asked.key)
-    }
-
-    /// The first offset to read.
-    pub fn from(&self) -> Offset {
-        self.asked.offset
-    }
-
-    /// Creates the reader if there is none and there is something to read. Returns the offset
-    /// before which the reader must stop, if there is a reader.
-    pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
-        let Asked { key, offset, committed_only, .. } = self.asked;
-        let end = readable_end(partition, committed_only);
-        self.held_at = (end < partition.high_watermark()).then_some(end);
-        if self.reader.is_some() {
-            return Some(end);
-        }
-        if offset < partition.log_start() || offset > partition.log_end() {
-            self.error = ErrorCode::OFFSET_OUT_OF_RANGE;
-            return None;
-        }
-        // A producer may know the offset of a record before it is committed. A fetch from there
-        // waits for the commit.
-        if offset >= end {
-            return None;
-        }
-        let cursor = cursors.remove(&(key, offset));
-        self.reader = Some(Box::new(PartitionReader::new(key, Goal::Batches, offset, cursor)));
-        Some(end)
-    }
-}
-
-/// The offset behind the last record that a client of this isolation level may see.
-pub(crate) fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
-    if committed_only { partition.stable_offset() } else { partition.high_watermark() }
-}
-
-/// What the client requests from a partition.
-#[derive(Clone, Copy, Debug)]
-pub struct Asked {
-    pub key: PartitionKey,
-    pub offset: Offset,
-    pub bytes_max: usize,
-    /// Whether records of open and aborted transactions are kept from it.
-    pub committed_only: bool,
-}
-
-impl<P> Job<P> {
-    /// A job that reads these parts.
-    pub fn new(
-        request_id: RequestId,
-        header: RequestHeader,
-        purpose: Purpose,
-        parts: Vec<FetchPartition<P>>,
-    ) -> Job<P> {
-        let behind = Behind::default();
-        Job {
-            request_id,
-            header,
-            purpose,
-            parts,
-            at: 0,
-            taken: 0,
-            first: usize::MAX,
-            behind,
-            reads: Reads::default(),
-            lacking: 0,
-            parked: false,
-        }
+        FetchPartition::new(partition, Some(placement), ErrorCode::NONE, asked)
     }
 }
 
 impl<P: Page> Job<P> {
-    /// Takes back the records of the other parts if the first one has filled the response. They may
-    /// have come from the cache while the disk was read for it.
-    pub(crate) fn make_way_for_first(&mut self) {
-        if !matches!(&self.purpose, Purpose::Fetch(fetch) if self.taken > fetch.bytes_max) {
-            return;
-        }
-        for part in &mut self.parts[self.first + 1..] {
-            if let Some(reader) = &mut part.reader {
-                self.taken -= reader.bytes;
-                reader.begin_again(part.asked.offset);
-            }
-        }
+    /// A job that doesn't wait for records yet.
+    pub fn new(
+        request_id: RequestId,
+        header: RequestHeader,
+        purpose: Purpose,
+        progress: Progress<P>,
+    ) -> Job<P> {
+        Job { request_id, header, purpose, progress, parked: false }
     }
 
     /// The job of a Fetch request, still without partitions.
@@ -329,14 +172,16 @@ impl<P: Page> Job<P> {
             topics: Vec::new(),
             session_id: NO_SESSION,
             opens_session: false,
+            deadline: now + Duration::from_millis(wait_ms),
+            missing: 0,
+        });
+        let budget = Budget {
             bytes_max,
             // It is limited to what fits into a response, because more could never come together.
             // One batch always fits.
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max.max(1)),
-            deadline: now + Duration::from_millis(wait_ms),
-            missing: 0,
-        });
-        Job::new(request_id, header, purpose, Vec::new())
+        };
+        Job::new(request_id, header, purpose, Progress::new(Vec::new(), Some(budget)))
     }
 
     /// Adds the partitions that its request names.
@@ -362,14 +207,14 @@ impl<P: Page> Job<P> {
         let missing = topic.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let committed_only = request.isolation_level == READ_COMMITTED;
         fetch.topics.push((named, partitions.len()));
-        self.parts.extend(partitions.map(|(partition, wanted)| {
+        self.progress.parts.extend(partitions.map(|(partition, wanted)| {
             let placement = topic.ok().and_then(|topic| place(topic, partition));
             let error = match placement {
                 Some(placement) => check_leader(placement, wanted.leader_epoch, context),
                 None => missing,
             };
             let key = placement.map_or(PartitionKey(0), |placement| placement.key);
-            FetchPartition::of_fetch(partition, placement, error, wanted.asked(key, committed_only))
+            FetchPartition::new(partition, placement, error, wanted.asked(key, committed_only))
         }));
     }
 }

@@ -5,26 +5,19 @@
 //! wakes its fetch only if the stable offset has moved as well.
 
 use crate::journal::page::Page;
-use crate::shard::clients::fetch::job::{FetchPartition, Purpose};
+use crate::shard::clients::fetch::ids::{JobId, PartId};
+use crate::shard::clients::fetch::job::Purpose;
+use crate::shard::clients::fetch::progress::FetchPartition;
 use crate::shard::clients::fetch::{FetchContext, Fetches};
 use hutong_protocol::kafka::control_batch::MARKER_BYTES;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
-/// A job that waits for a partition, and its first part that names the partition.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Waiter {
-    job: usize,
-    part: usize,
-}
-
-impl Waiter {
-    /// Joins those that wait for a partition, unless its job is among them.
-    fn join(self, parked: &mut Vec<Waiter>) {
-        if let Err(at) = parked.binary_search_by_key(&self.job, |waiter| waiter.job) {
-            parked.insert(at, self);
-        }
+/// Adds a part to those that wait for a partition, unless its job is among them.
+fn join(parked: &mut Vec<PartId>, id: PartId) {
+    if let Err(at) = parked.binary_search_by_key(&id.job, |waiter| waiter.job) {
+        parked.insert(at, id);
     }
 }
 
@@ -32,11 +25,11 @@ impl Waiter {
 /// stable offset are committed already, and one marker may release them all.
 pub fn missing<P: Page>(
     wanted: usize,
-    of: &[FetchPartition<P>],
+    parts: &[FetchPartition<P>],
     context: &FetchContext<'_, P>,
 ) -> i64 {
     let mut missing = wanted as u64;
-    for part in of {
+    for part in parts {
         if missing <= MARKER_BYTES as u64 {
             break;
         }
@@ -51,15 +44,15 @@ pub fn missing<P: Page>(
 
 impl<P: Page> Fetches<P> {
     /// Lets a job wait for more records.
-    pub(super) fn park(&mut self, id: usize, now: Time) {
+    pub(super) fn park(&mut self, id: JobId, now: Time) {
         let job = &mut self.jobs[id];
         job.parked = true;
-        self.parked_parts += job.parts.len();
-        for (number, part) in job.parts.iter_mut().enumerate() {
+        self.parked_parts += job.progress.parts.len();
+        for (number, part) in job.progress.parts.iter_mut().enumerate() {
             part.reader = None;
             part.lacks = None;
             let parked = self.parked_on.entry(part.asked.key).or_default();
-            Waiter { job: id, part: number }.join(parked);
+            join(parked, PartId { job: id, part: number });
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.insert((fetch.deadline, id));
@@ -71,12 +64,12 @@ impl<P: Page> Fetches<P> {
     }
 
     /// If a job waits, it now also waits for the part that was just added to it.
-    pub(super) fn park_last_part(&mut self, id: usize) {
+    pub(super) fn park_last_part(&mut self, id: JobId) {
         let job = &self.jobs[id];
-        if let Some(part) = job.parts.last().filter(|_| job.parked) {
+        if let Some(part) = job.progress.parts.last().filter(|_| job.parked) {
             self.parked_parts += 1;
             let parked = self.parked_on.entry(part.asked.key).or_default();
-            Waiter { job: id, part: job.parts.len() - 1 }.join(parked);
+            join(parked, PartId { job: id, part: job.progress.parts.len() - 1 });
         }
     }
 
@@ -84,14 +77,14 @@ impl<P: Page> Fetches<P> {
     /// for few partitions can always wait as long as they want, however many the others ask for.
     fn end_largest(&mut self, now: Time) {
         let waiting = self.deadlines.iter().filter(|(deadline, _)| *deadline > now);
-        let largest = waiting.max_by_key(|(_, id)| self.jobs[*id].parts.len()).copied();
+        let largest = waiting.max_by_key(|(_, id)| self.jobs[*id].progress.parts.len()).copied();
         if let Some((_, id)) = largest {
             self.end_by(id, now);
         }
     }
 
     /// Moves the deadline of a long poll to `by`, if it is later.
-    pub(super) fn end_by(&mut self, id: usize, by: Time) {
+    pub(super) fn end_by(&mut self, id: JobId, by: Time) {
         if let Purpose::Fetch(fetch) = &mut self.jobs[id].purpose
             && fetch.deadline > by
         {
@@ -102,13 +95,12 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Lets a job begin again from its first part.
-    fn unpark(&mut self, id: usize) {
+    fn unpark(&mut self, id: JobId) {
         let job = &mut self.jobs[id];
         job.parked = false;
-        self.parked_parts -= job.parts.len();
-        (job.at, job.taken, job.lacking, job.first) = (0, 0, 0, usize::MAX);
-        (job.behind, job.reads) = Default::default();
-        for part in &job.parts {
+        self.parked_parts -= job.progress.parts.len();
+        job.progress.rewind();
+        for part in &job.progress.parts {
             if let Some(parked) = self.parked_on.get_mut(&part.asked.key)
                 && let Ok(at) = parked.binary_search_by_key(&id, |waiter| waiter.job)
             {
@@ -135,7 +127,7 @@ impl<P: Page> Fetches<P> {
             if fetch.missing > 0 {
                 continue;
             }
-            if job.parts[waiter.part].held_at.is_some() {
+            if job.progress.parts[waiter.part].held_at.is_some() {
                 self.stirred.push(*waiter);
             } else {
                 // Further records must not wake it a second time.
@@ -153,10 +145,12 @@ impl<P: Page> Fetches<P> {
     }
 
     /// Whether the stable offset of a waiting part has moved, or the log start has passed the part.
-    fn has_moved(&self, waiter: Waiter, context: &FetchContext<'_, P>) -> bool {
+    fn has_moved(&self, waiter: PartId, context: &FetchContext<'_, P>) -> bool {
         // The job may have been answered, and its number may belong to another job now.
         let job = self.jobs.get(waiter.job).filter(|job| job.parked);
-        let Some(part) = job.and_then(|job| job.parts.get(waiter.part)) else { return false };
+        let Some(part) = job.and_then(|job| job.progress.parts.get(waiter.part)) else {
+            return false;
+        };
         part.partition_in(context.groups).is_some_and(|partition| {
             part.from() < partition.log_start()
                 || part.held_at.is_some_and(|held| held < partition.stable_offset())
@@ -171,26 +165,26 @@ impl<P: Page> Fetches<P> {
 
     /// Notes that another node leads a group. The clients that wait here for its records are sent
     /// to that node.
-    pub(crate) fn on_led_elsewhere(&mut self, group: RaftGroupId) {
-        let moved = self.refuse(group);
+    pub(crate) fn on_led_elsewhere(&mut self, group_id: RaftGroupId) {
+        let moved = self.refuse(group_id);
         self.ready.extend(moved);
     }
 
     /// Notes that this node no longer leads a group, but doesn't know who does. The clients that
     /// wait for its records get an answer as soon as that is known, and at `by` at the latest.
-    pub(crate) fn on_resigned(&mut self, group: RaftGroupId, by: Time) {
-        for id in self.refuse(group) {
+    pub(crate) fn on_resigned(&mut self, group_id: RaftGroupId, by: Time) {
+        for id in self.refuse(group_id) {
             self.end_by(id, by);
         }
     }
 
     /// Sets an error for a group's partitions in all long polls. Returns these long polls.
-    fn refuse(&mut self, group: RaftGroupId) -> Vec<usize> {
-        self.rouse_group(group);
+    fn refuse(&mut self, group_id: RaftGroupId) -> Vec<JobId> {
+        self.rouse_group(group_id);
         let mut refused = Vec::new();
         for (_, id) in &self.deadlines {
-            let context = self.jobs[*id].parts.iter_mut();
-            let mut moved = context.filter(|part| part.group == Some(group)).peekable();
+            let parts = self.jobs[*id].progress.parts.iter_mut();
+            let mut moved = parts.filter(|part| part.group_id == Some(group_id)).peekable();
             if moved.peek().is_some() {
                 refused.push(*id);
             }
@@ -244,7 +238,8 @@ mod tests {
     use super::*;
     use crate::journal::page::MemoryPage;
     use crate::shard::boundary::request_ids::RequestId;
-    use crate::shard::clients::fetch::job::{Asked, Fetch, Job};
+    use crate::shard::clients::fetch::job::{Fetch, Job};
+    use crate::shard::clients::fetch::progress::{Asked, Budget, Progress};
     use hutong_protocol::kafka::header::RequestHeader;
     use hutong_protocol::limits::{LONG_POLL_PARTITIONS_MAX, MemorySizes};
     use hutong_protocol::model::position::Offset;
@@ -253,16 +248,15 @@ mod tests {
     fn wait(fetches: &mut Fetches<MemoryPage>, count: usize, deadline: Time) {
         let asked =
             Asked { key: PartitionKey(7), offset: Offset(0), bytes_max: 1, committed_only: false };
-        let part = |_| FetchPartition::of_fetch(0, None, ErrorCode::NONE, asked);
-        let (topics, bytes_max, bytes_min, missing) = (Vec::new(), 1, 1, 1);
-        let (session_id, opens_session) = (0, false);
-        let fetch =
-            Fetch { topics, session_id, opens_session, bytes_max, bytes_min, deadline, missing };
+        let part = |_| FetchPartition::new(0, None, ErrorCode::NONE, asked);
+        let (topics, session_id, opens_session, missing) = (Vec::new(), 0, false, 1);
+        let fetch = Fetch { topics, session_id, opens_session, deadline, missing };
         let request_id = RequestId { connection: ConnectionId(1), sequence: 0 };
         let header =
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
-        let context = (0..count).map(part).collect();
-        let id = fetches.jobs.insert(Job::new(request_id, header, Purpose::Fetch(fetch), context));
+        let budget = Budget { bytes_max: 1, bytes_min: 1 };
+        let progress = Progress::new((0..count).map(part).collect(), Some(budget));
+        let id = fetches.jobs.insert(Job::new(request_id, header, Purpose::Fetch(fetch), progress));
         fetches.park(id, Time(0));
     }
 

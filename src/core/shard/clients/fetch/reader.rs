@@ -131,6 +131,11 @@ impl<P: Page> PartitionReader<P> {
         self.first_at_any_size = first_at_any_size;
     }
 
+    /// Whether it looks for a timestamp, and not for the batches from an offset on.
+    pub(crate) fn is_search(&self) -> bool {
+        self.goal != Goal::Batches
+    }
+
     /// The offset of the next record to read.
     pub(crate) fn next_offset(&self) -> Offset {
         self.next

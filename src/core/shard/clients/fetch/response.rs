@@ -5,8 +5,9 @@ use bytes::Bytes;
 use crate::journal::page::Page;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::fetch::FetchContext;
-use crate::shard::clients::fetch::job::{Fetch, FetchPartition, Job, Named};
+use crate::shard::clients::fetch::context::FetchContext;
+use crate::shard::clients::fetch::job::{Fetch, Job, Named};
+use crate::shard::clients::fetch::progress::FetchPartition;
 use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -46,7 +47,7 @@ pub fn fetch_response<P: Page>(
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);
     let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
     let listener = context.connections.listener(job.request_id.connection);
-    let mut rest = job.parts.iter();
+    let mut rest = job.progress.parts.iter();
     for (named, count) in &fetch.topics {
         match named {
             Named::Name(name) => encoder.topic(name, [0; 16], *count),
@@ -71,7 +72,7 @@ pub fn fetch_response<P: Page>(
     for splice in frame.splices {
         response.bytes(&bytes[at..splice.at]);
         at = splice.at;
-        if let Some(reader) = &job.parts[splice.partition_index].reader {
+        if let Some(reader) = &job.progress.parts[splice.partition_index].reader {
             response.records(reader);
         }
     }
@@ -95,11 +96,10 @@ pub(crate) fn partition_header<P: Page>(
             header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
         }
         ErrorCode::NOT_LEADER_OR_FOLLOWER => {
-            header.current_leader =
-                part.group.and_then(|group| context.cluster.other_leader(group));
+            header.current_leader = part.group_id.and_then(|id| context.cluster.other_leader(id));
         }
         ErrorCode::FENCED_LEADER_EPOCH => {
-            header.current_leader = part.group.and_then(|group| context.cluster.leader(group));
+            header.current_leader = part.group_id.and_then(|id| context.cluster.leader(id));
         }
         _ => {}
     }

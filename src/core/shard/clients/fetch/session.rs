@@ -11,10 +11,10 @@ use kafka_protocol::messages::FetchRequest;
 
 use crate::journal::page::Page;
 use crate::metadata::PartitionPlacement;
-use crate::shard::clients::fetch::FetchContext;
-use crate::shard::clients::fetch::job::{
-    FetchPartition, Named, Wanted, is_follower, push_partition,
-};
+use crate::shard::clients::fetch::context::FetchContext;
+use crate::shard::clients::fetch::ids::JobId;
+use crate::shard::clients::fetch::job::{Named, Wanted, is_follower, push_partition};
+use crate::shard::clients::fetch::progress::FetchPartition;
 use crate::shard::clients::fetch::response::partition_header;
 use hutong_protocol::kafka::fetch::{FIRST_SESSION_EPOCH, READ_COMMITTED};
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
@@ -40,7 +40,7 @@ pub struct FetchSession {
     pub created: Time,
     pub used: Time,
     /// The job of its latest request, until that is answered.
-    pub job: Option<usize>,
+    pub job: Option<JobId>,
     partitions: BTreeMap<Name, Cached>,
     /// The partitions that don't sleep, by their turns.
     awake: BTreeMap<u64, Name>,
@@ -186,13 +186,13 @@ impl FetchSession {
     pub(crate) fn keep_news<P: Page>(
         &mut self,
         topics: &mut Vec<(Named, usize)>,
-        job_parts: &mut Vec<FetchPartition<P>>,
+        parts: &mut Vec<FetchPartition<P>>,
         context: &FetchContext<'_, P>,
         sleepers: &mut Sleepers,
     ) {
         let all = std::mem::take(topics);
         let mut names = all.iter().flat_map(|(named, count)| repeat_n(named, *count));
-        job_parts.retain(|part| {
+        parts.retain(|part| {
             let named = names.next().expect("each part has a topic");
             let has_news = self.tell((named.clone(), part.partition), part, context, sleepers);
             if has_news {
@@ -224,13 +224,13 @@ impl FetchSession {
             self.awake.insert(cached.turn, name);
             return true;
         }
-        if let Some(group) = part.group
+        if let Some(group_id) = part.group_id
             && header.error.is_none()
             && header.high_watermark == part.from().0
         {
             self.awake.remove(&cached.turn);
             cached.asleep = Some(part.asked.key);
-            sleepers.insert((part.asked.key, self.id), (name, group));
+            sleepers.insert((part.asked.key, self.id), (name, group_id));
         }
         is_changed
     }

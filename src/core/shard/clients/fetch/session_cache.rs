@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
+use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::session::{FetchSession, Sleepers};
 use crate::shard::clients::random::Random;
 use hutong_protocol::limits::FETCH_SESSION_EVICTION_AGE;
@@ -26,7 +27,7 @@ pub(crate) struct SessionCache {
     partitions: usize,
     partitions_max: usize,
     /// Jobs whose session has ended, or has gone on without them. They must not wait any longer.
-    pub detached: Vec<usize>,
+    pub detached: Vec<JobId>,
     /// How many sessions have lost their place.
     pub evictions: u64,
     random: Random,

@@ -1,0 +1,78 @@
+//! The state of the shard that jobs borrow, and the checks of a partition against it.
+
+use std::collections::VecDeque;
+
+use crate::journal::page::Page;
+use crate::metadata::{Catalog, PartitionPlacement, Topic};
+use crate::shard::boundary::output::Output;
+use crate::shard::clients::access::Sessions;
+use crate::shard::clients::access::quotas::Quotas;
+use crate::shard::clients::connections::Connections;
+use crate::shard::cluster::Cluster;
+use crate::shard::repair::Repairs;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::limits::MemorySizes;
+
+/// The state that jobs need.
+pub(crate) struct FetchContext<'a, P> {
+    pub memory: &'a MemorySizes,
+    pub catalog: &'a Catalog,
+    pub cluster: &'a Cluster,
+    pub groups: &'a RaftGroups<P>,
+    pub connections: &'a mut Connections<P>,
+    pub sessions: &'a Sessions,
+    pub quotas: &'a mut Quotas,
+    pub repairs: &'a mut Repairs,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+}
+
+/// The state that reading needs. Nothing in it can reach a client.
+pub(crate) struct ReadContext<'a, P> {
+    pub memory: &'a MemorySizes,
+    pub catalog: &'a Catalog,
+    pub groups: &'a RaftGroups<P>,
+    pub repairs: &'a mut Repairs,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+}
+
+impl<P> FetchContext<'_, P> {
+    pub(super) fn for_reading(&mut self) -> ReadContext<'_, P> {
+        ReadContext {
+            memory: self.memory,
+            catalog: self.catalog,
+            groups: self.groups,
+            repairs: self.repairs,
+            outputs: self.outputs,
+        }
+    }
+}
+
+/// The group and key of a topic's partition.
+pub fn place(topic: &Topic, partition: i32) -> Option<PartitionPlacement> {
+    topic.partitions.get(usize::try_from(partition).ok()?).copied()
+}
+
+/// Checks that this shard leads a partition, and in the epoch that the client expects. -1 means
+/// that the client doesn't know the epoch.
+pub(crate) fn check_leader<P: Page>(
+    placement: PartitionPlacement,
+    epoch: i32,
+    context: &FetchContext<'_, P>,
+) -> ErrorCode {
+    let Some(group) = context.groups.get(placement.group) else {
+        return ErrorCode::NOT_LEADER_OR_FOLLOWER;
+    };
+    if !group.log.is_serving() {
+        return ErrorCode::NOT_LEADER_OR_FOLLOWER;
+    }
+    let own = group.log.replica.term().0 as i32;
+    match epoch {
+        _ if group.log.partitions.slot(placement.key).is_none() => {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        }
+        epoch if epoch >= 0 && epoch < own => ErrorCode::FENCED_LEADER_EPOCH,
+        epoch if epoch > own => ErrorCode::UNKNOWN_LEADER_EPOCH,
+        _ => ErrorCode::NONE,
+    }
+}

@@ -1,0 +1,229 @@
+//! A list of partitions to read, and how far each has come. `source` moves it on.
+
+use rustc_hash::FxHashMap;
+
+use crate::journal::page::Page;
+use crate::metadata::PartitionPlacement;
+use crate::partition::Partition;
+use crate::shard::clients::fetch::behind::Behind;
+use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader};
+use crate::shard::repair::Repairs;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::{Offset, Position};
+
+/// Cursors by partition and the offset that is read next.
+pub(crate) type Cursors = FxHashMap<(PartitionKey, Offset), Cursor>;
+
+/// The partitions that a job reads, with the records that they have so far.
+#[derive(Debug)]
+pub struct Progress<P> {
+    /// With a budget, reading may end early once there are some records. Without one, it goes on
+    /// until each part has reached its goal.
+    pub budget: Option<Budget>,
+    pub parts: Vec<FetchPartition<P>>,
+    /// The first part that hasn't begun yet.
+    pub at: usize,
+    /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
+    /// partitions.
+    pub taken: usize,
+    /// The first part that has something to read. As in Kafka, it gets a batch of any size.
+    pub first: usize,
+    /// The parts whose records aren't in the cache, and how far they are.
+    pub behind: Behind,
+    /// The blocks of dense files that it reads.
+    pub reads: Reads,
+    /// How many parts wait for a damaged entry to be repaired.
+    pub lacking: usize,
+}
+
+/// How many bytes all parts together should have.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
+    pub bytes_max: usize,
+    pub bytes_min: usize,
+}
+
+/// The blocks of one job.
+#[derive(Debug, Default)]
+pub(crate) struct Reads {
+    /// How many parts wait for a block.
+    pub waiting: usize,
+    /// The size of all blocks that it has used or waits for.
+    pub bytes: usize,
+}
+
+impl<P: Page> Progress<P> {
+    /// Nothing of these parts is read yet.
+    pub fn new(parts: Vec<FetchPartition<P>>, budget: Option<Budget>) -> Progress<P> {
+        let (behind, reads) = Default::default();
+        Progress { budget, parts, at: 0, taken: 0, first: usize::MAX, behind, reads, lacking: 0 }
+    }
+
+    /// Begins again from the first part. The parts must have dropped their readers.
+    pub fn rewind(&mut self) {
+        (self.at, self.taken, self.lacking, self.first) = (0, 0, 0, usize::MAX);
+        (self.behind, self.reads) = Default::default();
+    }
+
+    /// How many more bytes the budget wants at least.
+    pub fn bytes_short(&self) -> usize {
+        self.budget.map_or(0, |budget| budget.bytes_min.saturating_sub(self.taken))
+    }
+
+    /// Whether it may end with the records that it has.
+    pub fn may_end_early(&self) -> bool {
+        self.budget.is_some() && self.taken > 0
+    }
+
+    /// Takes back the records of the other parts if the first one has used up the budget. They may
+    /// have come from the cache while the disk was read for it.
+    pub(crate) fn make_way_for_first(&mut self) {
+        if self.budget.is_none_or(|budget| self.taken <= budget.bytes_max) {
+            return;
+        }
+        for part in &mut self.parts[self.first + 1..] {
+            if let Some(reader) = &mut part.reader {
+                self.taken -= reader.bytes;
+                reader.begin_again(part.asked.offset);
+            }
+        }
+    }
+
+    /// Notes that the repair for a part is over. Returns whether reading must be continued now.
+    pub fn on_repair(&mut self, at: usize, group_id: RaftGroupId, repaired: bool) -> bool {
+        let Some(part) = self.parts.get_mut(at) else { return false };
+        let Some(position) = part.lacks.take_if(|_| part.group_id == Some(group_id)) else {
+            return false;
+        };
+        self.lacking -= 1;
+        let reads = self.behind.reading().is_some();
+        match repaired {
+            true => self.behind.put(at, group_id, position, !reads),
+            false => part.error = ErrorCode::KAFKA_STORAGE_ERROR,
+        }
+        !reads
+    }
+
+    /// Notes that the chunk that it waits for couldn't be read.
+    pub fn on_unreadable(&mut self, repairs: &mut Repairs) {
+        if let Some((group_id, position)) = self.behind.reading() {
+            repairs.unreadable(group_id, position);
+        }
+        for at in self.behind.failed() {
+            self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
+        }
+    }
+}
+
+/// One partition of a job.
+#[derive(Debug)]
+pub struct FetchPartition<P> {
+    pub partition: i32,
+    pub group_id: Option<RaftGroupId>,
+    pub error: ErrorCode,
+    /// The reader is only created when there is something to read. A long poll may name 100,000
+    /// partitions, and needs none.
+    pub reader: Option<Box<PartitionReader<P>>>,
+    /// The position of the damaged entry that it waits for.
+    pub lacks: Option<Position>,
+    /// The position of the last damaged entry that it waited for.
+    pub lacked: Option<Position>,
+    /// Whether a block is being read for it.
+    pub needs_block: bool,
+    /// The stable offset at its last step, if that kept records from it.
+    pub held_at: Option<Offset>,
+    pub asked: Asked,
+}
+
+impl<P: Page> FetchPartition<P> {
+    /// A partition whose batches are read. `error` says what is wrong with it, if anything is.
+    pub(super) fn new(
+        partition: i32,
+        placement: Option<PartitionPlacement>,
+        error: ErrorCode,
+        asked: Asked,
+    ) -> FetchPartition<P> {
+        let group_id = placement.map(|placement| placement.group);
+        FetchPartition {
+            partition,
+            group_id,
+            error,
+            reader: None,
+            lacks: None,
+            lacked: None,
+            needs_block: false,
+            held_at: None,
+            asked,
+        }
+    }
+
+    /// A partition whose records are searched from `offset` on.
+    pub(crate) fn of_lookup(
+        placement: PartitionPlacement,
+        goal: Goal,
+        offset: Offset,
+    ) -> FetchPartition<P> {
+        let key = placement.key;
+        FetchPartition {
+            partition: 0,
+            group_id: Some(placement.group),
+            error: ErrorCode::NONE,
+            reader: Some(Box::new(PartitionReader::new(key, goal, offset, None))),
+            lacks: None,
+            lacked: None,
+            needs_block: false,
+            held_at: None,
+            asked: Asked { key, offset, bytes_max: usize::MAX, committed_only: false },
+        }
+    }
+
+    /// Its partition, if this shard has that.
+    pub(crate) fn partition_in<'a>(&self, groups: &'a RaftGroups<P>) -> Option<&'a Partition> {
+        groups.get(self.group_id?)?.log.partitions.by_key(self.asked.key)
+    }
+
+    /// The first offset to read.
+    pub fn from(&self) -> Offset {
+        self.asked.offset
+    }
+
+    /// Creates the reader if there is none and there is something to read. Returns the offset
+    /// before which the reader must stop, if there is a reader.
+    pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
+        let Asked { key, offset, committed_only, .. } = self.asked;
+        let end = readable_end(partition, committed_only);
+        self.held_at = (end < partition.high_watermark()).then_some(end);
+        if self.reader.is_some() {
+            return Some(end);
+        }
+        if offset < partition.log_start() || offset > partition.log_end() {
+            self.error = ErrorCode::OFFSET_OUT_OF_RANGE;
+            return None;
+        }
+        // A producer may know the offset of a record before it is committed. A fetch from there
+        // waits for the commit.
+        if offset >= end {
+            return None;
+        }
+        let cursor = cursors.remove(&(key, offset));
+        self.reader = Some(Box::new(PartitionReader::new(key, Goal::Batches, offset, cursor)));
+        Some(end)
+    }
+}
+
+/// The offset behind the last record that a client of this isolation level may see.
+pub(crate) fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
+    if committed_only { partition.stable_offset() } else { partition.high_watermark() }
+}
+
+/// The records that are wanted from a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Asked {
+    pub key: PartitionKey,
+    pub offset: Offset,
+    pub bytes_max: usize,
+    /// Whether records of open and aborted transactions are kept from it.
+    pub committed_only: bool,
+}

@@ -1,0 +1,270 @@
+//! Reads the records of a list of partitions, from the journal cache or from disk.
+//!
+//! This code knows no request and sends no response. Its caller keeps a `Progress`, and calls
+//! `read` again when a chunk, a block or a repair that the job waited for has come.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::journal::page::Page;
+use crate::partition::Partition;
+use crate::shard::boundary::output::Output;
+use crate::shard::clients::fetch::blocks::Blocks;
+use crate::shard::clients::fetch::chunks::{Chunks, For};
+use crate::shard::clients::fetch::context::ReadContext;
+use crate::shard::clients::fetch::ids::{JobId, PartId};
+use crate::shard::clients::fetch::progress::{Cursors, FetchPartition, Progress};
+use crate::shard::clients::fetch::reader::{Cursor, PartitionReader, Step};
+use crate::shard::repair::FoundBy;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::limits::{DENSE_BLOCK_BYTES, FETCH_CHUNKS_MAX, MemorySizes};
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Position;
+
+/// How many cursors are kept. They only save a search, so when there are too many, all are dropped.
+const CURSORS_MAX: usize = 4096;
+
+/// The caches and disk reads that all jobs of a shard share.
+#[derive(Debug)]
+pub(crate) struct RecordSource<P> {
+    pub chunks: Chunks<P>,
+    pub blocks: Blocks<P>,
+    /// Where readers that lag behind continue, so that the next fetch needn't search the journal.
+    cursors: Cursors,
+    /// The parts of jobs that wait until a damaged entry is repaired, by the entry's place.
+    lacking: BTreeMap<(RaftGroupId, Position), Vec<PartId>>,
+}
+
+impl<P> RecordSource<P> {
+    /// Starts with empty caches.
+    pub fn new(memory: &MemorySizes) -> Self {
+        RecordSource {
+            chunks: Chunks::default(),
+            blocks: Blocks::new(memory.dense_cache),
+            cursors: Cursors::default(),
+            lacking: BTreeMap::new(),
+        }
+    }
+}
+
+impl<P: Page> RecordSource<P> {
+    /// Reads on. Returns false if the job must wait for the disk or for a repair. If memory
+    /// `is_crowded`, a job with a budget ends after one block or chunk.
+    pub fn read(
+        &mut self,
+        job: JobId,
+        progress: &mut Progress<P>,
+        is_crowded: bool,
+        context: &mut ReadContext<'_, P>,
+    ) -> bool {
+        if is_crowded && let Progress { at: 0, budget: Some(budget), .. } = progress {
+            budget.bytes_max = budget.bytes_max.min(DENSE_BLOCK_BYTES);
+            budget.bytes_min = budget.bytes_min.min(DENSE_BLOCK_BYTES / 2);
+        }
+        while progress.at < progress.parts.len() {
+            let part = progress.at;
+            progress.at += 1;
+            self.step_part(PartId { job, part }, progress, false, context);
+        }
+        self.catch_up(job, progress, is_crowded, context)
+    }
+
+    /// Takes the parts that lag behind through the chunks in memory, always the one that is
+    /// furthest behind. Then requests the next chunk. Returns false if the job must wait for it.
+    fn catch_up(
+        &mut self,
+        job: JobId,
+        progress: &mut Progress<P>,
+        is_crowded: bool,
+        context: &mut ReadContext<'_, P>,
+    ) -> bool {
+        while progress.reads.waiting == 0
+            && let Some(part) = progress.behind.furthest()
+        {
+            self.step_part(PartId { job, part }, progress, true, context);
+        }
+        let chunks_max = if is_crowded { 1 } else { FETCH_CHUNKS_MAX };
+        if progress.reads.waiting > 0 {
+            return false;
+        }
+        if progress.may_end_early() && progress.behind.is_enough(chunks_max) {
+            for part in progress.behind.give_up() {
+                self.keep_cursor(&progress.parts[part]);
+            }
+            return true;
+        }
+        let Some((group_id, position)) = progress.behind.next_read() else {
+            // A part that waits for another node's repair doesn't hold up the records of the
+            // others.
+            return progress.lacking == 0 || progress.may_end_early();
+        };
+        let bytes = self.chunks.bytes_needed(group_id, position);
+        if let Some(group) = context.groups.get(group_id) {
+            let journal = &group.log.journal;
+            let reader = For::Job(job);
+            self.chunks.read(journal, group.log.id, position, bytes, reader, context.outputs);
+        }
+        false
+    }
+
+    /// Lets a part take the records that it can have now. They come from one chunk if chunks are
+    /// `allowed`, and otherwise only from the cache.
+    pub(super) fn step_part(
+        &mut self,
+        id: PartId,
+        progress: &mut Progress<P>,
+        allowed: bool,
+        context: &mut ReadContext<'_, P>,
+    ) {
+        let part = &mut progress.parts[id.part];
+        if !part.error.is_none() {
+            return;
+        }
+        let Some(group) = part.group_id.and_then(|group_id| context.groups.get(group_id)) else {
+            // This node had the group when the request came.
+            part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+            return;
+        };
+        let Some(partition) = group.log.partitions.by_key(part.asked.key) else {
+            part.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            return;
+        };
+        let Some(end) = part.begin(partition, &mut self.cursors) else { return };
+        let reader = part.reader.as_mut().expect("it has begun");
+        if reader.next_offset() < partition.log_start() {
+            // The records were deleted while the disk was being read, so the bytes may belong to
+            // another segment. A search for a timestamp has no requested offset that could be
+            // wrong, so it continues at the new start.
+            if !reader.is_search() {
+                part.error = ErrorCode::OFFSET_OUT_OF_RANGE;
+                return;
+            }
+            part.asked.offset = partition.log_start();
+            reader.begin_again(part.asked.offset);
+        }
+        progress.first = progress.first.min(id.part);
+        let (others, had) = (progress.taken - reader.bytes, reader.bytes);
+        let is_overtaken = id.part == progress.first && others > 0;
+        if let Some(budget) = progress.budget {
+            let mut room = budget.bytes_max.saturating_sub(others);
+            if !allowed
+                && !part.needs_block
+                && (!progress.behind.is_empty() || progress.reads.waiting > 0)
+            {
+                // Parts that lag behind come later. Half of the budget is kept for them, because
+                // they may come before this part in the request.
+                room = room.saturating_sub(budget.bytes_max / 2);
+            }
+            reader.bound(part.asked.bytes_max.min(room), others == 0 || is_overtaken);
+        }
+        reader.end = end;
+        let sift_from = part.asked.committed_only.then_some(reader.next_offset());
+        if self.take_settled(id, progress, group, partition, context) {
+            self.take_journal(id, progress, allowed, group, partition, context);
+        }
+        if is_overtaken && progress.taken > others + had {
+            progress.make_way_for_first();
+        }
+        if let Some(from) = sift_from
+            && let Some(reader) = &mut progress.parts[id.part].reader
+        {
+            reader.sift(from, partition);
+        }
+    }
+
+    fn take_journal(
+        &mut self,
+        id: PartId,
+        progress: &mut Progress<P>,
+        allowed: bool,
+        group: &RaftGroup<P>,
+        partition: &Partition,
+        context: &mut ReadContext<'_, P>,
+    ) {
+        let part = &mut progress.parts[id.part];
+        let reader = part.reader.as_mut().expect("it has begun");
+        let before = reader.bytes;
+        let step = reader.step(group, partition, allowed.then_some(&mut self.chunks));
+        progress.taken += reader.bytes - before;
+        match step {
+            Step::Done => {
+                progress.behind.done(allowed && reader.is_full());
+                self.keep_cursor(part);
+            }
+            Step::Chunk { position } => {
+                let there = allowed && self.chunks.find(group.log.id, position).is_some();
+                progress.behind.put(id.part, group.log.id, position, there || !allowed);
+            }
+            Step::Damaged(Cursor { position, previous_crc }) => {
+                let offset = reader.next_offset();
+                let by = FoundBy::Consumer { offset, key: part.asked.key };
+                let (repairs, outputs) = (&mut *context.repairs, &mut *context.outputs);
+                let comes = repairs.damaged(group, position, previous_crc, by, outputs);
+                // If the entry is still damaged after a repair, it isn't repaired again, because
+                // that could go on forever.
+                if comes && part.lacked != Some(position) {
+                    (part.lacks, part.lacked) = (Some(position), Some(position));
+                    progress.lacking += 1;
+                    let place = (group.log.id, group.log.journal.entry_start(position));
+                    self.lacking.entry(place).or_default().push(id);
+                } else {
+                    part.error = ErrorCode::KAFKA_STORAGE_ERROR;
+                }
+            }
+        }
+    }
+
+    /// Keeps the place where this part ended, so that the next fetch can continue there.
+    fn keep_cursor(&mut self, part: &FetchPartition<P>) {
+        if let Some((offset, cursor)) = part.reader.as_deref().and_then(PartitionReader::cursor) {
+            if self.cursors.len() >= CURSORS_MAX {
+                self.cursors.clear();
+            }
+            self.cursors.insert((part.asked.key, offset), cursor);
+        }
+    }
+
+    /// Requests the chunks that will be needed soon.
+    pub fn read_ahead(
+        &mut self,
+        is_crowded: bool,
+        groups: &RaftGroups<P>,
+        outputs: &mut VecDeque<Output<P>>,
+    ) {
+        while let Some(ahead) = self.chunks.next_ahead() {
+            // In a crowd, the chunk would be evicted before it is used.
+            let group = groups.get(ahead.group).filter(|_| !is_crowded);
+            let Some(group) = group else { continue };
+            let journal = &group.log.journal;
+            let position = journal.entry_start(ahead.position);
+            // An entry that isn't flushed yet can't be read from disk. If an entry didn't fit into
+            // its segment, the flushed part of the journal may end before the cache begins.
+            if position < journal.cache_start() && position < journal.flush_position() {
+                let bytes = self.chunks.bytes_needed(group.log.id, position);
+                let later = For::Later(ahead);
+                self.chunks.read(journal, group.log.id, position, bytes, later, outputs);
+            }
+        }
+    }
+
+    /// Notes that a group's journal was cut off.
+    pub fn on_truncated(&mut self, group_id: RaftGroupId, cut: Position) {
+        self.chunks.truncate(group_id, cut);
+        self.blocks.forget();
+        self.cursors.clear();
+    }
+
+    /// Notes that the repair of an entry is over. Returns the parts that have waited for it.
+    pub fn on_repair(
+        &mut self,
+        group_id: RaftGroupId,
+        at: Position,
+        repaired: bool,
+    ) -> Vec<PartId> {
+        if repaired {
+            self.chunks.truncate(group_id, at);
+        }
+        self.lacking.remove(&(group_id, at)).unwrap_or_default()
+    }
+}
