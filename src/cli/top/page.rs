@@ -1,20 +1,23 @@
 //! The broker's numbers at one moment, read from its metrics endpoint.
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Error, Result, anyhow, ensure};
 use hdrhistogram::Histogram;
 use serde::Deserialize;
+use ureq::Timeout;
 
 use hutong_client::connection::Endpoint;
 use hutong_node::metrics::families::Family;
 use hutong_node::metrics::json;
+use hutong_tls::https;
 
 /// How long it may take to connect and to read the whole response.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Connecting gives up a little earlier, so that the error can tell which of the two took too long.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(9900);
 /// The largest response that is accepted.
 const ANSWER_BYTES_MAX: u64 = 256 << 20;
 
@@ -116,68 +119,69 @@ impl Page {
 }
 
 fn get(at: &Endpoint, path: &str) -> Result<Vec<u8>> {
-    let deadline = Instant::now() + TIMEOUT;
-    let unreachable = || {
-        format!("can't reach {at}: was the broker started with --metrics, and is this its address")
+    // Plain HTTP needs no CAs, and an agent for loopback uses no proxy.
+    let agent = https::agent(Some(Vec::new()), true, TIMEOUT);
+    let request = agent.get(format!("http://{at}{path}")).header("Connection", "close");
+    let request = request.config().timeout_connect(Some(CONNECT_TIMEOUT)).build();
+    let mut response = request.call().map_err(|error| explain(at, error))?;
+    ensure!(response.status() == 200 && response.body().content_length().is_some(), foreign(at));
+    let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX);
+    body.read_to_vec().map_err(|error| explain(at, error))
+}
+
+fn foreign(at: &Endpoint) -> Error {
+    anyhow!("{at} is no metrics endpoint of a broker")
+}
+
+fn explain(at: &Endpoint, error: ureq::Error) -> Error {
+    let cause = match error {
+        ureq::Error::Timeout(Timeout::Connect) => anyhow!("connection timed out"),
+        ureq::Error::Timeout(_) => {
+            return anyhow!("{at} did not answer within {} seconds", TIMEOUT.as_secs());
+        }
+        ureq::Error::BodyExceedsLimit(_) => {
+            return anyhow!(
+                "{at} sent more than {ANSWER_BYTES_MAX} bytes: it is no metrics endpoint"
+            );
+        }
+        ureq::Error::Protocol(_) | ureq::Error::LargeResponseHeader(..) => return foreign(at),
+        ureq::Error::Io(error) => match error.kind() {
+            ErrorKind::UnexpectedEof => return foreign(at),
+            ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe => {
+                return Error::new(error).context(format!("{at} broke off"));
+            }
+            _ => Error::new(error),
+        },
+        error => Error::new(error),
     };
-    let mut stream = connect(at).with_context(unreachable)?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n");
-    let broke = || format!("{at} broke off");
-    stream.write_all(request.as_bytes()).with_context(broke)?;
-    let mut answer = Vec::new();
-    let mut piece = vec![0; 64 << 10];
-    loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            bail!("{at} did not answer within {} seconds", TIMEOUT.as_secs());
-        }
-        stream.set_read_timeout(Some(left))?;
-        match stream.read(&mut piece) {
-            Ok(0) => break,
-            Ok(read) => answer.extend_from_slice(&piece[..read]),
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::TimedOut
-                ) => {}
-            Err(error) => return Err(anyhow::Error::new(error).context(broke())),
-        }
-        if answer.len() as u64 > ANSWER_BYTES_MAX {
-            bail!("{at} sent more than {ANSWER_BYTES_MAX} bytes: it is no metrics endpoint");
-        }
-    }
-    body_of(&answer).ok_or_else(|| anyhow!("{at} is no metrics endpoint of a broker"))
-}
-
-fn connect(at: &Endpoint) -> std::io::Result<TcpStream> {
-    let mut failure = std::io::Error::new(ErrorKind::NotFound, "the name has no address");
-    for address in (at.host.as_str(), at.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, TIMEOUT) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-/// The body of a complete response with status 200.
-fn body_of(answer: &[u8]) -> Option<Vec<u8>> {
-    let end = answer.windows(4).position(|end| end == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(&answer[..end]).ok()?;
-    let mut lines = head.lines();
-    if !lines.next()?.strip_prefix("HTTP/1.1 200 ")?.contains("OK") {
-        return None;
-    }
-    let length: usize =
-        lines.find_map(|line| line.strip_prefix("Content-Length: "))?.parse().ok()?;
-    let body = &answer[end + 4..];
-    (body.len() == length).then(|| body.to_vec())
+    cause.context(format!(
+        "can't reach {at}: was the broker started with --metrics, and is this its address"
+    ))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
     use super::*;
+
+    /// The body that is taken from a server with this answer.
+    fn body_of(answer: &[u8]) -> Option<Vec<u8>> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = Endpoint { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut stream, _) = listener.accept().unwrap();
+                let mut lines = BufReader::new(&stream).lines();
+                while !lines.next().unwrap().unwrap().is_empty() {}
+                stream.write_all(answer).unwrap();
+            });
+            let is_foreign =
+                |error: &Error| assert_eq!(error.to_string(), foreign(&at).to_string());
+            get(&at, "/").inspect_err(is_foreign).ok()
+        })
+    }
 
     #[test]
     fn only_whole_answers_count() {
