@@ -10,12 +10,12 @@ use clap::Args;
 use kafka_protocol::messages::ListTransactionsRequest;
 
 use super::cluster_cmd::look::look;
-use super::group::list::{ListArgs, groups_of_all};
 use super::output::{human_bytes, plural, print};
 use super::transaction::ids;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
+use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::login::{Login, LoginArgs};
 use hutong_node::backup::{Backup, Committed, Copied};
 use hutong_node::config::ByteSize;
@@ -118,7 +118,7 @@ fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
         copied.alone.coordinators
     );
     let connect = || Cluster::connect_as(&args.bootstrap, Duration::from_secs(args.timeout), login);
-    let groups = connect().and_then(|mut it| groups_of_all(&mut it, &ListArgs::default()));
+    let groups = connect().and_then(|mut it| groups_of_all(&mut it, Filter::default()));
     let groups = groups.map(|all| all.iter().map(|(_, it)| it.group_id.to_string()).collect());
     let ids = connect().and_then(|mut it| ids::list(&mut it, &ListTransactionsRequest::default()));
     let ids = ids.map(|all| all.into_keys().collect::<BTreeSet<String>>());

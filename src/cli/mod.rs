@@ -32,7 +32,7 @@ mod cluster_cmd;
 mod consume;
 mod doctor;
 mod escapes;
-pub(crate) mod group;
+mod group;
 mod journal;
 mod man;
 mod output;
@@ -40,7 +40,7 @@ mod produce;
 mod quota;
 mod serve;
 mod top;
-pub(crate) mod topic;
+mod topic;
 mod transaction;
 mod user;
 

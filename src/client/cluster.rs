@@ -15,9 +15,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::login::{Login, LoginArgs};
 use crate::connection::{Connection, Endpoint, error_name};
-
-/// Kafka's error code of a broker that isn't the controller.
-pub const NOT_CONTROLLER: i16 = 41;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// How often the controller is looked for. It may just be moving.
 const CONTROLLER_TRIES: u32 = 6;
@@ -194,7 +192,8 @@ impl Cluster {
         for tried in 1.. {
             let answer = self.controller()?.send(request)?;
             let codes = codes(&answer);
-            let wrong_broker = !codes.is_empty() && codes.iter().all(|&c| c == NOT_CONTROLLER);
+            let wrong_broker = !codes.is_empty()
+                && codes.iter().all(|&c| ErrorCode(c) == ErrorCode::NOT_CONTROLLER);
             if !wrong_broker || tried == CONTROLLER_TRIES {
                 return Ok(answer);
             }

@@ -4,7 +4,9 @@
 //! - `cluster`: the brokers of a cluster, and which of them to ask
 //! - `login/`: TLS and SASL, from options or from Kafka's client properties
 //! - `records/`: fetches records, follows leaders, and retries
-//! - `topic/`, `group/`: questions about topics and consumer groups
+//! - `produce/`: an idempotent producer
+//! - `topic/`: questions about topics
+//! - `group/`: questions about consumer groups, and a member of one
 //! - `command_line/`: the options and errors that all tools share
 
 #![forbid(unsafe_code)]
@@ -14,6 +16,7 @@ pub mod command_line;
 pub mod connection;
 pub mod group;
 pub mod login;
+pub mod produce;
 pub mod records;
 #[cfg(test)]
 mod tests;

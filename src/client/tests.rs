@@ -18,8 +18,9 @@ use kafka_protocol::protocol::{
     Encodable, HeaderVersion, Request, StrBytes, decode_request_header_from_buffer,
 };
 
-use super::cluster::{Cluster, NOT_CONTROLLER};
+use super::cluster::Cluster;
 use crate::connection::{ClientError, Connection, Endpoint, error_name, server_error};
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -222,7 +223,7 @@ fn a_controller_that_moved_is_looked_for_again() {
         }
         _ => {
             creations += 1;
-            let code = if creations == 1 { NOT_CONTROLLER } else { 0 };
+            let code = if creations == 1 { ErrorCode::NOT_CONTROLLER.code() } else { 0 };
             let topic = CreatableTopicResult::default().with_error_code(code);
             let body = CreateTopicsResponse::default().with_topics(vec![topic]);
             answer::<CreateTopicsRequest>(header, 7, &body)

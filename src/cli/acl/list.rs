@@ -12,12 +12,11 @@ use super::words::{Resources, principal};
 use crate::cli::output::{Table, plural, print, print_json};
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::{
     ANY, Acl, MATCH, Operation, Pattern, Permission, ResourceKind,
 };
-
-const SECURITY_DISABLED: i16 = 54;
 
 /// The cluster has no authorizer.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +80,7 @@ pub fn read(
         .with_permission_type(ANY);
     // The controller is the first to know of a change.
     let answer = cluster.controller()?.send(&request)?;
-    if answer.error_code == SECURITY_DISABLED {
+    if ErrorCode(answer.error_code) == ErrorCode::SECURITY_DISABLED {
         return Err(AclsOff.into());
     }
     check(answer.error_code, answer.error_message.as_ref())

@@ -19,6 +19,7 @@ use hutong_client::connection::{ClientError, Connection, Endpoint, explained};
 use hutong_client::login::Login;
 use hutong_core::metadata::layout::NodeState;
 use hutong_node::net::journal_client::JournalClient;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -29,9 +30,6 @@ const GROUPS_TOPIC: &str = "__cluster_metadata";
 
 /// The first version of DescribeCluster that includes unreachable brokers.
 const FENCED_FROM: i16 = 2;
-
-/// Kafka's KAFKA_STORAGE_ERROR: the broker can't write to its directory.
-const STORAGE_ERROR: i16 = 56;
 
 /// How often to ask for the leaders of groups, with a pause in between. An election takes less than
 /// a second. So if a leader has just died, it is worth waiting for the next one.
@@ -226,7 +224,10 @@ impl Search {
         let connections = self.connections.iter_mut();
         let full = connections.filter_map(|(broker, connection)| {
             let told = connection.send(&request).ok()?;
-            let is_full = told.results.iter().any(|dir| dir.error_code == STORAGE_ERROR);
+            let is_full = told
+                .results
+                .iter()
+                .any(|dir| ErrorCode(dir.error_code) == ErrorCode::KAFKA_STORAGE_ERROR);
             is_full.then_some(node_of(*broker))
         });
         full.collect()

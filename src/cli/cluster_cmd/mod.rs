@@ -6,7 +6,7 @@
 mod balance;
 mod change;
 mod found;
-pub mod look;
+pub(super) mod look;
 mod recover;
 mod upgrade;
 mod view;

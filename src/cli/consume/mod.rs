@@ -1,13 +1,12 @@
 //! The `hutong consume` command: prints the records of a topic of any Kafka.
 //!
 //! A thread for each leader fetches and prints (`reader`). The main thread decides what is read
-//! (`session`) and talks to the group (`member`). It never writes records, so a slow pipe delays
-//! neither heartbeats nor Ctrl-C. The threads meet in `progress`.
+//! (`session`) and talks to the group. It never writes records, so a slow pipe delays neither
+//! heartbeats nor Ctrl-C. The threads meet in `progress`. `position` finds where to begin and to
+//! stop, and `printer` writes records as `format` or `json` shape them.
 
-mod assignor;
 mod format;
 mod json;
-mod member;
 mod position;
 mod printer;
 mod progress;
@@ -95,7 +94,7 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
     let cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
-    match session::run(args, cluster, Patience::new(&args.retry, stop, super::complain)) {
+    match session::run(args, cluster, Patience::new(args.retry.limit(), stop, super::complain)) {
         Err(error) if error.is::<Interrupted>() => Ok(()),
         outcome => outcome.with_context(|| format!("can't consume topic {}", args.topic)),
     }

@@ -8,12 +8,10 @@ use anyhow::{Context, Result};
 use crate::cli::group::target::{Moment, age};
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::check;
+pub use hutong_client::group::member::Offsets;
 use hutong_client::records::leaders::Leaders;
 use hutong_client::records::now_ms;
 use hutong_client::topic::offsets::{EARLIEST, LATEST, list_offsets};
-
-/// An offset for each of some partitions.
-pub type Offsets = BTreeMap<i32, i64>;
 
 /// A place in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

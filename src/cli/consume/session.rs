@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Error, Result, ensure};
 
 use super::ConsumeArgs;
-use super::member::Member;
 use super::position::{Offsets, Position};
 use super::printer::{Printer, check_reader};
 use super::progress::{Place, Progress};
@@ -18,11 +17,12 @@ use super::reader::{self, Event};
 use crate::cli::complain;
 use crate::cli::output::StdoutClosed;
 use hutong_client::cluster::Cluster;
+use hutong_client::group::member::Member;
 use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::{Interrupted, Patience};
 
 /// How often the main thread looks for signals and for work that is due.
-pub const TICK: Duration = Duration::from_millis(50);
+const TICK: Duration = Duration::from_millis(50);
 /// How often a topic that doesn't exist yet is asked for.
 const TOPIC_PAUSE: Duration = Duration::from_millis(300);
 
@@ -174,7 +174,11 @@ impl Session<'_> {
     fn take_partitions(&mut self) -> Result<()> {
         let taken = match &mut self.member {
             None => self.chosen().into_iter().map(|partition| (partition, None)).collect(),
-            Some(member) => member.keep_up(&mut self.cluster, &self.progress)?,
+            Some(member) => member.keep_up(
+                &mut self.cluster,
+                || self.progress.offsets(),
+                || self.progress.release(),
+            )?,
         };
         let late_stop = if self.args.stop().is_some() { 0 } else { i64::MAX };
         let mut places = self.progress.places();

@@ -8,12 +8,8 @@ use super::super::output::print;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_client::group::coordinator::{Subject, group_id};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
-
-/// Kafka's error code for a group that doesn't exist.
-const GROUP_ID_NOT_FOUND: i16 = 69;
-/// Kafka's error code for a group that has members.
-const NON_EMPTY_GROUP: i16 = 68;
 
 #[derive(Debug, Args)]
 #[command(
@@ -42,16 +38,20 @@ pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
         })?;
         let code = answer.results.first().map_or(0, |result| result.error_code);
         let name = printable(id);
-        match code {
-            0 => print(&format!("group {name} deleted\n"))?,
-            GROUP_ID_NOT_FOUND if args.if_exists => print(&format!("there is no group {name}\n"))?,
-            NON_EMPTY_GROUP => {
+        match ErrorCode(code) {
+            ErrorCode::NONE => print(&format!("group {name} deleted\n"))?,
+            ErrorCode::GROUP_ID_NOT_FOUND if args.if_exists => {
+                print(&format!("there is no group {name}\n"))?
+            }
+            ErrorCode::NON_EMPTY_GROUP => {
                 failures.push(format!("can't delete group {name}: it has members, stop them first"))
             }
-            GROUP_ID_NOT_FOUND => {
+            ErrorCode::GROUP_ID_NOT_FOUND => {
                 failures.push(format!("can't delete group {name}: there is no such group"));
             }
-            code => failures.push(format!("can't delete group {name}: {}", explained(code))),
+            ErrorCode(code) => {
+                failures.push(format!("can't delete group {name}: {}", explained(code)))
+            }
         }
     }
     if !failures.is_empty() {

@@ -2,25 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::bail;
 use clap::Args;
-use kafka_protocol::messages::ListGroupsRequest;
-use kafka_protocol::messages::list_groups_response::ListedGroup;
-use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
 use super::super::output::{Table, print, print_json};
 use hutong_client::cluster::Cluster;
-use hutong_client::connection::explained;
-use hutong_client::group::coordinator::{LOADING, patiently};
+use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_protocol::model::text::printable;
 
-/// The first version in which groups can be filtered by their state.
-const STATES_FROM: i16 = 4;
-/// The first version in which groups can be filtered by their protocol.
-const TYPES_FROM: i16 = 5;
-
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 #[command(
     about = "List the consumer groups of all brokers",
     long_about = "List the consumer groups of all brokers, with their states.\n\n\
@@ -73,7 +63,8 @@ pub fn one_of(words: &[&str], text: &str) -> Result<String, String> {
 /// Lists the groups in the order of their ids.
 pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let mut groups = BTreeMap::new();
-    for (broker, group) in groups_of_all(cluster, args)? {
+    let filter = Filter { states: &args.state, kinds: &args.kind };
+    for (broker, group) in groups_of_all(cluster, filter)? {
         groups.insert(group.group_id.to_string(), (broker, group));
     }
     if args.json {
@@ -98,42 +89,6 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
         table.row([printable(id), state, kind, protocol, broker.to_string()]);
     }
     print(&table.render())
-}
-
-/// The groups that `args` ask for, each with the id of its coordinator.
-pub fn groups_of_all(
-    cluster: &mut Cluster,
-    args: &ListArgs,
-) -> anyhow::Result<Vec<(i32, ListedGroup)>> {
-    let mut found = Vec::new();
-    let brokers = cluster.metadata(Some(&[]))?.brokers;
-    for broker in brokers.iter().map(|broker| *broker.node_id) {
-        let connection = cluster.broker(broker)?;
-        let mut request = ListGroupsRequest::default();
-        let version = connection.version::<ListGroupsRequest>()?;
-        let texts = |words: &[String]| words.iter().cloned().map(StrBytes::from_string).collect();
-        if !args.state.is_empty() {
-            if version < STATES_FROM {
-                bail!("broker {broker} is too old to tell groups by their states");
-            }
-            request.states_filter = texts(&args.state);
-        }
-        if !args.kind.is_empty() {
-            if version < TYPES_FROM {
-                bail!("broker {broker} is too old to tell groups by their protocols");
-            }
-            request.types_filter = texts(&args.kind);
-        }
-        // The broker may just have become the coordinator of some groups, and still be loading
-        // them.
-        let ask = || Ok(connection.send(&request)?);
-        let answer = patiently(ask, |answer| answer.error_code == LOADING)?;
-        if answer.error_code != 0 {
-            bail!("broker {broker} can't list its groups: {}", explained(answer.error_code));
-        }
-        found.extend(answer.groups.into_iter().map(|group| (broker, group)));
-    }
-    Ok(found)
 }
 
 /// The text, or a dash if it is empty. It is, if an older broker doesn't send the field.

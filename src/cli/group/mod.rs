@@ -4,11 +4,11 @@
 //! Nothing here is specific to Hutong, so the same commands work against any Kafka.
 
 mod delete;
-pub(crate) mod describe;
-pub(crate) mod list;
+mod describe;
+pub(super) mod list;
 mod plan;
 mod reset;
-pub(crate) mod target;
+pub(super) mod target;
 
 use clap::{Args, Subcommand};
 

@@ -20,10 +20,8 @@ use hutong_client::connection::explained;
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::{Committed, Subject, committed, group_id};
 use hutong_client::topic::offsets::{Offsets, at_time, offsets};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
-
-/// Kafka's error code if somebody who isn't a member commits offsets of a group that has members.
-const UNKNOWN_MEMBER_ID: i16 = 25;
 
 #[derive(Debug, Args)]
 #[command(
@@ -229,12 +227,12 @@ fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyho
         partitions.map(|partition| partition.error_code).collect()
     };
     let answer = Subject::Group(group).ask(cluster, &request, codes)?;
-    match codes(&answer).into_iter().find(|code| *code != 0) {
+    match codes(&answer).into_iter().map(ErrorCode).find(|code| !code.is_none()) {
         None => Ok(()),
-        Some(UNKNOWN_MEMBER_ID) => {
+        Some(ErrorCode::UNKNOWN_MEMBER_ID) => {
             bail!("group {} has members: stop them before its offsets are set", printable(group))
         }
-        Some(code) => {
+        Some(ErrorCode(code)) => {
             bail!("can't set the offsets of group {}: {}", printable(group), explained(code))
         }
     }

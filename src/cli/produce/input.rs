@@ -9,35 +9,10 @@ use anyhow::{Context, Result, ensure};
 use super::split::{Cut, Pieces};
 use super::{ProduceArgs, json};
 use crate::cli::output::human_bytes;
-use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_protocol::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 
-/// The most that the numbers of a record, and those of a header, take in a batch.
-const RECORD_FRAME_BYTES: usize = 32;
-const HEADER_FRAME_BYTES: usize = 8;
-
-/// A record that is to be sent.
-#[derive(Debug, Default)]
-pub struct Entry {
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-    pub headers: Vec<NewHeader>,
-    /// Without one, the record gets the time at which it is sent.
-    pub timestamp: Option<i64>,
-    /// The partition that the user has chosen.
-    pub partition: Option<i32>,
-    pub origin: Origin,
-}
-
-impl Entry {
-    /// The most that it takes in a batch.
-    pub fn bytes(&self) -> usize {
-        let length = |field: &Option<Vec<u8>>| field.as_ref().map_or(0, Vec::len);
-        let header = |(name, value): &NewHeader| HEADER_FRAME_BYTES + name.len() + length(value);
-        let headers: usize = self.headers.iter().map(header).sum();
-        RECORD_FRAME_BYTES + length(&self.key) + length(&self.value) + headers
-    }
-}
+/// A record with its place in the input.
+pub type Entry = hutong_client::produce::Entry<Origin>;
 
 /// Where in the input a record is.
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,12 +2,15 @@
 //!
 //! One thread reads the input into a bounded queue. The main thread sends whatever the queue holds.
 //! So a typed line leaves at once, and batches grow by themselves when the input is quick.
+//!
+//! - `input`, `split`, `utf16`, `json`: turn files into records
+//! - `queue`: hands the records from one thread to the other
+//! - `receipts`: prints their offsets
 
 mod input;
 mod json;
-mod lane;
 mod queue;
-mod sender;
+mod receipts;
 mod split;
 mod utf16;
 
@@ -22,10 +25,11 @@ use super::complain;
 use super::escapes::Separator;
 use super::output::plural;
 use hutong_client::cluster::ConnectArgs;
-use hutong_client::records::retry::RetryArgs;
+use hutong_client::produce::{SendOptions, Sender};
+use hutong_client::records::retry::{Patience, RetryArgs};
 use hutong_protocol::kafka::record_batch::NewHeader;
 use queue::Queue;
-use sender::Sender;
+use receipts::Printer;
 
 #[derive(Debug, Args)]
 #[command(
@@ -109,7 +113,12 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     input::check_files(&args)?;
     let topic = &args.topic;
     let failed = || format!("can't write to topic {topic}");
-    let mut sender = Sender::new(args.connect.connect()?, &args).with_context(failed)?;
+    let options =
+        SendOptions { topic, needed_partition: args.partition, codec: args.compression as u8 };
+    let patience = Patience::new(args.retry.limit(), Arc::default(), complain);
+    let printer = Printer { args: &args, print_offsets: args.print_offsets };
+    let mut sender =
+        Sender::new(args.connect.connect()?, options, patience, printer).with_context(failed)?;
     if std::io::stdin().is_terminal() && args.files.iter().any(|file| input::is_stdin(file)) {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }

@@ -10,8 +10,9 @@ use kafka_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsR
 use kafka_protocol::protocol::StrBytes;
 
 use super::super::output::{plural, print};
-use super::{RESOURCE_TOPIC, Setting, server_error};
+use super::{Setting, server_error};
 use hutong_client::cluster::{Cluster, topic};
+use hutong_client::topic::settings::RESOURCE_TOPIC;
 
 /// The operations of `IncrementalAlterConfigs` that are used here.
 const OPERATION_SET: i8 = 0;

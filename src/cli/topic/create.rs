@@ -10,9 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::super::output::{plural, print};
 use super::{Setting, server_error};
 use hutong_client::cluster::{Cluster, topic};
-
-/// Kafka's error code for a name that is already taken.
-const TOPIC_ALREADY_EXISTS: i16 = 36;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// Lets the cluster choose a number.
 const CLUSTER_DECIDES: i32 = -1;
@@ -54,12 +52,12 @@ pub fn run(cluster: &mut Cluster, args: &CreateArgs) -> anyhow::Result<()> {
         answer.topics.iter().map(|topic| topic.error_code).collect()
     })?;
     let made = answer.topics.first().ok_or_else(|| anyhow!("the answer names no topic"))?;
-    match made.error_code {
-        0 => print(&format!("{}\n", done(args, made))),
-        TOPIC_ALREADY_EXISTS if args.if_not_exists => {
+    match ErrorCode(made.error_code) {
+        ErrorCode::NONE => print(&format!("{}\n", done(args, made))),
+        ErrorCode::TOPIC_ALREADY_EXISTS if args.if_not_exists => {
             print(&format!("topic {} is there already\n", args.name))
         }
-        code => {
+        ErrorCode(code) => {
             let why = server_error(code, made.error_message.as_ref());
             bail!("can't create topic {}: {why}", args.name)
         }

@@ -7,8 +7,9 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 
 use super::super::output::print;
-use super::{UNKNOWN_TOPIC_OR_PARTITION, server_error};
+use super::server_error;
 use hutong_client::cluster::{Cluster, topic};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 
 /// The first version whose requests name topics by name or by id. Older ones hold names only.
@@ -48,12 +49,12 @@ fn report(results: &[DeletableTopicResult], if_exists: bool) -> anyhow::Result<(
     let mut failures = Vec::new();
     for result in results {
         let name = result.name.as_ref().map(|name| printable(name)).unwrap_or_default();
-        match result.error_code {
-            0 => print(&format!("topic {name} deleted\n"))?,
-            UNKNOWN_TOPIC_OR_PARTITION if if_exists => {
+        match ErrorCode(result.error_code) {
+            ErrorCode::NONE => print(&format!("topic {name} deleted\n"))?,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if if_exists => {
                 print(&format!("there is no topic {name}\n"))?;
             }
-            code => {
+            ErrorCode(code) => {
                 let why = server_error(code, result.error_message.as_ref());
                 failures.push(format!("can't delete topic {name}: {why}"));
             }

@@ -1,29 +1,23 @@
 //! The `hutong topic describe` command.
 
-use std::collections::BTreeMap;
-
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use kafka_protocol::messages::{BrokerId, DescribeConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
 use super::super::output::{Table, human_bytes, plural, print, print_json};
-use super::list::{name, replicas};
-use super::{RESOURCE_TOPIC, UNKNOWN_TOPIC_OR_PARTITION, server_error};
+use super::server_error;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::error_name;
+use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
+use hutong_client::topic::settings::{Settings, settings, source, value};
 use hutong_client::topic::sizes::Sizes;
 use hutong_protocol::model::text::printable;
-
-/// The source of a setting that nobody has set.
-const SOURCE_DEFAULT: i8 = 5;
 
 #[derive(Debug, Args)]
 #[command(
@@ -44,12 +38,6 @@ pub struct DescribeArgs {
     #[arg(long)]
     json: bool,
 }
-
-const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
-
-/// The settings of each topic. `None` if the user may not see them, as most producers and consumers
-/// may not.
-pub type Settings = BTreeMap<String, Option<Vec<DescribeConfigsResourceResult>>>;
 
 /// Shows the topics in the order of their names.
 pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
@@ -76,47 +64,6 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     let blocks: Vec<String> =
         topics.iter().map(|t| to_text(t, &offsets, &sizes, &settings)).collect();
     print(&blocks.join("\n"))
-}
-
-/// The settings that somebody has set, for each topic by its name.
-pub fn settings(
-    cluster: &mut Cluster,
-    topics: &[MetadataResponseTopic],
-) -> anyhow::Result<Settings> {
-    let resource = |topic: &MetadataResponseTopic| {
-        let name = topic.name.as_ref().map(|name| name.0.clone()).unwrap_or_default();
-        DescribeConfigsResource::default()
-            .with_resource_type(RESOURCE_TOPIC)
-            .with_resource_name(name)
-            .with_configuration_keys(None)
-    };
-    let mut found = Settings::new();
-    if topics.is_empty() {
-        return Ok(found);
-    }
-    let request =
-        DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
-    for result in cluster.any().send(&request)?.results {
-        let topic = printable(&result.resource_name);
-        // Somebody may have deleted the topic since the metadata was read.
-        if result.error_code == UNKNOWN_TOPIC_OR_PARTITION {
-            continue;
-        }
-        if result.error_code == TOPIC_AUTHORIZATION_FAILED {
-            found.insert(topic, None);
-            continue;
-        }
-        if result.error_code != 0 {
-            let why = server_error(result.error_code, result.error_message.as_ref());
-            return Err(anyhow::anyhow!(why))
-                .with_context(|| format!("can't read the settings of topic {topic}"));
-        }
-        let set = result.configs.into_iter().filter(|c| c.config_source != SOURCE_DEFAULT);
-        let mut set: Vec<_> = set.collect();
-        set.sort_by(|a, b| a.name.cmp(&b.name));
-        found.insert(topic, Some(set));
-    }
-    Ok(found)
 }
 
 fn to_text(
@@ -196,26 +143,6 @@ fn partition_row(
 
 fn ids(brokers: &[BrokerId]) -> String {
     brokers.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
-}
-
-/// A setting's value as it is shown.
-pub fn value(setting: &DescribeConfigsResourceResult) -> String {
-    match &setting.value {
-        Some(value) => value.to_string(),
-        None if setting.is_sensitive => "(hidden)".to_owned(),
-        None => "(none)".to_owned(),
-    }
-}
-
-/// Where the setting was made. The numbers are those of Kafka's `ConfigSource`.
-pub fn source(setting: &DescribeConfigsResourceResult) -> &'static str {
-    match setting.config_source {
-        1 => "topic",
-        2 => "broker, at run time",
-        3 => "all brokers, at run time",
-        4 => "broker, at start",
-        _ => "unknown",
-    }
 }
 
 fn to_json(

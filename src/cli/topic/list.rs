@@ -1,12 +1,11 @@
 //! The `hutong topic list` command.
 
 use clap::Args;
-use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::json;
 
 use super::super::output::{Table, print, print_json};
 use hutong_client::cluster::Cluster;
-use hutong_protocol::model::text::printable;
+use hutong_client::topic::metadata::{name, replicas};
 
 #[derive(Debug, Args)]
 #[command(long_about = "List all topics.\n\n\
@@ -45,14 +44,4 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
         table.row([name(topic), partitions.to_string(), replicas.to_string(), internal.to_owned()]);
     }
     print(&table.render())
-}
-
-/// The topic's name, fit to print.
-pub fn name(topic: &MetadataResponseTopic) -> String {
-    topic.name.as_ref().map(|name| printable(name)).unwrap_or_default()
-}
-
-/// The largest number of replicas that a partition has.
-pub fn replicas(topic: &MetadataResponseTopic) -> usize {
-    topic.partitions.iter().map(|p| p.replica_nodes.len()).max().unwrap_or(0)
 }

@@ -6,19 +6,13 @@
 mod alter;
 mod create;
 mod delete;
-pub(crate) mod describe;
-pub(crate) mod list;
+mod describe;
+mod list;
 
 use clap::{Args, Subcommand};
 
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::connection::server_error;
-
-/// The resource type of topics in requests about configs.
-const RESOURCE_TOPIC: i8 = 2;
-
-/// Kafka's error code for a topic that doesn't exist.
-const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 
 #[derive(Debug, Args)]
 #[command(

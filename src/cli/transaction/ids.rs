@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
-use hutong_client::group::coordinator::{LOADING, Subject, patiently};
+use hutong_client::group::coordinator::{Subject, patiently};
 use hutong_client::records::now_ms;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -36,7 +36,10 @@ pub fn list(
     for broker in cluster.metadata(Some(&[]))?.brokers {
         let coordinator = *broker.node_id;
         let connection = cluster.broker(coordinator)?;
-        let answer = patiently(|| Ok(connection.send(request)?), |it| it.error_code == LOADING)?;
+        let answer = patiently(
+            || Ok(connection.send(request)?),
+            |it| ErrorCode(it.error_code) == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+        )?;
         check(answer.error_code, None)
             .with_context(|| format!("broker {coordinator} can't list its transactions"))?;
         for it in answer.transaction_states {

@@ -14,11 +14,9 @@ use kafka_protocol::messages::{
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
 use hutong_client::login::random;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::scram::{Hash, SALT_BYTES};
 use hutong_protocol::security::secret::Secret;
-
-const RESOURCE_NOT_FOUND: i16 = 91;
-const DUPLICATE_RESOURCE: i16 = 92;
 
 /// The mechanisms of a user, each with its iterations.
 pub type Mechanisms = BTreeMap<Hash, u32>;
@@ -32,7 +30,11 @@ pub fn read(cluster: &mut Cluster, name: Option<&str>) -> Result<BTreeMap<String
     let answer = cluster.controller()?.send(&request)?;
     check(answer.error_code, answer.error_message.as_ref()).context(FAILED)?;
     let mut users = BTreeMap::new();
-    for user in answer.results.iter().filter(|user| user.error_code != RESOURCE_NOT_FOUND) {
+    for user in answer
+        .results
+        .iter()
+        .filter(|user| ErrorCode(user.error_code) != ErrorCode::RESOURCE_NOT_FOUND)
+    {
         check(user.error_code, user.error_message.as_ref()).context(FAILED)?;
         let mechanisms = user.credential_infos.iter().filter_map(|info| {
             Some((Hash::from_code(info.mechanism)?, u32::try_from(info.iterations).ok()?))
@@ -72,7 +74,7 @@ pub fn replace(
         request.deletions.push(deletion.with_mechanism(hash.code()));
     }
     let (code, result) = send(cluster, &request)?;
-    if code != DUPLICATE_RESOURCE {
+    if ErrorCode(code) != ErrorCode::DUPLICATE_RESOURCE {
         return result;
     }
     // Apache Kafka takes only one change of a user in a request.

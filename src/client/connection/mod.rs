@@ -13,7 +13,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
@@ -26,13 +26,11 @@ pub use codes::{check, code_of, is_denial};
 pub use codes::{error_name, explained, server_error};
 
 use super::login::Login;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_tls::client::{ClientStream, is_tls_record};
 
 /// The largest response that is accepted.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-
-/// Kafka's code for "I don't know this version", which `ApiVersions` gives in its oldest form.
-const UNSUPPORTED_VERSION: i16 = 35;
 
 /// How long a TCP connection may take. It is short, because more than one address may have to be
 /// tried.
@@ -266,7 +264,7 @@ impl Connection {
             .with_client_software_name(StrBytes::from_static_str("hutong"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let mut answer = self.ask_versions_in(&request, 3)?;
-        if answer.error_code == UNSUPPORTED_VERSION {
+        if ErrorCode(answer.error_code) == ErrorCode::UNSUPPORTED_VERSION {
             answer = self.ask_versions_in(&ApiVersionsRequest::default(), 0)?;
         }
         if answer.error_code != 0 {
@@ -283,7 +281,8 @@ impl Connection {
     ) -> Result<ApiVersionsResponse, ClientError> {
         let mut body = self.exchange(request, version)?;
         // A broker that doesn't know the requested version always responds in version 0.
-        let refused = body.get(..2) == Some(&UNSUPPORTED_VERSION.to_be_bytes()[..]);
+        let refused =
+            body.get(..2) == Some(&ErrorCode::UNSUPPORTED_VERSION.code().to_be_bytes()[..]);
         let version = if refused { 0 } else { version };
         ApiVersionsResponse::decode(&mut body, version)
             .map_err(|cause| self.unreadable::<ApiVersionsRequest>(cause))
@@ -360,15 +359,24 @@ fn dial(at: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
     Err(failure)
 }
 
-fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> anyhow::Result<BytesMut> {
+/// The start of a request's frame: four bytes for its length, still 0, and the header.
+pub fn frame_head<R: Request>(
+    version: i16,
+    correlation_id: i32,
+    client_id: &'static str,
+) -> anyhow::Result<Vec<u8>> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
-        .with_client_id(Some(StrBytes::from_static_str("hutong")));
-    let mut frame = BytesMut::new();
-    frame.put_u32(0);
-    header.encode(&mut frame, R::header_version(version))?;
+        .with_client_id(Some(StrBytes::from_static_str(client_id)));
+    let mut head = vec![0; 4];
+    header.encode(&mut head, R::header_version(version))?;
+    Ok(head)
+}
+
+fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> anyhow::Result<Vec<u8>> {
+    let mut frame = frame_head::<R>(version, correlation_id, "hutong")?;
     request.encode(&mut frame, version)?;
     let length = u32::try_from(frame.len() - 4)?;
     frame[..4].copy_from_slice(&length.to_be_bytes());

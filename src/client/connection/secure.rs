@@ -14,15 +14,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{ClientError, Connection, Endpoint, server_error};
 use crate::login::{Login, renew_after};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::scram::Hash;
 use hutong_tls::client::ClientStream;
-
-const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
-/// Kafka's error code for a handshake on a listener without SASL.
-const ILLEGAL_SASL_STATE: i16 = 34;
-const SASL_AUTHENTICATION_FAILED: i16 = 58;
 
 /// How long the second connection may take. It only improves an error.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -107,7 +103,8 @@ impl Connection {
             Err(error) => return Some(error).filter(ClientError::is_refusal),
         };
         let code = probe.handshake(Mechanism::Scram(Hash::Sha256)).ok()?.error_code;
-        matches!(code, 0 | UNSUPPORTED_SASL_MECHANISM).then(|| probe.refused(LOGIN_FORGOTTEN))
+        matches!(ErrorCode(code), ErrorCode::NONE | ErrorCode::UNSUPPORTED_SASL_MECHANISM)
+            .then(|| probe.refused(LOGIN_FORGOTTEN))
     }
 
     fn choose(&mut self, mechanism: Mechanism) -> Result<(), ClientError> {
@@ -116,15 +113,15 @@ impl Connection {
         }
         let answer = self.handshake(mechanism)?;
         let offered: Vec<String> = answer.mechanisms.iter().map(|name| printable(name)).collect();
-        match answer.error_code {
-            0 => Ok(()),
-            ILLEGAL_SASL_STATE => Err(self.refused(LOGIN_UNWANTED)),
-            UNSUPPORTED_SASL_MECHANISM => Err(self.refused(format!(
+        match ErrorCode(answer.error_code) {
+            ErrorCode::NONE => Ok(()),
+            ErrorCode::ILLEGAL_SASL_STATE => Err(self.refused(LOGIN_UNWANTED)),
+            ErrorCode::UNSUPPORTED_SASL_MECHANISM => Err(self.refused(format!(
                 "the listener doesn't offer {}; set --sasl-mechanism to {}",
                 mechanism.name(),
                 offered.join(" or ")
             ))),
-            code => Err(self.refused(server_error(code, None))),
+            ErrorCode(code) => Err(self.refused(server_error(code, None))),
         }
     }
 
@@ -142,7 +139,7 @@ impl Connection {
 fn failure(mechanism: Mechanism, code: i16, message: Option<&StrBytes>) -> String {
     let (said, name) = (server_error(code, message), mechanism.name());
     let check = match mechanism {
-        _ if code != SASL_AUTHENTICATION_FAILED => return said,
+        _ if ErrorCode(code) != ErrorCode::SASL_AUTHENTICATION_FAILED => return said,
         Mechanism::OauthBearer => "the token's issuer, audience and expiry",
         _ => "the user's name and password",
     };

@@ -12,6 +12,7 @@ use super::super::cluster::Cluster;
 use super::coordinator::{Subject, group_id};
 use super::member_data::assigned;
 use crate::connection::check;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The protocol type of consumers. Other clients may use any other word.
 const CONSUMER: &str = "consumer";
@@ -19,10 +20,6 @@ const CLASSIC: &str = "classic";
 
 /// The state of a group that doesn't exist. Older brokers respond with it instead of an error.
 const DEAD: &str = "Dead";
-/// Kafka's error code for a group that doesn't exist, or isn't of the requested kind.
-const GROUP_ID_NOT_FOUND: i16 = 69;
-/// Kafka's error code for an empty group id, which a group of the consumer protocol can't have.
-const INVALID_GROUP_ID: i16 = 24;
 /// The MemberType of a member that speaks the classic protocol.
 const CLASSIC_MEMBER: i8 = 0;
 
@@ -77,11 +74,11 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
             answer.groups.iter().map(|group| group.error_code).collect()
         })?;
         let group = answer.groups.into_iter().next().context("the answer names no group")?;
-        match group.error_code {
-            0 => return Ok(of_modern(group)),
+        match ErrorCode(group.error_code) {
+            ErrorCode::NONE => return Ok(of_modern(group)),
             // It may be a classic group. One with an empty id has no members, but may have offsets.
-            GROUP_ID_NOT_FOUND | INVALID_GROUP_ID => {}
-            code => check(code, None)?,
+            ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::INVALID_GROUP_ID => {}
+            ErrorCode(code) => check(code, None)?,
         }
     }
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(id)]);
@@ -89,7 +86,9 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
         answer.groups.iter().map(|group| group.error_code).collect()
     })?;
     let group = answer.groups.into_iter().next().context("the answer names no group")?;
-    if group.group_state.as_str() == DEAD || group.error_code == GROUP_ID_NOT_FOUND {
+    if group.group_state.as_str() == DEAD
+        || ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND
+    {
         bail!("there is no such group");
     }
     check(group.error_code, None)?;

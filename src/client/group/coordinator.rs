@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
 use super::super::cluster::{Cluster, text};
 use crate::connection::check;
@@ -22,11 +22,6 @@ const MANY_GROUPS_FROM: i16 = 8;
 /// The first version of OffsetFetch that can wait for transactions.
 const STABLE_FROM: i16 = 7;
 
-/// Kafka's error codes of a broker that isn't ready yet, or isn't the coordinator (any more).
-pub const LOADING: i16 = 14;
-const NOT_AVAILABLE: i16 = 15;
-const NOT_COORDINATOR: i16 = 16;
-
 /// How often such a broker is asked, and the first pause in between.
 const TRIES: u32 = 6;
 const PAUSE: Duration = Duration::from_millis(150);
@@ -36,7 +31,7 @@ pub type Committed = BTreeMap<(TopicName, i32), i64>;
 
 /// A group's id in the type that the protocol uses.
 pub fn group_id(id: &str) -> GroupId {
-    GroupId(StrBytes::from_string(id.to_owned()))
+    GroupId(text(id))
 }
 
 /// Calls `ask` again, after longer and longer pauses, as long as `is_early` holds for the answer.
@@ -71,7 +66,12 @@ impl Subject<'_> {
         };
         // This gets the brokers' addresses.
         cluster.metadata(Some(&[]))?;
-        let is_early = |it: &Coordinator| matches!(it.error_code, LOADING | NOT_AVAILABLE);
+        let is_early = |it: &Coordinator| {
+            matches!(
+                ErrorCode(it.error_code),
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS | ErrorCode::COORDINATOR_NOT_AVAILABLE
+            )
+        };
         let found = patiently(|| find(cluster, key_type, id), is_early)?;
         check(found.error_code, found.error_message.as_ref())
             .with_context(|| format!("can't find the coordinator of {noun} {}", printable(id)))?;
@@ -86,7 +86,14 @@ impl Subject<'_> {
         request: &R,
         codes: impl Fn(&R::Response) -> Vec<i16>,
     ) -> anyhow::Result<R::Response> {
-        let moves = |code: &i16| matches!(*code, LOADING | NOT_AVAILABLE | NOT_COORDINATOR);
+        let moves = |code: &i16| {
+            matches!(
+                ErrorCode(*code),
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+                    | ErrorCode::COORDINATOR_NOT_AVAILABLE
+                    | ErrorCode::NOT_COORDINATOR
+            )
+        };
         let ask = || {
             let broker = self.coordinator(cluster)?;
             Ok(cluster.broker(broker)?.send(request)?)

@@ -25,6 +25,13 @@ pub struct RetryArgs {
     retry_for: u32,
 }
 
+impl RetryArgs {
+    /// How long to keep trying.
+    pub fn limit(&self) -> Duration {
+        Duration::from_secs(self.retry_for.into())
+    }
+}
+
 /// The user has asked to stop while the command was waiting.
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted")]
@@ -42,9 +49,13 @@ pub struct Patience {
 
 impl Patience {
     /// Waiting ends early once `stop` is set. `warn` gets a line about trouble that lasts.
-    pub fn new(args: &RetryArgs, stop: Arc<AtomicBool>, warn: fn(&str)) -> Patience {
-        let limit = Duration::from_secs(args.retry_for.into());
+    pub fn new(limit: Duration, stop: Arc<AtomicBool>, warn: fn(&str)) -> Patience {
         Patience { limit, failing_since: None, has_warned: false, stop, warn }
+    }
+
+    /// Tells the user of trouble that doesn't end the work.
+    pub(crate) fn warn(&self, line: &str) {
+        (self.warn)(line);
     }
 
     /// Fails with [`Interrupted`] if the user has asked to stop.
@@ -69,7 +80,7 @@ impl Patience {
             return Err(error.context(format!("gave up after {seconds} s (--retry-for)")));
         }
         if lasted >= SILENCE && !std::mem::replace(&mut self.has_warned, true) {
-            (self.warn)(&format!("{error:#}; trying again for up to {seconds} s"));
+            self.warn(&format!("{error:#}; trying again for up to {seconds} s"));
         }
         std::thread::sleep((lasted / 2).clamp(PAUSE_MIN, PAUSE_MAX));
         Ok(())

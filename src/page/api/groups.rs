@@ -7,9 +7,9 @@ use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
 use super::{Form, Problem, Result, Visitor, cut, fitting};
-use crate::cli::group::list::{ListArgs, groups_of_all};
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::{Committed, committed};
+use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
 use hutong_protocol::limits::{
     PAGE_GROUPS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME,
@@ -29,7 +29,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         return Err(Problem::Unavailable("this node reaches no majority of its cluster".into()));
     }
     let (cluster, fits) = (&mut visitor.cluster, form.filter());
-    let listed = groups_of_all(cluster, &ListArgs::default())?.into_iter();
+    let listed = groups_of_all(cluster, Filter::default())?.into_iter();
     let states: BTreeMap<_, _> = listed.map(|(_, it)| (it.group_id.0, it.group_state)).collect();
     let mut groups: Vec<_> = states.into_iter().filter(|(id, _)| fits(id)).collect();
     let omitted = cut(&mut groups, PAGE_GROUPS_MAX);

@@ -14,10 +14,10 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Form, Problem, Result, Visitor, lacks};
-use crate::cli::topic::list::name;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_client::records::{FetchOptions, Record, fetch};
+use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{at_time, held_back, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{

@@ -7,9 +7,9 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor, cut, fitting, lacks};
-use crate::cli::topic::describe;
-use crate::cli::topic::list::{name, replicas};
+use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
+use hutong_client::topic::settings;
 use hutong_client::topic::sizes::Sizes;
 use hutong_protocol::limits::PAGE_ROWS_MAX;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
@@ -100,9 +100,9 @@ pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let topic = visitor.topic(form)?;
     let mut rows = Vec::new();
-    for set in describe::settings(&mut visitor.cluster, &[topic])?.into_values() {
+    for set in settings::settings(&mut visitor.cluster, &[topic])?.into_values() {
         for setting in set.ok_or_else(|| lacks(Operation::DescribeConfigs))? {
-            let (value, source) = (describe::value(&setting), describe::source(&setting));
+            let (value, source) = (settings::value(&setting), settings::source(&setting));
             rows.push(json!({ "name": setting.name.as_str(), "value": value, "source": source }));
         }
     }

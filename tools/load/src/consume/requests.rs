@@ -4,13 +4,14 @@
 use std::io;
 
 use anyhow::bail;
+use kafka_protocol::messages::FetchRequest;
 
-const FETCH_KEY: i16 = 1;
+use hutong_client::connection::frame_head;
+
 /// Version 4 is the first with today's format of record batches. Version 11 is the last that this
 /// code writes.
 const VERSION_MIN: i16 = 4;
 const VERSION_MAX: i16 = 11;
-const CLIENT_ID: &[u8] = b"hutong-load";
 /// Where the correlation id is in a frame. This counts the length prefix.
 const CORRELATION_AT: usize = 8;
 
@@ -70,14 +71,7 @@ impl Requests {
         if version < VERSION_MIN {
             bail!("the broker is too old: it knows Fetch up to version {version} only");
         }
-        let mut head = Vec::new();
-        // The frame's length, which is filled in later.
-        head.extend(0i32.to_be_bytes());
-        head.extend(FETCH_KEY.to_be_bytes());
-        head.extend(version.to_be_bytes());
-        head.extend(0i32.to_be_bytes());
-        head.extend((CLIENT_ID.len() as i16).to_be_bytes());
-        head.extend(CLIENT_ID);
+        let mut head = frame_head::<FetchRequest>(version, 0, "hutong-load")?;
         // The replica id: this client is no replica.
         head.extend((-1i32).to_be_bytes());
         for number in [appetite.max_wait_ms, appetite.min_bytes, appetite.max_bytes] {
@@ -223,7 +217,7 @@ mod tests {
     use super::*;
     use bytes::{Bytes, BytesMut};
     use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-    use kafka_protocol::messages::{FetchRequest, FetchResponse, RequestHeader, TopicName};
+    use kafka_protocol::messages::{FetchResponse, RequestHeader, TopicName};
     use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
     fn requests(version: i16) -> Requests {

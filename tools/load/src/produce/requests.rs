@@ -3,8 +3,11 @@
 
 use std::io;
 
+use kafka_protocol::messages::ProduceRequest;
+
+use hutong_client::connection::frame_head;
+
 const VERSION: i16 = 7;
-const CLIENT_ID: &[u8] = b"hutong-load";
 /// Where the correlation id is in a frame. This counts the length prefix.
 const CORRELATION_AT: usize = 8;
 /// The size of a partition's part: partition, error code, base offset, append time, log start
@@ -33,14 +36,8 @@ pub struct Answer {
 impl Requests {
     /// Writes requests for this topic, with this `acks` and timeout.
     pub fn new(topic: &str, acks: i16, timeout_ms: i32) -> Requests {
-        let mut head = Vec::new();
-        // The frame's length, which is filled in later.
-        head.extend(0i32.to_be_bytes());
-        head.extend(0i16.to_be_bytes());
-        head.extend(VERSION.to_be_bytes());
-        head.extend(0i32.to_be_bytes());
-        head.extend((CLIENT_ID.len() as i16).to_be_bytes());
-        head.extend(CLIENT_ID);
+        let head = frame_head::<ProduceRequest>(VERSION, 0, "hutong-load");
+        let mut head = head.expect("the header has nothing but constants");
         // No transactional id.
         head.extend((-1i16).to_be_bytes());
         head.extend(acks.to_be_bytes());

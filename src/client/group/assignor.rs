@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong_client::group::member_data::{Share, Subscription};
+use crate::group::member_data::{Share, Subscription};
 
 const RANGE: &str = "range";
 const COOPERATIVE: &str = "cooperative-sticky";
 
 /// The assignors that this member offers. All members of a group need one in common.
-pub const ASSIGNORS: [&str; 4] = [RANGE, "roundrobin", COOPERATIVE, "sticky"];
+pub(super) const ASSIGNORS: [&str; 4] = [RANGE, "roundrobin", COOPERATIVE, "sticky"];
 
 /// The number of partitions of each topic.
-pub type Counts = BTreeMap<String, usize>;
+pub(super) type Counts = BTreeMap<String, usize>;
 
 /// The share of each member. All assignors but `range` deal partitions out in turn. That moves more
 /// partitions than a sticky assignor would, but two rounds with the same members agree.
-pub fn assign(assignor: &str, members: &[Subscription], counts: &Counts) -> Vec<Share> {
+pub(super) fn assign(assignor: &str, members: &[Subscription], counts: &Counts) -> Vec<Share> {
     let mut shares = vec![Share::new(); members.len()];
     let mut dealt = 0;
     for (topic, &count) in counts {

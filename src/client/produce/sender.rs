@@ -1,7 +1,6 @@
 //! Sends records to the leaders of their partitions, once each, whichever brokers fail meanwhile.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -9,16 +8,13 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
-use super::ProduceArgs;
-use super::input::{Entry, Origin};
+use super::entry::Entry;
 use super::lane::Lane;
-use crate::cli::complain;
-use crate::cli::output::{StdoutClosed, print};
-use hutong_client::cluster::{Cluster, topic};
-use hutong_client::connection::{check, error_name};
-use hutong_client::records::leaders::Leaders;
-use hutong_client::records::now_ms;
-use hutong_client::records::retry::{Patience, is_final};
+use crate::cluster::{Cluster, topic};
+use crate::connection::{check, error_name};
+use crate::records::leaders::Leaders;
+use crate::records::now_ms;
+use crate::records::retry::{Patience, is_final};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::partitioner::partition_of_key;
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
@@ -32,31 +28,59 @@ const ACKS_ALL: i16 = -1;
 const CREATION_TRIES: u32 = 50;
 const CREATION_PAUSE: Duration = Duration::from_millis(100);
 
+/// Where and how records are written.
+#[derive(Clone, Copy, Debug)]
+pub struct SendOptions<'a> {
+    pub topic: &'a str,
+    /// A partition that the topic must have, so that a mistake shows before any record is read.
+    pub needed_partition: Option<i32>,
+    /// The codec's number in a batch.
+    pub codec: u8,
+}
+
+/// The caller's side of a [`Sender`].
+pub trait Receipts {
+    /// Tells where a record came from.
+    type Origin;
+
+    /// Names a record in an error.
+    fn describe(&self, origin: &Self::Origin) -> String;
+
+    /// Takes the records of an acknowledged batch. The offset is negative if the broker got the
+    /// batch twice and no longer knows where it is.
+    fn acknowledged(&mut self, origins: &[Self::Origin], partition: i32, base_offset: i64);
+}
+
 /// An idempotent producer for one topic.
-pub struct Sender<'a> {
-    args: &'a ProduceArgs,
+pub struct Sender<'a, R: Receipts> {
+    options: SendOptions<'a>,
+    receipts: R,
     cluster: Cluster,
     patience: Patience,
     leaders: Leaders,
     producer: Producer,
-    lanes: BTreeMap<i32, Lane>,
+    lanes: BTreeMap<i32, Lane<R::Origin>>,
     /// Records without keys fill one batch after the other, so a short input keeps its order.
     /// These say at which partition they began, and how much of them there was.
     keyless_start: usize,
     keyless_bytes: usize,
     acknowledged: usize,
-    print_offsets: bool,
 }
 
-impl<'a> Sender<'a> {
+impl<'a, R: Receipts> Sender<'a, R> {
     /// Finds or makes the topic, and gets a producer id.
-    pub fn new(mut cluster: Cluster, args: &'a ProduceArgs) -> Result<Sender<'a>> {
-        let patience = Patience::new(&args.retry, Arc::default(), complain);
-        let leaders = find_or_create(&mut cluster, &args.topic, &patience)?;
-        args.partition.map_or(Ok(()), |partition| leaders.check_partition(partition))?;
-        let producer = patience.retry(|| new_producer(&mut cluster))?;
+    pub fn new(
+        mut cluster: Cluster,
+        options: SendOptions<'a>,
+        patience: Patience,
+        receipts: R,
+    ) -> Result<Self> {
+        let leaders = find_or_create(&mut cluster, options.topic, &patience)?;
+        options.needed_partition.map_or(Ok(()), |partition| leaders.check_partition(partition))?;
+        let producer = patience.retry(|| new_producer(&mut cluster, &patience))?;
         Ok(Sender {
-            args,
+            options,
+            receipts,
             cluster,
             patience,
             leaders,
@@ -65,7 +89,6 @@ impl<'a> Sender<'a> {
             keyless_start: now_ms() as usize,
             keyless_bytes: 0,
             acknowledged: 0,
-            print_offsets: args.print_offsets,
         })
     }
 
@@ -75,7 +98,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Returns when all these records are acknowledged.
-    pub fn send(&mut self, entries: Vec<Entry>) -> Result<()> {
+    pub fn send(&mut self, entries: Vec<Entry<R::Origin>>) -> Result<()> {
         if self.leaders.is_old() {
             self.refresh()?;
         }
@@ -94,7 +117,7 @@ impl<'a> Sender<'a> {
 
     fn refresh(&mut self) -> Result<()> {
         loop {
-            match Leaders::ask(&mut self.cluster, &self.args.topic, false) {
+            match Leaders::ask(&mut self.cluster, self.options.topic, false) {
                 Ok(leaders) => {
                     self.leaders = leaders;
                     return Ok(());
@@ -104,7 +127,7 @@ impl<'a> Sender<'a> {
         }
     }
 
-    fn place(&mut self, entry: Entry) -> Result<()> {
+    fn place(&mut self, entry: Entry<R::Origin>) -> Result<()> {
         let count = self.leaders.count() as usize;
         let partition = match (entry.partition, &entry.key) {
             (Some(chosen), _) => chosen,
@@ -116,7 +139,7 @@ impl<'a> Sender<'a> {
         };
         self.leaders
             .check_partition(partition)
-            .with_context(|| entry.origin.describe(self.args))?;
+            .with_context(|| self.receipts.describe(&entry.origin))?;
         self.lanes.entry(partition).or_insert_with(|| Lane::new(self.producer)).push(entry);
         Ok(())
     }
@@ -125,7 +148,7 @@ impl<'a> Sender<'a> {
     fn send_round(&mut self) -> Result<()> {
         let mut by_leader: BTreeMap<i32, Vec<PartitionProduceData>> = BTreeMap::new();
         for (&partition, lane) in self.lanes.iter_mut().filter(|(_, lane)| lane.first().is_some()) {
-            let batch = lane.batch(self.args.compression as u8)?;
+            let batch = lane.batch(self.options.codec)?;
             let data = PartitionProduceData::default().with_index(partition);
             let batches = by_leader.entry(self.leaders.of(partition)?).or_default();
             batches.push(data.with_records(Some(batch)));
@@ -135,7 +158,7 @@ impl<'a> Sender<'a> {
 
     fn send_to(&mut self, leader: i32, batches: Vec<PartitionProduceData>) -> Result<()> {
         let sent: Vec<i32> = batches.iter().map(|batch| batch.index).collect();
-        let data = TopicProduceData::default().with_name(topic(&self.args.topic));
+        let data = TopicProduceData::default().with_name(topic(self.options.topic));
         let request = ProduceRequest::default()
             .with_acks(ACKS_ALL)
             .with_timeout_ms(self.cluster.timeout_ms())
@@ -157,12 +180,13 @@ impl<'a> Sender<'a> {
         match code {
             ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {
                 let origins = lane.acknowledge();
-                self.report(&origins, answer);
+                self.acknowledged += origins.len();
+                self.receipts.acknowledged(&origins, answer.index, answer.base_offset);
                 Ok(())
             }
             // The broker has forgotten this producer, as it does after a long silence.
             ErrorCode::UNKNOWN_PRODUCER_ID | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
-                lane.restart(new_producer(&mut self.cluster)?);
+                lane.restart(new_producer(&mut self.cluster, &self.patience)?);
                 bail!("partition {} answers {}", answer.index, error_name(code.0))
             }
             // Halving finds the size that the topic takes, or else the record that it refuses.
@@ -177,40 +201,20 @@ impl<'a> Sender<'a> {
             _ => {
                 let first = lane.first().context("no record was sent")?;
                 let refused = check(code.0, answer.error_message.as_ref());
-                refused.with_context(|| blame(self.args, first, code))
-            }
-        }
-    }
-
-    fn report(&mut self, origins: &[Origin], answer: &PartitionProduceResponse) {
-        self.acknowledged += origins.len();
-        if !self.print_offsets {
-            return;
-        }
-        let line = |(origin, delta): (&Origin, i64)| {
-            // A broker may no longer know the offset of a batch that it has got twice.
-            let base = answer.base_offset;
-            let offset = if base < 0 { -1 } else { base.saturating_add(delta) };
-            format!("{} {} {offset}\n", origin.line, answer.index)
-        };
-        // The records matter more than the list of them, so sending goes on.
-        if let Err(error) = print(&origins.iter().zip(0..).map(line).collect::<String>()) {
-            self.print_offsets = false;
-            if !error.is::<StdoutClosed>() {
-                complain(&format!("{error:#}"));
+                let place = self.receipts.describe(&first.origin);
+                refused.with_context(|| blame(place, self.options.topic, first.bytes(), code))
             }
         }
     }
 }
 
 /// Names a record that was refused, with the cure if it is too large.
-fn blame(args: &ProduceArgs, entry: &Entry, code: ErrorCode) -> String {
-    let place = entry.origin.describe(args);
+fn blame(place: String, topic: &str, bytes: usize, code: ErrorCode) -> String {
     if code != ErrorCode::MESSAGE_TOO_LARGE {
         return place;
     }
-    let bytes = (entry.bytes() + BATCH_HEADER_BYTES).next_multiple_of(1 << 20);
-    format!("{place} needs 'hutong topic alter {} --config max.message.bytes={bytes}'", args.topic)
+    let bytes = (bytes + BATCH_HEADER_BYTES).next_multiple_of(1 << 20);
+    format!("{place} needs 'hutong topic alter {topic} --config max.message.bytes={bytes}'")
 }
 
 fn find_or_create(cluster: &mut Cluster, topic: &str, patience: &Patience) -> Result<Leaders> {
@@ -223,14 +227,14 @@ fn find_or_create(cluster: &mut Cluster, topic: &str, patience: &Patience) -> Re
     bail!("it doesn't exist, and the cluster hasn't made it: run 'hutong topic create {topic}'")
 }
 
-fn new_producer(cluster: &mut Cluster) -> Result<Producer> {
+fn new_producer(cluster: &mut Cluster, patience: &Patience) -> Result<Producer> {
     // This turns to another broker if the last one has failed.
     cluster.metadata(Some(&[]))?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let answer = cluster.any().send(&request)?;
     // Before Kafka 2.8, the right to write to a topic wasn't enough for an id.
     if ErrorCode(answer.error_code) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
-        complain("this user gets no producer id, so a retry may write a record twice");
+        patience.warn("this user gets no producer id, so a retry may write a record twice");
         return Ok(Producer::NONE);
     }
     check(answer.error_code, None).context("can't get a producer id")?;

@@ -5,14 +5,14 @@ use std::io;
 
 use bytes::Bytes;
 
-use super::input::{Entry, Origin};
-use hutong_client::records::now_ms;
+use super::entry::Entry;
+use crate::records::now_ms;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
 use hutong_protocol::limits::CONSOLE_BATCH_BYTES_MAX;
 
 /// One batch of a partition is under way at a time, so retries can't change the order.
-pub struct Lane {
-    waiting: VecDeque<Entry>,
+pub(super) struct Lane<O> {
+    waiting: VecDeque<Entry<O>>,
     producer: Producer,
     batch_bytes_max: usize,
     /// The batch under way. A retry must send the same records, or the broker can't recognize it.
@@ -26,20 +26,20 @@ struct Sealed {
     bytes: usize,
 }
 
-impl Lane {
+impl<O> Lane<O> {
     /// A partition to which `producer` hasn't written yet.
-    pub fn new(producer: Producer) -> Lane {
+    pub fn new(producer: Producer) -> Lane<O> {
         let batch_bytes_max = CONSOLE_BATCH_BYTES_MAX;
         Lane { waiting: VecDeque::new(), producer, batch_bytes_max, sealed: None }
     }
 
     /// Adds a record behind the others.
-    pub fn push(&mut self, entry: Entry) {
+    pub fn push(&mut self, entry: Entry<O>) {
         self.waiting.push_back(entry);
     }
 
     /// The first record that isn't acknowledged.
-    pub fn first(&self) -> Option<&Entry> {
+    pub fn first(&self) -> Option<&Entry<O>> {
         self.waiting.front()
     }
 
@@ -68,7 +68,7 @@ impl Lane {
     }
 
     /// Drops the batch that the broker has taken, and says where its records came from.
-    pub fn acknowledge(&mut self) -> Vec<Origin> {
+    pub fn acknowledge(&mut self) -> Vec<O> {
         let records = self.sealed.take().map_or(0, |sealed| sealed.records);
         if self.producer != Producer::NONE {
             // After the largest number, a sequence goes on with 0.

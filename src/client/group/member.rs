@@ -1,6 +1,6 @@
 //! A member of a consumer group in the classic protocol: joins, sends heartbeats, commits, leaves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -18,18 +18,12 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::assignor::{ASSIGNORS, Counts, assign};
-use super::position::Offsets;
-use super::progress::Progress;
-use super::session::TICK;
-use crate::cli::complain;
-use hutong_client::cluster::{Cluster, text, topic};
-use hutong_client::connection::{check, code_of};
-use hutong_client::group::coordinator::{Subject, fetch_offsets, group_id};
-use hutong_client::group::member_data::{
-    Subscription, assigned, assignment_bytes, subscription_bytes,
-};
-use hutong_client::records::leaders::REFRESH;
-use hutong_client::records::retry::Patience;
+use crate::cluster::{Cluster, text, topic};
+use crate::connection::{check, code_of};
+use crate::group::coordinator::{Subject, fetch_offsets, group_id};
+use crate::group::member_data::{Subscription, assigned, assignment_bytes, subscription_bytes};
+use crate::records::leaders::REFRESH;
+use crate::records::retry::Patience;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 const PROTOCOL_TYPE: &str = "consumer";
@@ -40,6 +34,8 @@ const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 const REBALANCE_WAIT: Duration = Duration::from_secs(310);
 /// How often offsets are asked for while a transaction may still change them.
 const UNSTABLE_PAUSE: Duration = Duration::from_millis(200);
+/// How often a member that waits for a rebalance looks whether it must stop.
+const TICK: Duration = Duration::from_millis(50);
 /// The time between heartbeats, and between commits.
 const BEAT: Duration = Duration::from_secs(1);
 /// Cooperative members hand over partitions in a second round, after a heartbeat of theirs.
@@ -48,7 +44,9 @@ const HANDOVER: Duration = Duration::from_secs(7);
 const MANY_MEMBERS_FROM: i16 = 3;
 
 /// Partitions with their committed offsets.
-type Assigned = Vec<(i32, Option<i64>)>;
+pub type Assigned = Vec<(i32, Option<i64>)>;
+/// An offset for each of some partitions.
+pub type Offsets = BTreeMap<i32, i64>;
 
 /// This process in its group.
 pub struct Member<'a> {
@@ -89,18 +87,25 @@ impl<'a> Member<'a> {
     }
 
     /// Does what is due. In a rebalance it releases all partitions, and returns the new ones.
-    pub fn keep_up(&mut self, cluster: &mut Cluster, progress: &Progress) -> Result<Assigned> {
+    ///
+    /// `offsets` tells how far the caller has got. `release` stops its reading, and tells the same.
+    pub fn keep_up(
+        &mut self,
+        cluster: &mut Cluster,
+        offsets: impl Fn() -> Offsets,
+        release: impl FnOnce() -> Offsets,
+    ) -> Result<Assigned> {
         let group = self.group;
         if self.joined.is_some() {
             let stays = self.last_beat.elapsed() < BEAT
                 || self
-                    .retry(|member| member.beat(cluster, &progress.offsets()))
+                    .retry(|member| member.beat(cluster, &offsets()))
                     .with_context(|| format!("can't stay in group {group}"))?;
             if stays {
                 return Ok(Assigned::new());
             }
-            if let Err(error) = self.commit_last(cluster, &progress.release()) {
-                complain(&format!("{error:#}"));
+            if let Err(error) = self.commit_last(cluster, &release()) {
+                self.patience.warn(&format!("{error:#}"));
             }
             self.joined = None;
         }
@@ -225,7 +230,8 @@ impl<'a> Member<'a> {
                 return Ok(own.iter().map(|key| (key.1, offsets.get(key).copied())).collect());
             }
             if !std::mem::replace(&mut has_waited, true) {
-                complain(&format!("an open transaction has offsets of group {group}; waiting"));
+                self.patience
+                    .warn(&format!("an open transaction has offsets of group {group}; waiting"));
             }
             std::thread::sleep(UNSTABLE_PAUSE);
             self.patience.check_stop()?;

@@ -1,0 +1,38 @@
+//! Names records by their place in the input, and prints their offsets if the user wants them.
+
+use super::ProduceArgs;
+use super::input::Origin;
+use crate::cli::complain;
+use crate::cli::output::{StdoutClosed, print};
+use hutong_client::produce::Receipts;
+
+/// Hears from the sender what became of the input.
+pub struct Printer<'a> {
+    pub args: &'a ProduceArgs,
+    pub print_offsets: bool,
+}
+
+impl Receipts for Printer<'_> {
+    type Origin = Origin;
+
+    fn describe(&self, origin: &Origin) -> String {
+        origin.describe(self.args)
+    }
+
+    fn acknowledged(&mut self, origins: &[Origin], partition: i32, base_offset: i64) {
+        if !self.print_offsets {
+            return;
+        }
+        let line = |(origin, delta): (&Origin, i64)| {
+            let offset = if base_offset < 0 { -1 } else { base_offset.saturating_add(delta) };
+            format!("{} {partition} {offset}\n", origin.line)
+        };
+        // The records matter more than the list of them, so sending goes on.
+        if let Err(error) = print(&origins.iter().zip(0..).map(line).collect::<String>()) {
+            self.print_offsets = false;
+            if !error.is::<StdoutClosed>() {
+                complain(&format!("{error:#}"));
+            }
+        }
+    }
+}

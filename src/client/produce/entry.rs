@@ -1,0 +1,31 @@
+//! A record that is to be sent, and its size in a batch.
+
+use hutong_protocol::kafka::record_batch::NewHeader;
+
+/// The most that the numbers of a record, and those of a header, take in a batch.
+const RECORD_FRAME_BYTES: usize = 32;
+const HEADER_FRAME_BYTES: usize = 8;
+
+/// A record that is to be sent.
+#[derive(Debug, Default)]
+pub struct Entry<O> {
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<NewHeader>,
+    /// Without one, the record gets the time at which it is sent.
+    pub timestamp: Option<i64>,
+    /// The partition that the user has chosen.
+    pub partition: Option<i32>,
+    /// The caller's own note of where the record came from.
+    pub origin: O,
+}
+
+impl<O> Entry<O> {
+    /// The most that it takes in a batch.
+    pub fn bytes(&self) -> usize {
+        let length = |field: &Option<Vec<u8>>| field.as_ref().map_or(0, Vec::len);
+        let header = |(name, value): &NewHeader| HEADER_FRAME_BYTES + name.len() + length(value);
+        let headers: usize = self.headers.iter().map(header).sum();
+        RECORD_FRAME_BYTES + length(&self.key) + length(&self.value) + headers
+    }
+}

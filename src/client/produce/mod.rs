@@ -1,0 +1,12 @@
+//! An idempotent producer.
+//!
+//! - `entry`: a record that is to be sent
+//! - `lane`: the records that wait for one partition
+//! - `sender`: sends them to the leaders, and tells its caller of each acknowledgement
+
+mod entry;
+mod lane;
+mod sender;
+
+pub use entry::Entry;
+pub use sender::{Receipts, SendOptions, Sender};
