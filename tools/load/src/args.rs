@@ -1,58 +1,20 @@
-//! The command line.
+//! The options that several commands share, and the parsers of their values.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::Args;
 pub use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
-use hutong_client::login::{Login, LoginArgs};
+use hutong_client::login::Login;
 use hutong_node::config::{allowed_cpus, cpu_list};
 
-use crate::compress::Codec;
-use crate::consume::ConsumeArgs;
-use crate::e2e::E2eArgs;
-use crate::groups::{CommitsArgs, HeartbeatsArgs};
-use crate::handshakes::HandshakesArgs;
-use crate::jetstream::JetstreamArgs;
-use crate::mixed::MixedArgs;
 use crate::pace::Spacing;
 use crate::payload::Source;
 use crate::report::LogFile;
 use crate::routes::TopicWish;
-use crate::transactions::TransactionsArgs;
-use crate::verify::args::VerifyArgs;
-
-#[derive(Debug, Parser)]
-#[command(
-    name = "hutong-load",
-    version,
-    about = "Load for brokers that speak Kafka, measured in nanoseconds",
-    after_long_help = "Exit codes: 0 done, 1 failed or nothing was acknowledged, 2 asked wrongly."
-)]
-pub struct Cli {
-    #[command(subcommand)]
-    pub command: Command,
-}
-
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
-#[derive(Debug, Subcommand)]
-pub enum Command {
-    Produce(Box<ProduceArgs>),
-    Consume(Box<ConsumeArgs>),
-    E2e(Box<E2eArgs>),
-    Jetstream(Box<JetstreamArgs>),
-    Mixed(Box<MixedArgs>),
-    Transactions(Box<TransactionsArgs>),
-    Commits(Box<CommitsArgs>),
-    Heartbeats(Box<HeartbeatsArgs>),
-    Handshakes(Box<HandshakesArgs>),
-    Sink(SinkArgs),
-    Verify(Box<VerifyArgs>),
-}
 
 /// Where the cluster is, asked alike in all commands.
 #[derive(Args, Clone, Debug)]
@@ -145,34 +107,6 @@ pub struct OutputArgs {
     pub json: bool,
 }
 
-#[derive(Args, Clone, Debug)]
-#[command(
-    about = "Send records and measure their acknowledgements",
-    long_about = "Send records and measure their acknowledgements.\n\n\
-                  With --rate in an open loop, with --in-flight in a closed one, and with neither \
-                  as fast as it goes, which is a closed loop of 4096."
-)]
-pub struct ProduceArgs {
-    #[command(flatten)]
-    pub target: TargetArgs,
-
-    #[command(flatten)]
-    pub created: NewTopicArgs,
-
-    #[command(flatten)]
-    pub report: ReportArgs,
-
-    #[command(flatten)]
-    pub send: SendArgs,
-
-    /// How batches are compressed, before the clock starts
-    #[arg(long, value_enum, default_value_t = Codec::None)]
-    pub compression: Codec,
-
-    #[command(flatten)]
-    pub login: LoginArgs,
-}
-
 /// What producers send, and when.
 #[derive(Args, Clone, Debug)]
 pub struct SendArgs {
@@ -217,36 +151,6 @@ pub struct SendArgs {
     /// Equal seeds give equal payloads and schedules
     #[arg(long, default_value = "1")]
     pub seed: u64,
-}
-
-#[derive(Args, Clone, Debug)]
-#[command(
-    about = "Be a broker that only answers: the ceiling everything is compared with",
-    long_about = "Be a broker that only answers: it says that all is well and keeps nothing.\n\n\
-                  It runs on the broker's own runtime, so it shows what sockets and frames alone \
-                  cost, and whether the generator could keep up with a faster broker."
-)]
-pub struct SinkArgs {
-    /// Where to listen; port 0 lets the system choose
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
-    pub listen: std::net::SocketAddr,
-
-    /// The CPU to run on [default: any]
-    #[arg(long, value_name = "CPU")]
-    pub cpu: Option<usize>,
-
-    /// Partitions that topics are said to have, unless they are created with others
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub partitions: u32,
-
-    /// Records that each partition is said to hold: what consumers get is made up, and costs
-    /// nothing to find [default: more than anybody reads]
-    #[arg(long, value_name = "N", default_value = "1000000000000000")]
-    pub records: u64,
-
-    /// Bytes of the value of each of those records
-    #[arg(long, value_name = "BYTES", default_value = "1024")]
-    pub record_bytes: usize,
 }
 
 impl PlaceArgs {

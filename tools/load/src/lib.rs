@@ -5,6 +5,7 @@
 
 mod args;
 mod clock;
+mod commands;
 mod compress;
 mod consume;
 mod cpus;
@@ -36,7 +37,7 @@ use std::process::ExitCode;
 
 use hutong_client::command_line::bootstrap;
 
-use args::{Cli, Command};
+use commands::{Cli, Command};
 use report::Summary;
 
 /// The exit code for wrong usage, as clap has it.

@@ -6,15 +6,11 @@ use std::io;
 use anyhow::Context;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
-use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::names::Protocol;
 
 use crate::net::connection::Connection;
 use crate::net::renewal::Renewal;
 use crate::routes::{ANSWER_TIMEOUT, connect};
-
-/// Kafka's error code for a missing right on a topic.
-pub const TOPIC_AUTHORIZATION_FAILED: i16 = ErrorCode::TOPIC_AUTHORIZATION_FAILED.code();
 
 /// The broker's ACLs don't allow this operation on the topic of the run.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

@@ -53,6 +53,26 @@ impl Arrivals {
     }
 }
 
+/// When a producer sends.
+#[derive(Clone, Copy, Debug)]
+pub enum Pace {
+    /// Open loop: it sends when a request is due, whatever the responses do.
+    Open,
+    /// Closed loop: it sends when fewer requests than this are in flight.
+    Closed { in_flight: usize },
+}
+
+impl Pace {
+    /// How many requests a client may send now, of which `due` wait to be sent and `unanswered`
+    /// for a response.
+    pub fn left(self, due: usize, unanswered: usize) -> usize {
+        match self {
+            Pace::Closed { in_flight } => in_flight.saturating_sub(unanswered),
+            Pace::Open => due,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,11 +13,12 @@ use anyhow::{Context, anyhow, bail};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, MetadataResponse};
 
-use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
+use crate::login::Denied;
 use crate::offsets::{End, offsets};
-use hutong_client::cluster::{Cluster, NOT_CONTROLLER, topic};
+use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::{Endpoint, error_name};
 use hutong_client::login::Login;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// How long to wait for a response about the cluster.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,9 +30,6 @@ const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a broker may be unreachable before the run gives up.
 pub const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
-
-const REQUEST_TIMED_OUT: i16 = 7;
-const TOPIC_ALREADY_EXISTS: i16 = 36;
 
 /// The topic that a workload needs.
 #[derive(Clone, Debug)]
@@ -158,7 +156,11 @@ pub fn prepare(wish: &TopicWish) -> anyhow::Result<Routes> {
     let deadline = Instant::now() + LEADERS_TIMEOUT;
     loop {
         let metadata = cluster.metadata(Some(std::slice::from_ref(&wish.name)))?;
-        if metadata.topics.iter().any(|topic| topic.error_code == TOPIC_AUTHORIZATION_FAILED) {
+        if metadata
+            .topics
+            .iter()
+            .any(|topic| ErrorCode(topic.error_code) == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        {
             bail!(Denied::DESCRIBE);
         }
         match routes_of(&metadata, &wish.name) {
@@ -246,13 +248,15 @@ fn create(cluster: &mut Cluster, wish: &TopicWish) -> anyhow::Result<bool> {
         answer.topics.iter().map(|topic| topic.error_code).collect()
     })?;
     for topic in answer.topics {
-        if topic.error_code == TOPIC_AUTHORIZATION_FAILED {
+        if ErrorCode(topic.error_code) == ErrorCode::TOPIC_AUTHORIZATION_FAILED {
             bail!(Denied::CREATE);
         }
-        if [NOT_CONTROLLER, REQUEST_TIMED_OUT].contains(&topic.error_code) {
+        if [ErrorCode::NOT_CONTROLLER, ErrorCode::REQUEST_TIMED_OUT]
+            .contains(&ErrorCode(topic.error_code))
+        {
             return Ok(false);
         }
-        if topic.error_code != 0 && topic.error_code != TOPIC_ALREADY_EXISTS {
+        if topic.error_code != 0 && ErrorCode(topic.error_code) != ErrorCode::TOPIC_ALREADY_EXISTS {
             let why = topic.error_message.map(|text| format!(": {text}")).unwrap_or_default();
             bail!("can't create topic {}: {}{why}", wish.name, error_name(topic.error_code));
         }

@@ -9,20 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 
-use hutong_protocol::kafka::record_batch::{BatchHeader, CODEC_NONE, batches, crc_matches};
-
 use super::requests::{Part, Requests};
 use crate::e2e::{Drain, Journey, read_stamp};
-use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
+use crate::login::Denied;
 use crate::net::connection::Connection;
 use crate::offsets::Positions;
 use crate::produce::STALE_ROUTES;
 use crate::report::{Interval, Kind, Trouble};
 use crate::router::Ask;
 use crate::worker::{Client, Leads};
-
-/// Kafka's error code for an offset that the partition doesn't have (any more).
-const OFFSET_OUT_OF_RANGE: i16 = 1;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::{BatchHeader, CODEC_NONE, batches, crc_matches};
 
 /// What all consumers have in common that read a topic together.
 pub struct Reading {
@@ -111,17 +108,21 @@ impl Consumer {
     /// Counts the records that came from a partition.
     fn take_part(&mut self, part: Part<'_>, now: u64, interval: &mut Interval) -> Got {
         let Some(from) = self.asked_from(part.partition) else { return Got::Nothing };
-        match part.error {
-            0 => {}
-            OFFSET_OUT_OF_RANGE => {
+        match ErrorCode(part.error) {
+            ErrorCode::NONE => {}
+            ErrorCode::OFFSET_OUT_OF_RANGE => {
                 interval.trouble(Trouble::Code(part.error), 1);
                 self.reset(part.partition, from);
                 return Got::Nothing;
             }
-            TOPIC_AUTHORIZATION_FAILED => return Got::Denied,
-            code => {
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => return Got::Denied,
+            ErrorCode(code) => {
                 interval.trouble(Trouble::Code(code), 1);
-                return if STALE_ROUTES.contains(&code) { Got::Elsewhere } else { Got::Nothing };
+                return if STALE_ROUTES.contains(&ErrorCode(code)) {
+                    Got::Elsewhere
+                } else {
+                    Got::Nothing
+                };
             }
         }
         let mut next = from;

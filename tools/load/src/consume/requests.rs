@@ -240,7 +240,7 @@ mod tests {
             let length = frame.split_to(4);
             assert_eq!(u32::from_be_bytes(length[..].try_into().unwrap()) as usize, frame.len());
             let header = RequestHeader::decode(&mut frame, 1).unwrap();
-            assert_eq!((header.request_api_key, header.request_api_version), (FETCH_KEY, version));
+            assert_eq!((header.request_api_key, header.request_api_version), (1, version));
             assert_eq!(header.correlation_id, 77);
             let request = FetchRequest::decode(&mut frame, version).unwrap();
             assert!(frame.is_empty());

@@ -13,7 +13,8 @@ use crate::args::{NewTopicArgs, ReportArgs, SendArgs, TargetArgs, UsageError, at
 use crate::compress::Codec;
 use crate::consume::{Consumer, FetchArgs, Reading, Requests};
 use crate::offsets::{End, Positions, fetch_version, offsets};
-use crate::produce::{Pace, Producer, Sending, at_least_one_each, sending};
+use crate::pace::Pace;
+use crate::produce::{Producer, Sending, at_least_one_each, sending};
 use crate::report::{Description, Summary};
 use crate::routes::{Routes, Share, prepare};
 use crate::run::{Place, Rate, Setup, run};

@@ -19,25 +19,26 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::process::cpu_of;
 use crate::routes::{ANSWER_TIMEOUT, TopicWish, prepare};
+use hutong_client::cluster::text;
 use hutong_client::connection::{Connection, Endpoint, explained};
 use hutong_client::login::Login;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The topic that the groups subscribe to.
 const TOPIC: &str = "hutong-load-groups";
 /// How many groups one request names.
 const FOUND_AT_ONCE: usize = 1000;
-const GROUP_ID_NOT_FOUND: i16 = 69;
 /// The error codes of a coordinator that is still loading its groups, isn't available yet, or has
 /// just moved.
-const NOT_YET: [i16; 3] = [14, 15, 16];
+const NOT_YET: [ErrorCode; 3] = [
+    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    ErrorCode::NOT_COORDINATOR,
+];
 /// How long coordinators may take until they serve their groups, and the pause between two
 /// requests.
 const SERVED_TIMEOUT: Duration = Duration::from_secs(30);
 const ASKED_AGAIN: Duration = Duration::from_millis(200);
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
 
 /// Creates the topic with one partition, unless it exists.
 fn create_topic(brokers: &[Endpoint], login: &Login) -> anyhow::Result<()> {
@@ -88,7 +89,12 @@ fn groups(
             try_until(patience, || {
                 let answer = connection.send(&request)?;
                 let codes = answer.groups.iter().map(|it| it.error_code);
-                Ok((first_error(codes.filter(|code| *code != GROUP_ID_NOT_FOUND)), ()))
+                Ok((
+                    first_error(
+                        codes.filter(|code| ErrorCode(*code) != ErrorCode::GROUP_ID_NOT_FOUND),
+                    ),
+                    (),
+                ))
             })
             .context(format!("{coordinator} doesn't serve its groups"))?;
         }
@@ -108,7 +114,7 @@ fn try_until<T>(
     loop {
         match ask()? {
             (0, found) => return Ok(found),
-            (code, _) if NOT_YET.contains(&code) && Instant::now() < patience => {
+            (code, _) if NOT_YET.contains(&ErrorCode(code)) && Instant::now() < patience => {
                 std::thread::sleep(ASKED_AGAIN);
             }
             (code, _) => bail!(explained(code)),

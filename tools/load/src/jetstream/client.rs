@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use super::wire::{self, Told};
 use crate::net::connection::Connection;
-use crate::produce::{Pace, UNSENT_BYTES_MAX};
+use crate::pace::Pace;
 use crate::report::{Flow, Interval, Kind, Trouble};
-use crate::worker::{Client, Leads};
+use crate::worker::{Client, Leads, UNSENT_BYTES_MAX};
 
 /// What all publishers have in common.
 #[derive(Debug)]

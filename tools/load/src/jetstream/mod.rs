@@ -9,16 +9,16 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use hutong_client::connection::Endpoint;
 
 use crate::args::{PlaceArgs, ReportArgs, UsageError, at_least_one, rate};
-use crate::pace::Spacing;
-use crate::produce::{IN_FLIGHT, Pace};
+use crate::pace::{Pace, Spacing};
+use crate::produce::IN_FLIGHT;
 use crate::report::{Description, Summary};
 use crate::routes::{ANSWER_TIMEOUT, Routes, Share, connect};
 use crate::run::{Place, Rate, Setup, run};
 use crate::worker::Job;
 use client::{Publisher, Publishing};
+use hutong_client::connection::Endpoint;
 use wire::Told;
 
 /// The largest message that a server takes as it comes.
@@ -190,7 +190,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::args::{Cli, Command};
+    use crate::commands::{Cli, Command};
 
     /// Acknowledges every message of a client. Each tenth is refused.
     fn serve(stream: TcpStream) -> std::io::Result<()> {

@@ -8,20 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use hutong_client::login::{Login, LoginArgs};
 
 use crate::args::{Acks, OutputArgs, PlaceArgs, SendArgs};
 use crate::compress::Codec;
 use crate::consume::FetchArgs;
 use crate::offsets::{End, offsets};
-use crate::pace::Spacing;
+use crate::pace::{Pace, Spacing};
 use crate::payload::Source;
-use crate::produce::{Pace, Producer, Sending, at_least_one_each, sending};
+use crate::produce::{Producer, Sending, at_least_one_each, sending};
 use crate::report::{Backlog, Description, Summary};
 use crate::routes::{Routes, Share, TopicWish, prepare};
 use crate::run::{Place, Rate, Setup, run};
 use crate::worker::Job;
 use cast::Cast;
+use hutong_client::login::{Login, LoginArgs};
 use workload::{KeyDistributor, Workload};
 
 /// How many requests each producer has in flight while the backlog is built.

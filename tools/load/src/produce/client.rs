@@ -6,21 +6,24 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::Pace;
 use super::requests::{Answer, Requests};
 use crate::e2e::{Journey, stamp};
-use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
+use crate::login::Denied;
 use crate::net::connection::Connection;
+use crate::pace::Pace;
 use crate::payload::Pool;
 use crate::report::{Flow, Interval, Kind, Trouble};
-use crate::worker::{Client, Leads};
+use crate::worker::{Client, Leads, UNSENT_BYTES_MAX};
+use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// With this many unsent bytes, a client adds no more requests until some have been sent.
-pub const UNSENT_BYTES_MAX: usize = 256 << 10;
-
-/// Kafka's error codes after which a client must ask again who leads: unknown topic or partition,
-/// leader not available, not leader, fenced leader epoch, and unknown leader epoch.
-pub const STALE_ROUTES: [i16; 5] = [3, 5, 6, 74, 75];
+/// Kafka's error codes after which a client must ask again who leads.
+pub const STALE_ROUTES: [ErrorCode; 5] = [
+    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    ErrorCode::LEADER_NOT_AVAILABLE,
+    ErrorCode::NOT_LEADER_OR_FOLLOWER,
+    ErrorCode::FENCED_LEADER_EPOCH,
+    ErrorCode::UNKNOWN_LEADER_EPOCH,
+];
 
 /// What all producers of a topic have in common.
 #[derive(Debug)]
@@ -191,12 +194,12 @@ impl Client for Producer {
             let answer = sending.requests.read(frame)?;
             let (due, bytes) = self.answered(answer)?;
             if answer.error != 0 {
-                if STALE_ROUTES.contains(&answer.error) {
+                if STALE_ROUTES.contains(&ErrorCode(answer.error)) {
                     leads = Leads::Elsewhere;
                 }
                 interval.trouble(Trouble::Code(answer.error), 1);
                 sending.lost(1);
-                if answer.error == TOPIC_AUTHORIZATION_FAILED {
+                if ErrorCode(answer.error) == ErrorCode::TOPIC_AUTHORIZATION_FAILED {
                     return Err(io::Error::other(Denied::WRITE));
                 }
                 return Ok(());

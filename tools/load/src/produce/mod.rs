@@ -6,37 +6,49 @@ pub mod requests;
 
 use std::sync::Arc;
 
-use crate::args::{ProduceArgs, SendArgs};
+use clap::Args;
+use hutong_client::login::LoginArgs;
+
+use crate::args::{NewTopicArgs, ReportArgs, SendArgs, TargetArgs};
 use crate::compress::Codec;
+use crate::pace::Pace;
 use crate::payload::{Pool, Shape};
 use crate::report::{Description, Summary};
 use crate::routes::{Routes, Share, prepare};
 use crate::run::{Place, Rate, Setup, run};
 use crate::worker::Job;
-pub use client::{Producer, STALE_ROUTES, Sending, UNSENT_BYTES_MAX};
+pub use client::{Producer, STALE_ROUTES, Sending};
 use requests::Requests;
 
 /// How many requests are in flight by default, to send as fast as possible.
 pub const IN_FLIGHT: usize = 4096;
 
-/// When a producer sends.
-#[derive(Clone, Copy, Debug)]
-pub enum Pace {
-    /// Open loop: it sends when a request is due, whatever the responses do.
-    Open,
-    /// Closed loop: it sends when fewer requests than this are in flight.
-    Closed { in_flight: usize },
-}
+#[derive(Args, Clone, Debug)]
+#[command(
+    about = "Send records and measure their acknowledgements",
+    long_about = "Send records and measure their acknowledgements.\n\n\
+                  With --rate in an open loop, with --in-flight in a closed one, and with neither \
+                  as fast as it goes, which is a closed loop of 4096."
+)]
+pub struct ProduceArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
 
-impl Pace {
-    /// How many requests a client may send now, of which `due` wait to be sent and `unanswered`
-    /// for a response.
-    pub fn left(self, due: usize, unanswered: usize) -> usize {
-        match self {
-            Pace::Closed { in_flight } => in_flight.saturating_sub(unanswered),
-            Pace::Open => due,
-        }
-    }
+    #[command(flatten)]
+    pub created: NewTopicArgs,
+
+    #[command(flatten)]
+    pub report: ReportArgs,
+
+    #[command(flatten)]
+    pub send: SendArgs,
+
+    /// How batches are compressed, before the clock starts
+    #[arg(long, value_enum, default_value_t = Codec::None)]
+    pub compression: Codec,
+
+    #[command(flatten)]
+    pub login: LoginArgs,
 }
 
 /// Runs the workload and returns the results.

@@ -1,6 +1,7 @@
 //! The `hutong-load sink` command: a broker that accepts all records, stores nothing, and makes up
 //! the records that consumers request.
 
+mod args;
 mod records;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,7 +19,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::args::SinkArgs;
+pub use args::SinkArgs;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_node::disk::journal_page::JournalPage;

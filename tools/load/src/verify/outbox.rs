@@ -18,21 +18,39 @@ use hutong_protocol::kafka::record_batch::Producer;
 
 use super::evidence::Told;
 use super::runs::Run;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The first pause before batches are sent again.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest such pause.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-const MESSAGE_DUPLICATE: i16 = 46;
-/// Kafka's error codes for a batch that doesn't follow the producer's last one: out of order,
-/// unknown producer, epoch too old, unknown id, fenced.
-const NOT_IN_SEQUENCE: [i16; 5] = [45, 59, 47, 49, 90];
-/// Error codes of a batch that isn't in the log, and would be refused again: message too large,
-/// invalid topic, record list too large, invalid acks, topic authorization, unsupported version,
-/// invalid timestamp, policy violation, invalid request, cluster authorization, unsupported for the
-/// format, unsupported compression, invalid record.
-const REFUSALS: [i16; 13] = [10, 17, 18, 21, 29, 35, 32, 44, 42, 31, 43, 76, 87];
+/// The answers to a batch that is in the log.
+const WRITTEN: [ErrorCode; 2] = [ErrorCode::NONE, ErrorCode::DUPLICATE_SEQUENCE_NUMBER];
+/// Kafka's error codes for a batch that doesn't follow the producer's last one.
+const NOT_IN_SEQUENCE: [ErrorCode; 5] = [
+    ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+    ErrorCode::UNKNOWN_PRODUCER_ID,
+    ErrorCode::INVALID_PRODUCER_EPOCH,
+    ErrorCode::INVALID_PRODUCER_ID_MAPPING,
+    ErrorCode::PRODUCER_FENCED,
+];
+/// Error codes of a batch that isn't in the log, and would be refused again.
+const REFUSALS: [ErrorCode; 13] = [
+    ErrorCode::MESSAGE_TOO_LARGE,
+    ErrorCode::INVALID_TOPIC_EXCEPTION,
+    ErrorCode::RECORD_LIST_TOO_LARGE,
+    ErrorCode::INVALID_REQUIRED_ACKS,
+    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode::UNSUPPORTED_VERSION,
+    ErrorCode::INVALID_TIMESTAMP,
+    ErrorCode::POLICY_VIOLATION,
+    ErrorCode::INVALID_REQUEST,
+    ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+    ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT,
+    ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
+    ErrorCode::INVALID_RECORD,
+];
 
 /// How an attempt to send a batch ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,13 +188,15 @@ impl Outbox {
         let mut acknowledged = 0;
         match ending {
             Ending::Unasked => self.unknown(at),
-            Ending::Answered { error: 0 | MESSAGE_DUPLICATE, base_offset } => {
+            Ending::Answered { error, base_offset } if WRITTEN.contains(&ErrorCode(error)) => {
                 acknowledged = self.acknowledged(at, base_offset);
                 self.is_known = true;
                 (self.pause, self.not_before) = (PAUSE_MIN, None);
             }
-            Ending::Answered { error, .. } if REFUSALS.contains(&error) => self.refused(at),
-            Ending::Answered { error, .. } if NOT_IN_SEQUENCE.contains(&error) => {
+            Ending::Answered { error, .. } if REFUSALS.contains(&ErrorCode(error)) => {
+                self.refused(at)
+            }
+            Ending::Answered { error, .. } if NOT_IN_SEQUENCE.contains(&ErrorCode(error)) => {
                 self.failed(at, State::Failed { not_in_sequence: at == 0 });
             }
             Ending::Answered { .. } | Ending::Lost => {

@@ -12,9 +12,10 @@ use super::evidence::Told;
 use super::outbox::{Ending, Outbox};
 use super::record::{Stamp, batch};
 use crate::leaders::Leaders;
-use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
+use crate::login::Denied;
 use crate::net::links::Links;
 use crate::produce::requests::Requests;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// How long to wait for sockets at most.
 const IDLE_WAIT: Duration = Duration::from_millis(5);
@@ -207,7 +208,7 @@ impl Producer {
                 return Err(io::Error::other("it answered something else"));
             };
             let ending = Ending::Answered { error: answer.error, base_offset: answer.base_offset };
-            is_denied |= answer.error == TOPIC_AUTHORIZATION_FAILED;
+            is_denied |= ErrorCode(answer.error) == ErrorCode::TOPIC_AUTHORIZATION_FAILED;
             stale |= answer.error != 0;
             let outbox = &mut outboxes[request.partition];
             acknowledged += outbox.ended(request.first, ending, Instant::now());

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, batches, crc_matches};
-
 use super::evidence::View;
 use super::isolation::{Aborted, Undecided};
 use super::record::{Value, values};
 use super::runs::Run;
 use crate::consume::requests::{Appetite, Part, Requests};
 use crate::leaders::Leaders;
-use crate::login::{Denied, TOPIC_AUTHORIZATION_FAILED};
+use crate::login::Denied;
 use crate::net::links::Links;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, batches, crc_matches};
 
 /// How long to wait for sockets at most.
 const IDLE_WAIT: Duration = Duration::from_millis(5);
@@ -22,8 +22,6 @@ const IDLE_WAIT: Duration = Duration::from_millis(5);
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 /// How many partitions one request names at most.
 const PARTITIONS_MAX: usize = 1000;
-
-const OFFSET_OUT_OF_RANGE: i16 = 1;
 
 /// The version of Fetch. Its responses say where a log begins, and every broker since Kafka 2.3
 /// knows it.
@@ -219,8 +217,8 @@ impl Log {
     fn take(&mut self, part: Part<'_>, request: &Asked) {
         let asked = request.from.iter().find(|(number, _)| *number == part.partition);
         let Some(view) = self.views.get_mut(part.partition as usize) else { return };
-        match part.error {
-            0 => {
+        match ErrorCode(part.error) {
+            ErrorCode::NONE => {
                 let before = view.records.records();
                 let from = asked.map_or(view.until, |(_, from)| *from);
                 read_records(view, part, self.run, from, &self.undecided);
@@ -228,12 +226,12 @@ impl Log {
             }
             // Either the requested records have been deleted, or the log ends before them, for now
             // or for good.
-            OFFSET_OUT_OF_RANGE if part.log_start > view.until => {
+            ErrorCode::OFFSET_OUT_OF_RANGE if part.log_start > view.until => {
                 view.trimmed.insert(view.until as u64..part.log_start as u64);
                 view.until = part.log_start;
             }
-            OFFSET_OUT_OF_RANGE => self.failed = true,
-            TOPIC_AUTHORIZATION_FAILED => self.is_denied = true,
+            ErrorCode::OFFSET_OUT_OF_RANGE => self.failed = true,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => self.is_denied = true,
             _ => (self.stale, self.failed) = (true, true),
         }
     }

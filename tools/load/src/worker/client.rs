@@ -5,6 +5,9 @@ use std::io;
 use crate::net::connection::Connection;
 use crate::report::Interval;
 
+/// With this many unsent bytes, a client adds no more requests until some have been sent.
+pub const UNSENT_BYTES_MAX: usize = 256 << 10;
+
 /// Whether the broker still leads the client's partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leads {

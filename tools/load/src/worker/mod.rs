@@ -18,7 +18,7 @@ use crate::pace::Arrivals;
 use crate::report::{Interval, Report, Span, Trouble};
 use crate::router::{Ask, Reply};
 use crate::routes::{Routes, Share};
-pub use client::{Client, Leads};
+pub use client::{Client, Leads, UNSENT_BYTES_MAX};
 pub use slot::Job;
 use slot::Slot;
 

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use anyhow::Context;
 use hutong_client::login::Login;
 
-use super::client::Client;
+use super::client::{Client, UNSENT_BYTES_MAX};
 use crate::login::open;
 use crate::net::connection::Connection;
 use crate::net::poller::Poller;
-use crate::produce::UNSENT_BYTES_MAX;
 use crate::routes::{Routes, Share};
 use hutong_client::connection::Endpoint;
 
