@@ -19,6 +19,7 @@ use kafka_protocol::protocol::{
 };
 
 use super::cluster::Cluster;
+use super::login::Login;
 use crate::connection::{ClientError, Connection, Endpoint, error_name, server_error};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -176,9 +177,10 @@ fn a_broker_that_starts_is_waited_for() {
         if asked < 3 { Reply::Close } else { versions(header) }
     });
     let nobody = Endpoint { host: "127.0.0.1".into(), port: 1 };
-    assert!(Connection::open_first(&[at, nobody.clone()], TIMEOUT).is_ok());
+    assert!(Connection::open_first_as(&[at, nobody.clone()], TIMEOUT, &Login::default()).is_ok());
     let at = peer(|_| Reply::Close);
-    let error = Connection::open_first(&[nobody, at], Duration::from_millis(300));
+    let error =
+        Connection::open_first_as(&[nobody, at], Duration::from_millis(300), &Login::default());
     let error = error.err().expect("it never starts").to_string();
     assert!(error.contains("it is starting, or reaches no majority"), "{error}");
 }

@@ -89,12 +89,8 @@ fn groups(
             try_until(patience, || {
                 let answer = connection.send(&request)?;
                 let codes = answer.groups.iter().map(|it| it.error_code);
-                Ok((
-                    first_error(
-                        codes.filter(|code| ErrorCode(*code) != ErrorCode::GROUP_ID_NOT_FOUND),
-                    ),
-                    (),
-                ))
+                let codes = codes.filter(|code| ErrorCode(*code) != ErrorCode::GROUP_ID_NOT_FOUND);
+                Ok((first_error(codes), ()))
             })
             .context(format!("{coordinator} doesn't serve its groups"))?;
         }
