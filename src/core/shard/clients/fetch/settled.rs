@@ -36,7 +36,8 @@ impl<P: Page> RecordSource<P> {
             part.lacks_block();
             return false;
         }
-        let (group_id, manifest) = (group.log.id, &group.log.settled.manifest);
+        let manifest = &group.log.settled.manifest;
+        let of = |block| BlockOf { group: group.log.id, key, block };
         let mut is_counted = std::mem::take(&mut part.needs_block);
         loop {
             let reader = part.reader.as_mut().expect("it has begun");
@@ -62,11 +63,10 @@ impl<P: Page> RecordSource<P> {
                 }
                 reads.bytes += block.read_bytes();
             }
-            let of = BlockOf { group: group_id, key, block };
-            let Some(page) = self.blocks.get(&of) else {
+            let Some(page) = self.blocks.get(&of(block)) else {
                 part.needs_block = true;
                 reads.waiting += 1;
-                self.blocks.read(of, Some(id), context.outputs);
+                self.blocks.read(of(block), Some(id), context.outputs);
                 return false;
             };
             let before = reader.bytes;
@@ -81,11 +81,7 @@ impl<P: Page> RecordSource<P> {
                 let ahead = manifest.blocks_from(key, block.next).iter();
                 let ahead = ahead.take_while(|it| is_only_part || !it.is_scattered());
                 for &block in ahead.take(READ_AHEAD_CHUNKS as usize).filter(|it| it.bytes > 0) {
-                    self.blocks.read(
-                        BlockOf { group: group_id, key, block },
-                        None,
-                        context.outputs,
-                    );
+                    self.blocks.read(of(block), None, context.outputs);
                 }
             }
         }
