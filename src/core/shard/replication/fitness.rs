@@ -65,10 +65,6 @@ impl Fitness {
         self.trouble.is_some() || self.pace.is_slow() || self.pace.is_recovering()
     }
 
-    pub(super) fn is_stuck(&self) -> bool {
-        self.trouble == Some(Trouble::Stuck)
-    }
-
     /// Whether another node's disk takes writes, as far as this node knows.
     pub(crate) fn is_fit(&self, node: NodeId, now: Time) -> bool {
         self.others.get(&node).is_none_or(|heard| *heard + UNFIT_FOR <= now)
@@ -111,6 +107,12 @@ impl<P: Page> RaftGroup<P> {
             }
             _ => None,
         }
+    }
+
+    /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
+    pub(crate) fn look_at_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
+        let is_stuck = self.fitness.trouble == Some(Trouble::Stuck);
+        self.fitness.pace.look(&self.log, is_stuck, self.following.is_blocked(), now)
     }
 
     /// Whether the other members must be told now that this node's disk is full.

@@ -338,7 +338,7 @@ impl<P: Page> RaftGroup<P> {
     /// Advances Raft's clock by one tick. It stands still for a follower that may not become a
     /// candidate now, while the group is being filled, and after this member has withdrawn.
     pub fn tick(&mut self) {
-        self.sample_pace();
+        self.fitness.pace.sample(&self.log);
         if self.is_filling() || self.following.withdrawn {
             return;
         }

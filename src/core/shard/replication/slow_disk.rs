@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::replication::RaftGroup;
+use crate::shard::log::Log;
 use hutong_protocol::limits::JOURNAL_UNWRITTEN_BYTES_MAX;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
@@ -55,59 +55,60 @@ impl SlowDisk {
     pub(super) fn is_recovering(&self) -> bool {
         self.late_looks.is_some()
     }
-}
 
-impl<P: Page> RaftGroup<P> {
     /// Notes whether the group waits for this node's disk alone. Called with each tick.
-    pub(super) fn sample_pace(&mut self) {
-        let progress = self.log.progress();
-        let is_to_blame = self.log.waits_for_room
-            && self.log.replica.is_leader()
+    pub(super) fn sample<P: Page>(&mut self, log: &Log<P>) {
+        let progress = log.progress();
+        let is_to_blame = log.waits_for_room
+            && log.replica.is_leader()
             && progress.commit == progress.append
             && progress.flush < progress.commit
-            && !self.log.is_disk_full();
-        let blame = &mut self.fitness.pace.blame;
-        *blame =
-            if is_to_blame { (*blame + 1).min(2 * BLAME_SLOW) } else { blame.saturating_sub(1) };
+            && !log.is_disk_full();
+        self.blame = match is_to_blame {
+            true => (self.blame + 1).min(2 * BLAME_SLOW),
+            false => self.blame.saturating_sub(1),
+        };
     }
 
     /// Checks whether this node's disk is too slow. Returns a line for the log if that has changed.
-    pub(crate) fn look_at_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
-        let (is_stuck, commit) = (self.fitness.is_stuck(), self.log.progress().commit);
-        let (id, journal, pace) = (self.log.id, &self.log.journal, &mut self.fitness.pace);
+    pub(super) fn look<P: Page>(
+        &mut self,
+        log: &Log<P>,
+        is_stuck: bool,
+        is_blocked: bool,
+        now: Time,
+    ) -> Option<(LogLevel, String)> {
+        let (id, journal, commit) = (log.id, &log.journal, log.progress().commit);
         let (flushed, appended) = (journal.flush_position(), journal.append_position());
-        let earlier = std::mem::replace(&mut pace.appended, appended).min(appended);
+        let earlier = std::mem::replace(&mut self.appended, appended).min(appended);
         let backlog = appended.0 - flushed.0;
-        let is_late = flushed < std::mem::replace(&mut pace.committed, commit).min(appended);
-        pace.late_looks = match is_stuck {
-            true => pace.late_looks.or(Some(0)),
-            false => pace.late_looks.filter(|_| is_late).map(|looks| looks.saturating_add(1)),
+        let is_late = flushed < std::mem::replace(&mut self.committed, commit).min(appended);
+        self.late_looks = match is_stuck {
+            true => self.late_looks.or(Some(0)),
+            false => self.late_looks.filter(|_| is_late).map(|looks| looks.saturating_add(1)),
         };
-        if !pace.is_slow {
-            if pace.blame < BLAME_SLOW && pace.late_looks < Some(LATE_LOOKS_SLOW) {
+        if !self.is_slow {
+            if self.blame < BLAME_SLOW && self.late_looks < Some(LATE_LOOKS_SLOW) {
                 return None;
             }
-            pace.probation = match now.since(pace.lagged) < FORGET_AFTER {
-                true => (2 * pace.probation).clamp(PROBATION_MIN, PROBATION_MAX),
+            self.probation = match now.since(self.lagged) < FORGET_AFTER {
+                true => (2 * self.probation).clamp(PROBATION_MIN, PROBATION_MAX),
                 false => PROBATION_MIN,
             };
-            (pace.is_slow, pace.lagged) = (true, now);
+            (self.is_slow, self.lagged) = (true, now);
             let line = format!(
                 "group {id}: the disk is too slow: it lacks {} KiB that the other nodes have on \
                  disk, and would hold up producers; another node leads the group, if one can, \
                  until the disk has kept up for {} s",
                 commit.0.saturating_sub(flushed.0) >> 10,
-                pace.probation.as_secs()
+                self.probation.as_secs()
             );
             return Some((LogLevel::Warn, line));
         }
-        if flushed < earlier
-            || backlog >= JOURNAL_UNWRITTEN_BYTES_MAX / 2
-            || self.following.is_blocked()
-        {
-            pace.lagged = now;
+        if flushed < earlier || backlog >= JOURNAL_UNWRITTEN_BYTES_MAX / 2 || is_blocked {
+            self.lagged = now;
         }
-        pace.is_slow = now.since(pace.lagged) < pace.probation;
-        (!pace.is_slow).then(|| (LogLevel::Info, format!("group {id}: the disk keeps up again")))
+        self.is_slow = now.since(self.lagged) < self.probation;
+        (!self.is_slow).then(|| (LogLevel::Info, format!("group {id}: the disk keeps up again")))
     }
 }
