@@ -22,24 +22,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use slab::Slab;
-
 use crate::journal::page::Page;
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::Catalog;
 use crate::shard::boundary::input::Input;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::access::Sessions;
-use crate::shard::clients::access::audit::Reported;
-use crate::shard::clients::access::checks::Checks;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::admin::AdminRequests;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::consumer_groups::ConsumerGroups;
 use crate::shard::clients::fetch::Fetches;
-use crate::shard::clients::produce::MultiProduce;
-use crate::shard::clients::produce::answers::LastTemplate;
-use crate::shard::clients::produce::deleted_topics::DeletedTopics;
+use crate::shard::clients::produce::ProduceState;
 use crate::shard::clients::producer_ids::ProducerIds;
 use crate::shard::clients::random::Random;
 use crate::shard::clients::transactions::Transactions;
@@ -48,7 +42,6 @@ use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::counters::ShardMetrics;
 use crate::shard::log::append::Workspace;
 use crate::shard::log::entry::LogEvent;
-use crate::shard::log::request_queue::Backlog;
 use crate::shard::log::retention::Upkeep;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
@@ -60,8 +53,9 @@ use crate::shard::turn::layout::Holdings;
 use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::level::{LevelChanges, level_on_disk};
 use crate::shard::turn::nodes::{RAFT_TICK, groups_of_shard};
-use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
-use hutong_protocol::model::ids::{CATALOG_SHARD, ConnectionId, DIALED_CONNECTION, RaftGroupId};
+use crate::shard::turn::requests::Intake;
+use crate::shard::turn::serving::Serving;
+use hutong_protocol::model::ids::{CATALOG_SHARD, DIALED_CONNECTION, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
 
 pub mod boundary;
@@ -89,15 +83,9 @@ pub struct Shard<P: Page> {
     control: CatalogControl,
     connections: Connections<P>,
     sessions: Sessions,
-    login_checks: Checks,
     quotas: Quotas,
-    reported: Reported,
     access: AccessUpkeep,
-    produce_requests: Slab<MultiProduce>,
-    produce_template: LastTemplate,
-    deleted_topics: DeletedTopics,
-    /// The index in the catalog of the topic that the last batch was for.
-    last_topic: u32,
+    produce: ProduceState,
     fetches: Fetches<P>,
     repairs: Repairs,
     /// The work on each group's dense files.
@@ -109,8 +97,6 @@ pub struct Shard<P: Page> {
     upkeep: Upkeep,
     random: Random,
     metrics: ShardMetrics,
-    /// Lines about clients' mistakes aren't logged before this time.
-    next_complaint: Time,
     /// Events for the next turn, with the times at which they came. Connections keep their own
     /// events.
     inputs: VecDeque<(Now, Input<P>)>,
@@ -125,22 +111,12 @@ pub struct Shard<P: Page> {
     member_reads: MemberReads<P>,
     holdings: Holdings,
     level: LevelChanges,
-    /// Until when a starting shard waits for things that it can also do without.
-    ready_by: Option<Time>,
-    /// Clients that sent requests before this shard could answer, with the times of these requests.
-    early_clients: Vec<(ConnectionId, Time)>,
-    /// Since when none of this shard's groups has had a known leader.
-    unled_since: Option<Time>,
+    serving: Serving,
     events: Vec<(usize, LogEvent)>,
-    /// How much waits in the queues of all groups. It is only used while requests are accepted.
-    backlog: Backlog,
-    /// Connections that are paused because the request queue is full.
-    queue_waiters: Vec<ConnectionId>,
+    intake: Intake,
     state: State,
     /// This turn left work for another one, which should follow at once.
     again: bool,
-    /// The number of bytes that were decompressed in this turn to count records.
-    decompressed_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,14 +160,9 @@ impl<P: Page> Shard<P> {
             control: CatalogControl::new(catalog),
             connections: Connections::new(config.connections_max_idle),
             sessions: Sessions::new(&config.access),
-            login_checks: Checks::default(),
             quotas: Quotas::default(),
-            reported: Reported::default(),
             access: AccessUpkeep::default(),
-            produce_requests: Slab::new(),
-            produce_template: LastTemplate::default(),
-            deleted_topics: DeletedTopics::default(),
-            last_topic: 0,
+            produce: ProduceState::default(),
             fetches: Fetches::new(&config.memory, config.seed ^ now.wallclock.0 as u64),
             repairs: Repairs::new(config.scrub_bytes_per_second, scrub_seed, now.time),
             settling: BTreeMap::new(),
@@ -202,7 +173,6 @@ impl<P: Page> Shard<P> {
             upkeep: Upkeep::new(now.time),
             random: Random::new(config.seed),
             metrics: ShardMetrics::default(),
-            next_complaint: Time(0),
             inputs: VecDeque::new(),
             outputs,
             workspace: Workspace::default(),
@@ -212,15 +182,11 @@ impl<P: Page> Shard<P> {
             member_reads: MemberReads::default(),
             holdings: Holdings::default(),
             level: LevelChanges::default(),
-            ready_by: None,
-            early_clients: Vec::new(),
-            unled_since: None,
+            serving: Serving::default(),
             events: Vec::new(),
-            backlog: Backlog::default(),
-            queue_waiters: Vec::new(),
+            intake: Intake::default(),
             state: State::Starting,
             again: true,
-            decompressed_bytes: 0,
             config,
         })
     }
@@ -265,40 +231,6 @@ impl<P: Page> Shard<P> {
     /// The next action for the driver. `None` ends the turn.
     pub fn poll_output(&mut self) -> Option<Output<P>> {
         self.outputs.pop_front()
-    }
-
-    /// When to call `advance` again if no event comes.
-    pub fn next_deadline(&self) -> Option<Time> {
-        if self.again {
-            return Some(Time(0));
-        }
-        let groups = self.groups.iter().flat_map(|group| {
-            let (queued, settling) = (group.log.queue.next_deadline(), group.log.settled.due);
-            let held =
-                group.log.settled.write_throttle.deadline().filter(|_| !group.log.queue.is_empty());
-            [group.log.pending.next_deadline(), group.log.space_deadline(), queued, held, settling]
-        });
-        let others = [
-            self.connections.next_deadline(),
-            self.access.deadline,
-            self.fetches.next_deadline(),
-            self.repairs.next_deadline(),
-            self.admin_requests.next_deadline(),
-            self.producer_ids.next_deadline(),
-            self.consumer_groups.next_deadline(),
-            Some(self.upkeep.next()),
-            self.next_member_deadline(),
-            self.holdings.next_deadline(),
-            self.level.next_deadline(),
-            self.ready_by.filter(|_| self.state == State::Starting),
-            self.early_clients.first().map(|(_, since)| *since + EARLY_CLIENTS_MAX),
-        ];
-        let next = groups.chain(others).flatten().min();
-        if !self.transactions.is_used {
-            return next;
-        }
-        let is_serving = self.state == State::Serving;
-        self.transactions.next_deadline(&self.groups, is_serving).into_iter().chain(next).min()
     }
 
     /// The configuration of this shard.

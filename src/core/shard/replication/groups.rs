@@ -1,8 +1,9 @@
 //! The groups of a shard. The node's groups are dealt out to its shards in turn.
 
+use crate::journal::page::Page;
 use crate::shard::log::request_queue::Backlog;
 use crate::shard::replication::RaftGroup;
-use hutong_protocol::model::ids::{RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
 
 /// The groups that run on this shard.
 pub struct RaftGroups<P> {
@@ -111,5 +112,17 @@ impl<P> RaftGroups<P> {
     /// How many requests wait to be appended, or for a position or a deadline.
     pub fn waiting_requests(&self) -> usize {
         self.groups.iter().map(|group| group.log.queue.len() + group.log.pending.len()).sum()
+    }
+}
+
+impl<P: Page> RaftGroups<P> {
+    /// Whether this node leads group 0.
+    pub(crate) fn leads_catalog(&self) -> bool {
+        self.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving())
+    }
+
+    /// Whether group 0 has a known leader, or doesn't run here.
+    pub(crate) fn hears_controller(&self) -> bool {
+        self.get(CATALOG_GROUP).is_none_or(RaftGroup::hears_leader)
     }
 }

@@ -125,7 +125,7 @@ impl<P: Page> Shard<P> {
         ShardNumbers {
             serving: self.state == State::Serving,
             connections: self.connections.count(),
-            held_connections: self.queue_waiters.len(),
+            held_connections: self.intake.queue_waiters.len(),
             unsent_bytes: self.connections.unsent_bytes(),
             reads_under_way: self.fetches.jobs(),
             bad_requests: self.metrics.bad_requests,

@@ -10,7 +10,8 @@ use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Client;
-use crate::shard::clients::access::audit::BY_CERTIFICATE;
+use crate::shard::clients::access::audit::{BY_CERTIFICATE, Reported};
+use crate::shard::clients::access::checks::Checks;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::peers::wire;
 use crate::shard::{Shard, State};
@@ -23,10 +24,10 @@ use hutong_protocol::security::names::{ANONYMOUS, PeerSecurity, TlsPeer};
 /// How long to wait before the first user is proposed again.
 const FIRST_USER_PAUSE: Duration = Duration::from_millis(200);
 
-/// What a shard has done about the catalog's users, ACLs and quotas.
-#[derive(Debug, Default)]
+/// What a shard has done about the catalog's users, ACLs and quotas, and about logins.
+#[derive(Default)]
 pub(crate) struct AccessUpkeep {
-    /// Their version when the sessions were last compared with them.
+    /// The version of users, ACLs and quotas when the sessions were last compared with them.
     followed: Option<u64>,
     /// The warning that was logged last.
     warning: Option<&'static str>,
@@ -34,6 +35,8 @@ pub(crate) struct AccessUpkeep {
     first_user_from: Time,
     /// When there is something to do without an event.
     pub deadline: Option<Time>,
+    pub login_checks: Checks,
+    pub reported: Reported,
 }
 
 impl<P: Page> Shard<P> {
@@ -170,7 +173,7 @@ impl<P: Page> Shard<P> {
         let at = |deadline: Option<Time>| deadline.unwrap_or(Time::NEVER);
         let first = at(self.sessions.next_deadline())
             .min(at(self.quotas.next_deadline()))
-            .min(at(self.reported.next_deadline()));
+            .min(at(self.access.reported.next_deadline()));
         (first != Time::NEVER).then_some(first)
     }
 
@@ -187,7 +190,7 @@ impl<P: Page> Shard<P> {
             self.login(now).audit.denied(&denial.client, &denial.action, &denial.why);
         }
         let is_due = |at: Time| at <= now.time || self.state == State::Stopping;
-        if self.reported.next_deadline().is_some_and(is_due) {
+        if self.access.reported.next_deadline().is_some_and(is_due) {
             self.login(now).audit.flush();
         }
         self.control.changes.give_out(&mut self.outputs);

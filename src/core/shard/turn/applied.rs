@@ -19,7 +19,7 @@ impl<P: Page> Shard<P> {
                     self.fetches.on_committed(partition, bytes);
                 }
                 LogEvent::Command { command, request_id } => {
-                    self.deleted_topics.note(&command, &self.control.catalog);
+                    self.produce.deleted_topics.note(&command, &self.control.catalog);
                     let (cluster, groups) = (&self.cluster, &mut self.groups);
                     self.control.committed(command, request_id, cluster, groups, &mut self.outputs);
                 }

@@ -1,26 +1,16 @@
 //! The handler of each API except Produce.
 
-use bytes::Bytes;
-
 use crate::journal::page::Page;
 use crate::shard::Shard;
-use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::fetch::list_offsets;
+use crate::shard::clients::transactions::Attempt;
 use hutong_protocol::kafka::api::Request;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::model::time::Now;
 
 impl<P: Page> Shard<P> {
     /// Gives a request to its handler. An API without a handler doesn't compile.
-    pub(super) fn dispatch(
-        &mut self,
-        now: Now,
-        request_id: RequestId,
-        header: RequestHeader,
-        frame: &Bytes,
-        request: Request,
-    ) {
-        let (time, asked) = (now.time, (request_id, header, frame));
+    pub(super) fn dispatch(&mut self, now: Now, attempt: Attempt<'_>, request: Request) {
+        let (time, Attempt { request_id, header, frame, .. }) = (now.time, attempt);
         match request {
             Request::Fetch(it) => {
                 let (fetches, mut parts) = self.fetch_parts();
@@ -35,7 +25,7 @@ impl<P: Page> Shard<P> {
                 list_offsets::on_leader_epoch(request_id, header, &it, &mut parts);
             }
             Request::InitProducerId(it) => match &it.transactional_id {
-                Some(id) => self.transacting(now).init(asked, id, &it),
+                Some(id) => self.transacting(now).init(attempt, id, &it),
                 None => {
                     let rights = self.sessions.rights(&self.control.catalog);
                     self.producer_ids.on_request(
@@ -53,8 +43,8 @@ impl<P: Page> Shard<P> {
             Request::AddOffsetsToTxn(it) => {
                 self.transacting(now).add_offsets(request_id, header, &it)
             }
-            Request::TxnOffsetCommit(it) => self.on_transactional_offsets(now, asked, &it),
-            Request::EndTxn(it) => self.transacting(now).end(asked, &it),
+            Request::TxnOffsetCommit(it) => self.on_transactional_offsets(now, attempt, &it),
+            Request::EndTxn(it) => self.transacting(now).end(attempt, &it),
             Request::WriteTxnMarkers(it) => self.transacting(now).abort(request_id, header, &it),
             Request::ListTransactions(it) => self.transacting(now).list(request_id, header, &it),
             Request::DescribeTransactions(it) => {
@@ -120,7 +110,7 @@ impl<P: Page> Shard<P> {
             Request::UpdateFeatures(it) => {
                 let wanted = self.admin().update_features(time, request_id, header, &it);
                 if let Some((level, waiter)) = wanted {
-                    self.raise_level(level, waiter, time);
+                    self.upgrade().raise_level(level, waiter, time);
                 }
             }
             Request::DescribeAcls(it) => self.admin().describe_acls(request_id, header, &it),

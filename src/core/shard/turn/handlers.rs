@@ -11,6 +11,8 @@ use crate::shard::clients::fetch::{FetchContext, Fetches};
 use crate::shard::clients::produce::Produce;
 use crate::shard::clients::transactions::Transacting;
 use crate::shard::repair::Repair;
+use crate::shard::turn::leaders::Balance;
+use crate::shard::turn::level::Upgrade;
 use hutong_protocol::model::time::Now;
 
 impl<P: Page> Shard<P> {
@@ -21,13 +23,8 @@ impl<P: Page> Shard<P> {
             groups: &mut self.groups,
             connections: &mut self.connections,
             sessions: &mut self.sessions,
-            requests: &mut self.produce_requests,
-            template: &mut self.produce_template,
-            last_topic: &mut self.last_topic,
-            deleted_topics: &self.deleted_topics,
-            decompressed_bytes: &mut self.decompressed_bytes,
-            backlog: &mut self.backlog,
-            transactions: &self.transactions,
+            state: &mut self.produce,
+            refusals: &[],
         }
     }
 
@@ -97,15 +94,41 @@ impl<P: Page> Shard<P> {
         Login {
             access: self.control.catalog.access(),
             sessions: &mut self.sessions,
-            checks: &mut self.login_checks,
+            checks: &mut self.access.login_checks,
             connections: &mut self.connections,
             audit: Audit {
                 now,
                 config: &self.config,
-                reported: &mut self.reported,
+                reported: &mut self.access.reported,
                 metrics: &mut self.metrics.access,
                 outputs: &mut self.outputs,
             },
+        }
+    }
+
+    pub(super) fn balance(&mut self) -> Balance<'_, P> {
+        Balance {
+            node: self.config.node,
+            state: self.state,
+            control: &self.control,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            peers: &mut self.peers,
+            outputs: &mut self.outputs,
+            leadership: &mut self.leadership,
+        }
+    }
+
+    pub(super) fn upgrade(&mut self) -> Upgrade<'_, P> {
+        Upgrade {
+            config: &mut self.config,
+            control: &mut self.control,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            peers: &mut self.peers,
+            outputs: &mut self.outputs,
+            again: &mut self.again,
+            level: &mut self.level,
         }
     }
 

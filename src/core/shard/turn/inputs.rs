@@ -52,7 +52,9 @@ impl<P: Page> Shard<P> {
                 self.on_checkpoint_written(group, position, result, now);
             }
             Input::GroupCreated { group, result } => self.on_group_created(group, result, now.time),
-            Input::DirectoryMarked { level, result } => self.on_directory_marked(level, result),
+            Input::DirectoryMarked { level, result } => {
+                self.upgrade().on_directory_marked(level, result)
+            }
             Input::DiskMeasured { space } => self.admin().disk_measured(space),
             Input::LoginChecked { connection, verdict } => {
                 self.login(now).on_checked(connection, verdict)
@@ -76,7 +78,7 @@ impl<P: Page> Shard<P> {
 
     fn on_message(&mut self, from: ShardId, message: ShardMessage, now: Now) {
         if let ShardMessage::Applied { command, .. } = &message {
-            self.deleted_topics.note(command, &self.control.catalog);
+            self.produce.deleted_topics.note(command, &self.control.catalog);
         }
         match message {
             ShardMessage::Leads { group, leader } => {

@@ -81,7 +81,7 @@ impl<P: Page> Shard<P> {
         let is_news = layout.epoch > 0;
         self.holdings.epoch = followed;
         let layout = layout.clone();
-        self.follow_level(level);
+        self.upgrade().follow_level(level);
         self.cluster.follow(&layout);
         self.look_for_leavers();
         let shard = self.cluster.shard();
@@ -326,11 +326,6 @@ impl<P: Page> Shard<P> {
         for to in removed.give_up_filling() {
             self.answer_standing(to, Standing::Absent);
         }
-    }
-
-    /// Whether this node leads group 0.
-    pub(crate) fn leads_catalog(&self) -> bool {
-        self.groups.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving())
     }
 
     pub(crate) fn propose_layout(&mut self, layout: Layout, waiter: CommandWaiter) {

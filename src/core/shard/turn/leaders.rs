@@ -9,14 +9,18 @@
 //! than theirs.
 
 use std::cmp::Reverse;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::journal::page::Page;
+use crate::shard::State;
 use crate::shard::boundary::output::Output;
-use crate::shard::replication::RaftGroup;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::catalog_control::CatalogControl;
+use crate::shard::peers::Peers;
 use crate::shard::replication::fitness::BALANCE_INTERVAL;
-use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
 
 /// How long a node that stops waits until others have taken over its leaderships.
@@ -41,19 +45,34 @@ impl Leadership {
             lacked_controller: false,
         }
     }
-}
 
-impl Leadership {
     /// Checks the leaders soon, because some group may need another one.
     pub(crate) fn look_now(&mut self) {
         self.next_balance = Time(0);
     }
+
+    /// Whether the catalog can be changed now, or at least after a short election.
+    pub(crate) fn can_decide<P: Page>(&self, groups: &RaftGroups<P>) -> bool {
+        !self.lacked_controller || groups.hears_controller()
+    }
 }
 
-impl<P: Page> Shard<P> {
+/// The parts of the shard that moving leaders needs.
+pub(super) struct Balance<'a, P> {
+    pub node: NodeId,
+    pub state: State,
+    pub control: &'a CatalogControl,
+    pub cluster: &'a Cluster,
+    pub groups: &'a mut RaftGroups<P>,
+    pub peers: &'a mut Peers<P>,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub leadership: &'a mut Leadership,
+}
+
+impl<P: Page> Balance<'_, P> {
     /// Transfers groups to the nodes that should lead them. If this node is about to stop, any
     /// other node will do.
-    pub(crate) fn balance_leaders(&mut self, now: Time) {
+    pub(super) fn move_leaders(&mut self, now: Time) {
         self.look_at_space(now);
         if self.state == State::Stopping {
             return self.hand_over(now);
@@ -63,9 +82,9 @@ impl<P: Page> Shard<P> {
         }
         self.leadership.next_balance = now + BALANCE_INTERVAL;
         self.look_at_disks(now);
-        self.leadership.lacked_controller = !self.hears_controller();
+        self.leadership.lacked_controller = !self.groups.hears_controller();
         let Some(layout) = self.control.layout() else { return };
-        let (own, serves) = (self.config.node, self.state == State::Serving);
+        let (own, serves) = (self.node, self.state == State::Serving);
         for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
             let Some(first) = layout.first(group.log.id) else { continue };
             let is_holder = layout.holders(group.log.id).contains(&own);
@@ -100,19 +119,10 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    /// Whether the catalog can be changed now, or at least after a short election.
-    pub(crate) fn can_decide(&self) -> bool {
-        !self.leadership.lacked_controller || self.hears_controller()
-    }
-
-    fn hears_controller(&self) -> bool {
-        self.groups.get(CATALOG_GROUP).is_none_or(RaftGroup::hears_leader)
-    }
-
     /// Tells the members of each group at once when this node's disk is full, because the leader
     /// may have to refuse records.
     fn look_at_space(&mut self, now: Time) {
-        let peers = &mut self.peers;
+        let peers = &mut *self.peers;
         for group in self.groups.iter_mut().filter(|group| !group.is_filling()) {
             if group.must_tell_of_full_disk(now) {
                 let others =
@@ -137,8 +147,7 @@ impl<P: Page> Shard<P> {
             if group.fitness.has_trouble() {
                 // A member that is being filled tells only its leader of a full disk.
                 let is_full = !is_filling && group.log.is_disk_full();
-                for node in group.log.replica.voters().iter().filter(|it| **it != self.config.node)
-                {
+                for node in group.log.replica.voters().iter().filter(|it| **it != self.node) {
                     self.peers.tell_unfit(*node, group.log.id, is_full);
                 }
             }
@@ -155,7 +164,7 @@ impl<P: Page> Shard<P> {
             if now < until && group.log.replica.is_leader() && !group.log.replica.is_alone() {
                 waits = true;
                 let others = group.log.replica.voters().to_vec();
-                let peers = &self.peers;
+                let peers = &*self.peers;
                 let is_up = |node: &NodeId| peers.is_up(*node);
                 let able =
                     others.into_iter().filter(is_up).filter(|it| group.log.replica.has_all(*it));

@@ -13,19 +13,21 @@
 //! If a node can't mark its directory, the level doesn't rise. The others stay marked, and that
 //! node goes on working with them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::journal::page::Page;
 use crate::metadata::{Applied, Catalog, CatalogError, Command};
-use crate::shard::Shard;
+use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::clients::admin::features::held_up;
-use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
-use crate::shard::peers::wire;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::catalog_control::{CatalogControl, CommandDone, CommandWaiter};
+use crate::shard::peers::{Peers, wire};
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::model::ids::{CATALOG_SHARD, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
@@ -64,19 +66,26 @@ impl LevelChanges {
     }
 }
 
-impl<P: Page> Shard<P> {
+/// The parts of the shard that a change of the level needs.
+pub(super) struct Upgrade<'a, P> {
+    pub config: &'a mut ShardConfig,
+    pub control: &'a mut CatalogControl,
+    pub cluster: &'a Cluster,
+    pub groups: &'a mut RaftGroups<P>,
+    pub peers: &'a mut Peers<P>,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub again: &'a mut bool,
+    pub level: &'a mut LevelChanges,
+}
+
+impl<P: Page> Upgrade<'_, P> {
     /// A client or a visitor asks for a level.
-    pub(in crate::shard) fn raise_level(
-        &mut self,
-        to: FeatureLevel,
-        waiter: CommandWaiter,
-        now: Time,
-    ) {
+    pub(super) fn raise_level(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
         self.control.changes.note(|| format!("ask for cluster level {to}"));
         if to <= self.control.catalog.level() {
             return self.tell_risen(waiter, Ok(Applied::LevelRaised));
         }
-        if !self.leads_catalog() {
+        if !self.groups.leads_catalog() {
             return self.tell_risen(waiter, Err(CatalogError::NoLeader));
         }
         if let Some(why) = self.held_up(to) {
@@ -101,12 +110,12 @@ impl<P: Page> Shard<P> {
     }
 
     /// Which nodes prevent a level, as a text for users. `None` if all nodes support it.
-    pub(in crate::shard) fn held_up(&self, to: FeatureLevel) -> Option<String> {
-        held_up(&self.config, &self.control.catalog, &self.peers, to)
+    fn held_up(&self, to: FeatureLevel) -> Option<String> {
+        held_up(self.config, &self.control.catalog, self.peers, to)
     }
 
     /// The leader of group 0 asks this node to mark its data directory.
-    pub(in crate::shard) fn on_mark(&mut self, level: FeatureLevel, reply: ReplyTo) {
+    pub(super) fn on_mark(&mut self, level: FeatureLevel, reply: ReplyTo) {
         if level > self.config.release.level {
             let marked = Err(format!("it runs {}", self.config.release));
             return self.peers.answer(reply, |out| wire::put_marked(&marked, out));
@@ -116,7 +125,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// This node's data directory was marked, or that failed.
-    pub(in crate::shard) fn on_directory_marked(
+    pub(super) fn on_directory_marked(
         &mut self,
         level: FeatureLevel,
         result: Result<(), IoFailure>,
@@ -158,11 +167,7 @@ impl<P: Page> Shard<P> {
 
     /// A node has marked its data directory, or can't do that. Once all nodes have, the level
     /// rises.
-    pub(in crate::shard) fn on_marked(
-        &mut self,
-        node: NodeId,
-        marked: Result<FeatureLevel, String>,
-    ) {
+    pub(super) fn on_marked(&mut self, node: NodeId, marked: Result<FeatureLevel, String>) {
         let Some(rise) = &mut self.level.rise else { return };
         match marked {
             Ok(level) if level >= rise.to => _ = rise.unmarked.remove(&node),
@@ -178,13 +183,12 @@ impl<P: Page> Shard<P> {
         let Some(Rise { to, epoch, waiters, .. }) = self.level.rise.take() else { return };
         for waiter in waiters {
             let command = Command::RaiseLevel { to, epoch };
-            let (cluster, groups) = (&self.cluster, &mut self.groups);
-            self.control.propose(command, waiter, cluster, groups, &mut self.outputs);
+            self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
         }
     }
 
     /// Gives up a change that takes too long.
-    pub(in crate::shard) fn expire_rise(&mut self, now: Time) {
+    pub(super) fn expire_rise(&mut self, now: Time) {
         if let Some(rise) = self.level.rise.as_ref().filter(|rise| rise.until <= now) {
             let late: Vec<String> = rise.unmarked.iter().map(NodeId::to_string).collect();
             let why = format!(
@@ -208,11 +212,11 @@ impl<P: Page> Shard<P> {
 
     fn tell_risen(&mut self, waiter: CommandWaiter, result: Result<Applied, CatalogError>) {
         self.control.tell_done(CommandDone { waiter, result });
-        self.again = true;
+        *self.again = true;
     }
 
     /// The catalog has this level now.
-    pub(in crate::shard) fn follow_level(&mut self, level: FeatureLevel) {
+    pub(super) fn follow_level(&mut self, level: FeatureLevel) {
         let known = self.config.release.level;
         if level > known {
             let reason = format!(
@@ -240,9 +244,9 @@ impl<P: Page> Shard<P> {
     }
 
     /// Logs once that the level could rise. Only the leader of group 0 does that.
-    pub(in crate::shard) fn remind_of_level(&mut self) {
+    pub(super) fn remind_of_level(&mut self) {
         let (level, newest) = (self.control.catalog.level(), self.config.release.level);
-        let is_due = !self.level.has_reminded && level < newest && self.leads_catalog();
+        let is_due = !self.level.has_reminded && level < newest && self.groups.leads_catalog();
         if is_due && self.held_up(newest).is_none() {
             self.level.has_reminded = true;
             let line = format!(

@@ -13,6 +13,7 @@
 //! - `repairs`, `snapshots`, `settling`, `transactions`: the parts of these that need the whole
 //!   shard
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
+//! - `timers`: the table of deadlines, which says when the next turn is due
 //! - `lost_segments`: notices that the first segments of a journal are missing
 //! - `layout`: creates the groups that this node should hold, and deletes the others
 //! - `node_facts`: records each node's data directory and number of shards in the layout
@@ -39,10 +40,11 @@ mod lost_segments;
 mod node_facts;
 pub mod nodes;
 mod repairs;
-mod requests;
+pub mod requests;
 pub mod serving;
 mod settling;
 mod snapshots;
+mod timers;
 mod transactions;
 mod upkeep;
 mod visits;

@@ -15,7 +15,7 @@ use hutong_protocol::model::ids::CATALOG_SHARD;
 impl<P: Page> Shard<P> {
     /// Proposes a layout with the facts that the present one lacks.
     pub(super) fn note_nodes(&mut self) {
-        if self.cluster.shard() != CATALOG_SHARD || !self.leads_catalog() {
+        if self.cluster.shard() != CATALOG_SHARD || !self.groups.leads_catalog() {
             return;
         }
         let with_shards = self.with_seen_shards();

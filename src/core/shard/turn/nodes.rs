@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::replica::{Incoming, Outgoing, Trouble};
+use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output, ResponseSlice};
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -17,7 +18,6 @@ use crate::shard::repair::FoundBy;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::follow::{GroupWork, ReceivedAnswer, Truncated};
-use crate::shard::{Shard, State};
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::{
     CATALOG_GROUP, NodeId, RaftGroupId, ReadFor, ReadId, ShardId, shard_of_group,
@@ -63,7 +63,7 @@ impl<P: Page> Shard<P> {
             }
             self.nudge_leaders(now.time);
             self.tend_members(now.time);
-            self.balance_leaders(now.time);
+            self.balance().move_leaders(now.time);
             self.peers.send_held();
         }
         self.hear_peers(now);
@@ -165,8 +165,8 @@ impl<P: Page> Shard<P> {
             PeerEvent::Denied { connection, action, why } => {
                 self.report_denial(connection, &action, &why, now)
             }
-            PeerEvent::AsksMark { level, reply } => self.on_mark(level, reply),
-            PeerEvent::Marked { from, marked } => self.on_marked(from, marked),
+            PeerEvent::AsksMark { level, reply } => self.upgrade().on_mark(level, reply),
+            PeerEvent::Marked { from, marked } => self.upgrade().on_marked(from, marked),
             PeerEvent::MustMark { level } => {
                 self.outputs.push_back(Output::MarkDirectory { level });
             }
@@ -432,12 +432,5 @@ impl<P: Page> Shard<P> {
             }
             self.control.sent(&proposal);
         }
-    }
-
-    /// When to take a turn even if nothing happens.
-    pub(crate) fn next_member_deadline(&self) -> Option<Time> {
-        let others = self.cluster.has_others() && self.state != State::Stopped;
-        let deadlines = [self.peers.next_deadline(), self.member_reads.next_deadline()];
-        others.then(|| deadlines.into_iter().flatten().fold(self.next_tick, Time::min))
     }
 }

@@ -12,8 +12,8 @@ use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Asker;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::Taken;
+use crate::shard::clients::transactions::Attempt;
 use crate::shard::peers::wire;
-use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use crate::shard::{Shard, State};
 use hutong_protocol::kafka::api::{
     API_VERSIONS_KEY, DecodeError, PRODUCE_INDEX, Request, api_index, api_versions_response,
@@ -30,18 +30,27 @@ use hutong_protocol::security::names::ANONYMOUS;
 /// The shortest time between two log lines about invalid requests.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The state of reading requests.
+#[derive(Debug, Default)]
+pub(crate) struct Intake {
+    /// Connections that are paused because the request queue is full.
+    pub queue_waiters: Vec<ConnectionId>,
+    /// Lines about clients' mistakes aren't logged before this time.
+    next_complaint: Time,
+}
+
 impl<P: Page> Shard<P> {
     /// Handles the requests that have arrived, as long as there is room for them.
     pub(crate) fn take_requests(&mut self, now: Now) {
-        self.backlog = self.groups.backlog();
-        if !self.queue_waiters.is_empty()
-            && self.backlog.has_room_again(self.config.memory.request_queue)
+        self.produce.backlog = self.groups.backlog();
+        if !self.intake.queue_waiters.is_empty()
+            && self.produce.backlog.has_room_again(self.config.memory.request_queue)
         {
-            for connection in std::mem::take(&mut self.queue_waiters) {
+            for connection in std::mem::take(&mut self.intake.queue_waiters) {
                 self.connections.run(connection);
             }
         }
-        self.decompressed_bytes = 0;
+        self.produce.decompressed_bytes = 0;
         let mut spent = None;
         let runnable = self.connections.take_runnable();
         for &connection in &runnable {
@@ -49,7 +58,8 @@ impl<P: Page> Shard<P> {
                 self.connections.run(connection);
             } else {
                 self.take_requests_of(connection, now);
-                spent = (self.decompressed_bytes >= TURN_DECOMPRESSED_BYTES).then_some(connection);
+                spent = (self.produce.decompressed_bytes >= TURN_DECOMPRESSED_BYTES)
+                    .then_some(connection);
             }
         }
         self.connections.reuse(runnable);
@@ -67,16 +77,16 @@ impl<P: Page> Shard<P> {
             return self.take_early(connection, now);
         }
         self.sessions.enter(connection, &self.control.catalog, now.time);
-        let mut room = PENDING_RESPONSES_MAX.saturating_sub(self.backlog.requests);
+        let mut room = PENDING_RESPONSES_MAX.saturating_sub(self.produce.backlog.requests);
         let mut going_on = !matches!(self.state, State::Stopping | State::Stopped);
         while going_on && let Some(mut read) = self.connections.take_read(connection) {
             loop {
-                if room == 0 || self.backlog.is_full(self.config.memory.request_queue) {
-                    self.queue_waiters.push(connection);
+                if room == 0 || self.produce.backlog.is_full(self.config.memory.request_queue) {
+                    self.intake.queue_waiters.push(connection);
                     going_on = false;
                     break;
                 }
-                if self.decompressed_bytes >= TURN_DECOMPRESSED_BYTES {
+                if self.produce.decompressed_bytes >= TURN_DECOMPRESSED_BYTES {
                     going_on = false;
                     break;
                 }
@@ -111,7 +121,7 @@ impl<P: Page> Shard<P> {
             }
             _ => {
                 self.connections.put_back(connection, read);
-                self.early_clients.push((connection, now.time));
+                self.serving.hold(connection, now.time);
                 // No more is read from the client until then.
                 self.connections.update_pause(connection, &mut self.outputs);
             }
@@ -120,7 +130,7 @@ impl<P: Page> Shard<P> {
 
     /// Whether connections that had to wait for room can continue.
     pub(crate) fn has_room_again(&self) -> bool {
-        if self.queue_waiters.is_empty() {
+        if self.intake.queue_waiters.is_empty() {
             return false;
         }
         let backlog = self.groups.backlog();
@@ -152,7 +162,9 @@ impl<P: Page> Shard<P> {
             return match self.produce().on_request(now, request_id, header, read, frame.clone()) {
                 Ok(Taken::Done) => (),
                 Ok(Taken::Transactional) => {
-                    self.on_transactional_produce(now, request_id, header, &read.slice(frame))
+                    let frame = &read.slice(frame);
+                    let attempt = Attempt { request_id, header, frame, resumed: None };
+                    self.on_transactional_produce(now, attempt);
                 }
                 Err(why) => self.refuse(now, request_id, why),
             };
@@ -160,27 +172,23 @@ impl<P: Page> Shard<P> {
         if let Some(api) = api_index(header.api_key) {
             self.connections.traffic.request(api, frame.len());
         }
-        self.on_other_request(now, request_id, header, &read.slice(frame));
+        let frame = &read.slice(frame);
+        self.on_other_request(now, Attempt { request_id, header, frame, resumed: None });
     }
 
     /// Handles a request of any API but Produce.
-    pub(super) fn on_other_request(
-        &mut self,
-        now: Now,
-        request_id: RequestId,
-        header: RequestHeader,
-        frame: &Bytes,
-    ) {
+    pub(super) fn on_other_request(&mut self, now: Now, attempt: Attempt<'_>) {
+        let Attempt { request_id, header, frame, .. } = attempt;
         match decode_request(&header, frame) {
             Ok(request) => {
                 let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
                 let connection = request_id.connection;
                 self.sessions.asker = Some(Asker { connection, api: header.api_key });
                 self.on_behalf_of(connection, now, |shard| {
-                    shard.dispatch(now, request_id, header, frame, request);
+                    shard.dispatch(now, attempt, request);
                 });
                 self.sessions.asker = None;
-                if seeks && self.is_cut_off(now.time) {
+                if seeks && self.serving.is_cut_off(now.time) {
                     // As long as librdkafka can, it asks the node that it talked to last. So the
                     // connection is closed.
                     self.connections.close(request_id.connection);
@@ -217,19 +225,13 @@ impl<P: Page> Shard<P> {
     pub(super) fn refuse(&mut self, now: Now, request_id: RequestId, why: DecodeError) {
         self.metrics.bad_requests += 1;
         self.connections.close(request_id.connection);
-        if now.time >= self.next_complaint {
-            self.next_complaint = now.time + COMPLAINT_INTERVAL;
+        if now.time >= self.intake.next_complaint {
+            self.intake.next_complaint = now.time + COMPLAINT_INTERVAL;
             let line = format!(
                 "closed connection {}: {why} ({} bad requests so far)",
                 request_id.connection, self.metrics.bad_requests
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
         }
-    }
-
-    /// Whether this node has had no leader for so long that an election would be over by now. Other
-    /// nodes may then have a leader, so clients that look for one should ask them.
-    fn is_cut_off(&self, now: Time) -> bool {
-        self.unled_since.is_some_and(|since| since + EARLY_CLIENTS_MAX <= now)
     }
 }

@@ -6,7 +6,7 @@ use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::replication::RaftGroup;
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::CATALOG_GROUP;
+use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::time::{Now, Time};
 
 /// After a start, how long this node waits until the other groups have leaders, once it has the
@@ -16,6 +16,42 @@ const OTHERS_MAX: Duration = Duration::from_secs(5);
 /// How long clients wait for a shard that doesn't serve yet. A start or an election takes less
 /// time. After that, clients should ask another node.
 pub(crate) const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
+
+/// How long a shard has been unable to serve, and the clients that wait for it.
+#[derive(Debug, Default)]
+pub(crate) struct Serving {
+    /// Until when a starting shard waits for things that it can also do without.
+    pub(super) ready_by: Option<Time>,
+    /// Clients that sent requests before this shard could answer, with the times of these requests.
+    early_clients: Vec<(ConnectionId, Time)>,
+    /// Since when none of this shard's groups has had a known leader.
+    unled_since: Option<Time>,
+}
+
+impl Serving {
+    /// Lets a client wait until the shard serves.
+    pub(super) fn hold(&mut self, connection: ConnectionId, now: Time) {
+        self.early_clients.push((connection, now));
+    }
+
+    /// When the first waiting client is sent away.
+    #[inline]
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.early_clients.first().map(|(_, since)| *since + EARLY_CLIENTS_MAX)
+    }
+
+    /// Notes whether any group of this shard has a known leader.
+    #[inline]
+    pub(super) fn note_leaders(&mut self, is_led: bool, now: Time) {
+        self.unled_since = if is_led { None } else { self.unled_since.or(Some(now)) };
+    }
+
+    /// Whether this node has had no leader for so long that an election would be over by now. Other
+    /// nodes may then have a leader, so clients that look for one should ask them.
+    pub(super) fn is_cut_off(&self, now: Time) -> bool {
+        self.unled_since.is_some_and(|since| since + EARLY_CLIENTS_MAX <= now)
+    }
+}
 
 impl<P: Page> Shard<P> {
     /// Begins to serve clients when everything is ready, and stops when everything is finished.
@@ -28,8 +64,8 @@ impl<P: Page> Shard<P> {
         // This comes after the start, so that clients that can be served from now on aren't sent
         // away.
         let is_late = |(_, since): &(_, Time)| *since + EARLY_CLIENTS_MAX <= now.time;
-        let late = self.early_clients.partition_point(is_late);
-        for (connection, _) in self.early_clients.drain(..late) {
+        let late = self.serving.early_clients.partition_point(is_late);
+        for (connection, _) in self.serving.early_clients.drain(..late) {
             self.connections.close(connection);
         }
     }
@@ -44,7 +80,7 @@ impl<P: Page> Shard<P> {
         if !self.control.has_catalog() {
             return;
         }
-        let until = *self.ready_by.get_or_insert(now + OTHERS_MAX);
+        let until = *self.serving.ready_by.get_or_insert(now + OTHERS_MAX);
         // A group that is being filled from a snapshot is served by its other members.
         let mut groups = self.groups.iter();
         let all_current = groups.all(|group| group.is_current() || group.is_filling())
@@ -53,7 +89,7 @@ impl<P: Page> Shard<P> {
         // If a group has no majority now, the others must still be served.
         if all_current || now >= until {
             self.state = State::Serving;
-            for (connection, _) in std::mem::take(&mut self.early_clients) {
+            for (connection, _) in std::mem::take(&mut self.serving.early_clients) {
                 self.connections.run(connection);
             }
             self.outputs.push_back(Output::Ready);

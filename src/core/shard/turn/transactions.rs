@@ -1,17 +1,15 @@
 //! The parts of transactions that need the whole shard.
 
-use bytes::Bytes;
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 
 use crate::journal::page::Page;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::clients::transactions::Parked;
+use crate::shard::clients::produce::Produce;
 use crate::shard::clients::transactions::codes::protocol_of;
+use crate::shard::clients::transactions::{Attempt, Parked};
 use crate::shard::{Shard, State};
 use crate::transactions::Protocol;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::model::time::Now;
 
@@ -40,26 +38,22 @@ impl<P: Page> Shard<P> {
         }
         self.connections.release(request_id);
         self.sessions.enter(request_id.connection, &self.control.catalog, now.time);
-        self.transactions.resumed = Some(refusals);
+        let attempt = Attempt { request_id, header, frame: &frame, resumed: Some(&refusals) };
         match header.api_key {
-            PRODUCE_KEY => self.on_transactional_produce(now, request_id, header, &frame),
-            _ => self.on_other_request(now, request_id, header, &frame),
+            PRODUCE_KEY => self.on_transactional_produce(now, attempt),
+            _ => self.on_other_request(now, attempt),
         }
-        self.transactions.resumed = None;
     }
 
     /// Handles a Produce request that names a transactional id.
     #[inline(never)]
-    pub(super) fn on_transactional_produce(
-        &mut self,
-        now: Now,
-        request_id: RequestId,
-        header: RequestHeader,
-        frame: &Bytes,
-    ) {
-        if self.transacting(now).enrol_records(request_id, header, frame)
-            && let Err(why) = self.produce().on_enrolled(now, request_id, header, frame)
-        {
+    pub(super) fn on_transactional_produce(&mut self, now: Now, attempt: Attempt<'_>) {
+        let Attempt { request_id, header, frame, resumed } = attempt;
+        if !self.transacting(now).enrol_records(attempt) {
+            return;
+        }
+        let mut produce = Produce { refusals: resumed.unwrap_or_default(), ..self.produce() };
+        if let Err(why) = produce.on_enrolled(now, request_id, header, frame) {
             self.refuse(now, request_id, why);
         }
     }
@@ -68,7 +62,7 @@ impl<P: Page> Shard<P> {
     pub(super) fn on_transactional_offsets(
         &mut self,
         now: Now,
-        asked @ (request_id, header, _): (RequestId, RequestHeader, &Bytes),
+        attempt @ Attempt { request_id, header, .. }: Attempt<'_>,
         request: &TxnOffsetCommitRequest,
     ) {
         if protocol_of(&header) == Protocol::V1
@@ -78,7 +72,7 @@ impl<P: Page> Shard<P> {
             self.outputs.extend(self.cluster.other_shards().map(tell));
         }
         let admitted = match self.coordination(now).may_stage(header.api_version, request) {
-            Ok(group) => match self.transacting(now).enrol_offsets(asked, request, group) {
+            Ok(group) => match self.transacting(now).enrol_offsets(attempt, request, group) {
                 Some(number) => number.map(|number| (group, number)),
                 None => return,
             },

@@ -19,10 +19,12 @@ impl<P: Page> Shard<P> {
     pub(crate) fn expire(&mut self, now: Now) {
         self.admin_requests.expire(now.time, &mut self.connections);
         self.producer_ids.expire(now.time, &mut self.connections);
-        self.expire_rise(now.time);
+        if self.level.next_deadline().is_some() {
+            self.upgrade().expire_rise(now.time);
+        }
         let is_led = |group: &RaftGroup<P>| group.hears_leader() || group.is_filling();
         let is_led = self.groups.is_empty() || self.groups.iter().any(is_led);
-        self.unled_since = if is_led { None } else { self.unled_since.or(Some(now.time)) };
+        self.serving.note_leaders(is_led, now.time);
         self.coordination(now).expire();
         if self.state == State::Serving && self.consumer_groups.is_retention_due(now.time) {
             let is_astray = self.upkeep.clocks.astray(now).is_some();
@@ -49,7 +51,7 @@ impl<P: Page> Shard<P> {
         if !self.upkeep.is_due(now.time) || self.state != State::Serving {
             return;
         }
-        self.remind_of_level();
+        self.upgrade().remind_of_level();
         self.look_for_lost_segments(now);
         // A node without others has no check of leaders, at which this is done otherwise.
         if !self.cluster.has_others() {

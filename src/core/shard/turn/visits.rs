@@ -23,7 +23,7 @@ impl<P: Page> Shard<P> {
         let answer = match visit {
             Visit::Join { cluster_id, node, level } => Some(self.joining(&cluster_id, node, level)),
             Visit::Raise { to } => {
-                self.raise_level(to, CommandWaiter::Visitor(reply), now);
+                self.upgrade().raise_level(to, CommandWaiter::Visitor(reply), now);
                 None
             }
             Visit::Ends { group, from } => {
@@ -39,7 +39,9 @@ impl<P: Page> Shard<P> {
             Visit::Change(_) if !self.control.has_catalog() => Some(Err(self.starting())),
             // Without a majority, the change would be made whenever one is back, and nobody would
             // be told.
-            Visit::Change(_) if !self.can_decide() => Some(Err(NO_MAJORITY.into())),
+            Visit::Change(_) if !self.leadership.can_decide(&self.groups) => {
+                Some(Err(NO_MAJORITY.into()))
+            }
             Visit::Change(Change::Add { .. })
                 if self.control.catalog.access().authorizer
                     && self.config.access.peers != PeerSecurity::Required =>

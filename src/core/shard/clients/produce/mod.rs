@@ -18,7 +18,7 @@ use crate::shard::clients::produce::answers::{
     LastTemplate, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
 };
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
-use crate::shard::clients::transactions::Transactions;
+use crate::shard::clients::transactions::Refusals;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
@@ -50,15 +50,23 @@ pub struct Produce<'a, P> {
     pub groups: &'a mut RaftGroups<P>,
     pub connections: &'a mut Connections<P>,
     pub sessions: &'a mut Sessions,
-    pub requests: &'a mut Slab<MultiProduce>,
-    pub template: &'a mut LastTemplate,
+    pub state: &'a mut ProduceState,
+    /// The groups that refused to enrol the request while it was parked.
+    pub refusals: &'a Refusals,
+}
+
+/// A shard's state between Produce requests.
+#[derive(Default)]
+pub struct ProduceState {
+    requests: Slab<MultiProduce>,
+    template: LastTemplate,
     /// The index in the catalog of the last batch's topic.
-    pub last_topic: &'a mut u32,
-    pub deleted_topics: &'a DeletedTopics,
-    /// How many bytes were decompressed in this turn.
-    pub decompressed_bytes: &'a mut u64,
-    pub backlog: &'a mut Backlog,
-    pub transactions: &'a Transactions,
+    last_topic: u32,
+    pub(crate) deleted_topics: DeletedTopics,
+    /// How many bytes were decompressed in this turn to count records.
+    pub(crate) decompressed_bytes: u64,
+    /// How much waits in the queues of all groups. It is only used while requests are accepted.
+    pub(crate) backlog: Backlog,
 }
 
 /// The result of a Produce request's first step.
@@ -196,7 +204,7 @@ impl<'a, P: Page> Produce<'a, P> {
             &only,
             &mut bytes_left,
         );
-        *self.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
+        self.state.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
         match checked {
             Ok((topic, checked)) => {
                 let (partition, records) = (only.partition, only.records.unwrap_or_default());
@@ -263,7 +271,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let pending = ProduceOutcome::TimedOut;
         let silent = request.acks == 0;
         let wanted = Wanted { acks: request.acks, timeout_ms: request.timeout_ms };
-        let slot = self.requests.insert(MultiProduce {
+        let slot = self.state.requests.insert(MultiProduce {
             request_id,
             header,
             frame: frame.clone(),
@@ -303,9 +311,9 @@ impl<'a, P: Page> Produce<'a, P> {
                 }
             }
         }
-        *self.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
+        self.state.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
         if silent {
-            self.requests.remove(slot);
+            self.state.requests.remove(slot);
             if failed {
                 return self.refuse_silent(request_id);
             }
@@ -335,9 +343,9 @@ impl<'a, P: Page> Produce<'a, P> {
     ) -> Result<(&'a Topic, Checked), ProduceOutcome> {
         let catalog = self.catalog;
         let refused = |code, why| ProduceOutcome::Refused(code, why);
-        let topic = find_topic(catalog, BY_ID, partition, self.last_topic);
+        let topic = find_topic(catalog, BY_ID, partition, &mut self.state.last_topic);
         if self.sessions.checks_writes {
-            let slot = topic.map(|_| *self.last_topic);
+            let slot = topic.map(|_| self.state.last_topic);
             if TRANSACTIONAL || !slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
                 let id = request.transactional_id;
                 let name = match BY_ID {
@@ -382,9 +390,9 @@ impl<'a, P: Page> Produce<'a, P> {
         };
         let partition = slot;
         let goes_on = batch.base_sequence > 0
-            && !self.deleted_topics.is_empty()
+            && !self.state.deleted_topics.is_empty()
             && self.groups.at(group).log.partitions.get(slot).is_some_and(Partition::is_new)
-            && self.deleted_topics.has(&topic.name);
+            && self.state.deleted_topics.has(&topic.name);
         Ok((
             topic,
             Checked { group, partition, key, ack_level, append_time, max_timestamp, goes_on, pass },
@@ -416,8 +424,8 @@ impl<'a, P: Page> Produce<'a, P> {
                 queue.place(&corrected.into(), 0..bytes)
             }
         };
-        self.backlog.bytes += place.bytes as usize;
-        self.backlog.requests += 1;
+        self.state.backlog.bytes += place.bytes as usize;
+        self.state.backlog.requests += 1;
         queue.push(QueuedBatch {
             partition: checked.partition,
             key: checked.key,
@@ -440,7 +448,7 @@ impl<'a, P: Page> Produce<'a, P> {
         };
         let throttle_ms = self.connections.throttle_ms(single.request_id.connection);
         self.connections.answer(single.request_id, |out| {
-            encode_appended(out, self.template, &single, appended);
+            encode_appended(out, &mut self.state.template, &single, appended);
             if throttle_ms > 0 {
                 set_throttle_time(out, single.version, throttle_ms);
             }
@@ -469,18 +477,18 @@ impl<'a, P: Page> Produce<'a, P> {
     }
 
     fn complete_part(&mut self, request: usize, part: usize, outcome: ProduceOutcome) {
-        let Some(multi) = self.requests.get_mut(request) else { return };
+        let Some(multi) = self.state.requests.get_mut(request) else { return };
         multi.outcomes[part] = outcome;
         self.count_part(request);
     }
 
     fn count_part(&mut self, request: usize) {
-        let multi = &mut self.requests[request];
+        let multi = &mut self.state.requests[request];
         multi.missing -= 1;
         if multi.missing > 0 {
             return;
         }
-        let multi = self.requests.remove(request);
+        let multi = self.state.requests.remove(request);
         if multi.silent {
             return;
         }

@@ -6,6 +6,7 @@ use super::Produce;
 use crate::journal::page::Page;
 use crate::metadata::NO_TRANSACTIONS;
 use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::clients::transactions::admitted;
 use crate::shard::clients::transactions::codes::{code_of, protocol_of, sentence_of};
 use crate::shard::log::outcome::ProduceOutcome::{self, NoSpace, Refused};
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
@@ -67,7 +68,7 @@ impl<P: Page> Produce<'_, P> {
         let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
         let (protocol, parts) = (protocol_of(header), &[Part::Partition(key)]);
         let enrolment = Enrolment { id, producer, protocol, parts };
-        let admitted = self.transactions.admitted(log, &enrolment, self.connections.now());
+        let admitted = admitted(log, &enrolment, self.refusals, self.connections.now());
         if admitted == Err(Fault::Busy)
             && batch.base_sequence == 0
             && let Some(leader) = &mut log.transactions.leader

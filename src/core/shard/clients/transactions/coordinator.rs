@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
@@ -14,7 +13,7 @@ use kafka_protocol::messages::{
 
 use super::Transacting;
 use super::codes::protocol_of;
-use super::waiting::{Reply, Waiting};
+use super::waiting::{Attempt, Reply, Waiting};
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
@@ -34,7 +33,7 @@ impl<P: Page> Transacting<'_, P> {
     /// Handles an InitProducerId request that names a transactional id.
     pub fn init(
         &mut self,
-        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
+        attempt @ Attempt { request_id, header, .. }: Attempt<'_>,
         id: &str,
         request: &InitProducerIdRequest,
     ) {
@@ -51,9 +50,7 @@ impl<P: Page> Transacting<'_, P> {
             Ok(coordinator) => coordinator,
             Err(code) => return self.respond(request_id, header, Reply::Init, Err(code)),
         };
-        let Some(caller) =
-            self.wait_with_id((request_id, header, frame), Reply::Init, coordinator, id)
-        else {
+        let Some(caller) = self.wait_with_id(attempt, Reply::Init, coordinator, id) else {
             return;
         };
         let named = (named.id != -1).then_some(named);
@@ -66,7 +63,7 @@ impl<P: Page> Transacting<'_, P> {
     /// Handles an EndTxn request.
     pub fn end(
         &mut self,
-        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
+        attempt @ Attempt { request_id, header, .. }: Attempt<'_>,
         request: &EndTxnRequest,
     ) {
         let (id, protocol) = (request.transactional_id.as_str(), protocol_of(&header));
@@ -79,13 +76,11 @@ impl<P: Page> Transacting<'_, P> {
             return;
         }
         if header.api_version < REPEATS_END_FROM
-            && self.watches((request_id, header, frame), coordinator, (id, producer))
+            && self.watches(attempt, coordinator, (id, producer))
         {
             return;
         }
-        let Some(caller) =
-            self.wait_with_id((request_id, header, frame), Reply::End, coordinator, id)
-        else {
+        let Some(caller) = self.wait_with_id(attempt, Reply::End, coordinator, id) else {
             return;
         };
         let (from, how) = ((caller, request_id.connection), (request.committed, protocol));
@@ -215,11 +210,11 @@ impl<P: Page> Transacting<'_, P> {
     /// whether the request waits.
     fn watches(
         &mut self,
-        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
+        Attempt { request_id, header, frame, resumed }: Attempt<'_>,
         coordinator: RaftGroupId,
         (id, producer): (&str, Producer),
     ) -> bool {
-        let (connection, has_waited) = (request_id.connection, self.state.resumed.is_some());
+        let (connection, has_waited) = (request_id.connection, resumed.is_some());
         let Some(leader) =
             self.leader(coordinator).filter(|it| it.doubts(id, producer, connection))
         else {
@@ -250,7 +245,7 @@ impl<P: Page> Transacting<'_, P> {
     /// parked, and refused if that doesn't help.
     fn wait_with_id(
         &mut self,
-        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
+        Attempt { request_id, header, frame, resumed }: Attempt<'_>,
         reply: Reply,
         coordinator: RaftGroupId,
         id: &str,
@@ -262,7 +257,7 @@ impl<P: Page> Transacting<'_, P> {
             return Some(self.wait_for(coordinator, request_id, header, reply));
         }
         self.producer_ids.want_block();
-        if self.state.resumed.is_some() {
+        if resumed.is_some() {
             self.respond(request_id, header, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
         } else {
             let reply = Reply::Resume(frame.clone(), Vec::new());

@@ -3,20 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 
+use super::Transacting;
 use super::codes::{code_of, protocol_of};
-use super::waiting::{Reply, Waiting};
-use super::{Transacting, Transactions};
+use super::waiting::{Attempt, Refusals, Reply, Waiting};
 use crate::journal::page::Page;
-use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Asker;
 use crate::shard::clients::produce::find_topic;
 use crate::shard::log::Log;
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::ProduceRequest;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::{
@@ -29,38 +26,32 @@ use hutong_protocol::security::acl::ResourceKind;
 /// The parts that a request writes to, by group.
 type Parts = BTreeMap<RaftGroupId, Vec<Part>>;
 
-impl Transactions {
-    /// The number and the pass of the open transaction that may write to these parts of a log.
-    ///
-    /// # Errors
-    /// Why the producer wasn't admitted when its request was enrolled.
-    pub fn admitted<P: Page>(
-        &self,
-        log: &mut Log<P>,
-        enrolment: &Enrolment<'_>,
-        now: Time,
-    ) -> Result<(u64, Pass), Fault> {
-        let leader = log.transactions.leader.as_mut();
-        leader.and_then(|leader| leader.admitted(enrolment)).ok_or_else(|| {
-            match self.resumed.iter().flatten().find(|(group, _)| *group == log.id) {
-                Some((_, fault)) => *fault,
-                None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => Fault::UnknownProducer,
-                None if log.has_too_many_aborted(now) => Fault::TooMany,
-                None => Fault::Busy,
-            }
-        })
-    }
+/// The number and the pass of the open transaction that may write to these parts of a log.
+///
+/// # Errors
+/// Why the producer wasn't admitted when its request was enrolled.
+pub(crate) fn admitted<P: Page>(
+    log: &mut Log<P>,
+    enrolment: &Enrolment<'_>,
+    refusals: &Refusals,
+    now: Time,
+) -> Result<(u64, Pass), Fault> {
+    let leader = log.transactions.leader.as_mut();
+    leader.and_then(|leader| leader.admitted(enrolment)).ok_or_else(|| {
+        match refusals.iter().find(|(group, _)| *group == log.id) {
+            Some((_, fault)) => *fault,
+            None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => Fault::UnknownProducer,
+            None if log.has_too_many_aborted(now) => Fault::TooMany,
+            None => Fault::Busy,
+        }
+    })
 }
 
 impl<P: Page> Transacting<'_, P> {
     /// Enrols the groups of a Produce request that names a transactional id. Returns whether it may
     /// go on. If not, it is parked. Whatever is wrong with the request is left to its handler.
-    pub(crate) fn enrol_records(
-        &mut self,
-        request_id: RequestId,
-        header: RequestHeader,
-        frame: &Bytes,
-    ) -> bool {
+    pub(crate) fn enrol_records(&mut self, attempt: Attempt<'_>) -> bool {
+        let Attempt { request_id, header, frame, .. } = attempt;
         let Ok(request) = ProduceRequest::decode(&header, frame) else { return true };
         let rights =
             self.rights.of(Asker { connection: request_id.connection, api: header.api_key });
@@ -81,38 +72,38 @@ impl<P: Page> Transacting<'_, P> {
             parts.entry(placement.group).or_default().push(Part::Partition(placement.key));
         }
         let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
-        producer.is_none_or(|it| self.enrol((request_id, header, frame), (id, it), &parts, wait_ms))
+        producer.is_none_or(|it| self.enrol(attempt, (id, it), &parts, wait_ms))
     }
 
     /// Enrols the group that stores the offsets of a TxnOffsetCommit request. Returns the number
     /// of the transaction, or `None` if the request is parked.
     pub(crate) fn enrol_offsets(
         &mut self,
-        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
+        attempt @ Attempt { header, resumed, .. }: Attempt<'_>,
         request: &TxnOffsetCommitRequest,
         group: RaftGroupId,
     ) -> Option<Result<u64, ErrorCode>> {
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let (id, parts) = (request.transactional_id.as_str(), &[Part::Offsets(group)]);
         let all = Parts::from([(group, parts.to_vec())]);
-        if !self.enrol((request_id, header, frame), (id, producer), &all, TRANSACTION_WAIT_MS) {
+        if !self.enrol(attempt, (id, producer), &all, TRANSACTION_WAIT_MS) {
             return None;
         }
         let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
         let log = &mut self.groups.get_mut(group).expect("it coordinates the offsets").log;
-        let admitted = self.state.admitted(log, &enrolment, self.now.time);
+        let admitted = admitted(log, &enrolment, resumed.unwrap_or_default(), self.now.time);
         Some(admitted.map(|(number, _)| number).map_err(|fault| code_of(fault, &header)))
     }
 
     fn enrol(
         &mut self,
-        (request_id, header, frame): (RequestId, RequestHeader, &Bytes),
+        Attempt { request_id, header, frame, resumed }: Attempt<'_>,
         (id, producer): (&str, Producer),
         parts: &Parts,
         wait_ms: u32,
     ) -> bool {
         let is_valid = self.catalog.offers_transactions() && id.len() <= TRANSACTIONAL_ID_BYTES_MAX;
-        if !is_valid || self.state.resumed.is_some() {
+        if !is_valid || resumed.is_some() {
             return true;
         }
         let (now, coordinator) = (self.now, self.catalog.coordinator_of(id));

@@ -30,7 +30,9 @@ mod enrol;
 mod post;
 mod waiting;
 
-pub use waiting::{Parked, Transactions};
+pub(crate) use enrol::admitted;
+pub(crate) use waiting::Attempt;
+pub use waiting::{Parked, Refusals, Transactions};
 
 /// The parts of the shard that the handlers need.
 pub(crate) struct Transacting<'a, P> {

@@ -45,8 +45,6 @@ pub struct Transactions {
     pub(super) without_id: Vec<Caller>,
     /// The parked requests that may go on.
     pub resumable: Vec<Parked>,
-    /// While one of them is handled again: the groups that have refused it.
-    pub resumed: Option<Vec<(RaftGroupId, Fault)>>,
 }
 
 /// Where messages come from. Those of another node aren't passed on, so that none goes round.
@@ -63,6 +61,19 @@ pub struct Parked {
     pub header: RequestHeader,
     pub frame: Bytes,
     pub refusals: Vec<(RaftGroupId, Fault)>,
+}
+
+/// The groups that have refused to enrol a request, and why.
+pub type Refusals = [(RaftGroupId, Fault)];
+
+/// One attempt to handle a request. A parked request gets a second one, and no third.
+#[derive(Clone, Copy)]
+pub(crate) struct Attempt<'a> {
+    pub request_id: RequestId,
+    pub header: RequestHeader,
+    pub frame: &'a Bytes,
+    /// The result of its wait. `None` at the first attempt.
+    pub resumed: Option<&'a Refusals>,
 }
 
 #[derive(Debug)]

@@ -1,0 +1,60 @@
+//! The table of a shard's timers. Each part keeps its own deadlines, and a phase of the turn acts
+//! on them. A deadline that is missing here is only noticed when an event causes a turn.
+
+use crate::journal::page::Page;
+use crate::shard::log::Log;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::time::Time;
+
+impl<P: Page> Shard<P> {
+    /// When to call `advance` again if no event comes.
+    pub fn next_deadline(&self) -> Option<Time> {
+        if self.again {
+            return Some(Time(0));
+        }
+        let groups = self.groups.iter().flat_map(|group| timers_of(&group.log));
+        groups.chain(self.timers()).flatten().min()
+    }
+
+    /// The timers that a shard has once.
+    #[inline(always)]
+    fn timers(&self) -> [Option<Time>; 14] {
+        let has_raft = self.cluster.has_others() && self.state != State::Stopped;
+        let of_nodes = [self.peers.next_deadline(), self.member_reads.next_deadline()];
+        [
+            // Clients
+            self.connections.next_deadline(),
+            self.access.deadline,
+            self.fetches.next_deadline(),
+            self.admin_requests.next_deadline(),
+            self.producer_ids.next_deadline(),
+            self.consumer_groups.next_deadline(),
+            match self.transactions.is_used {
+                true => self.transactions.next_deadline(&self.groups, self.state == State::Serving),
+                false => None,
+            },
+            // Disks
+            self.repairs.next_deadline(),
+            Some(self.upkeep.next()),
+            // The cluster
+            has_raft.then(|| of_nodes.into_iter().flatten().fold(self.next_tick, Time::min)),
+            self.holdings.next_deadline(),
+            self.level.next_deadline(),
+            // The start
+            self.serving.ready_by.filter(|_| self.state == State::Starting),
+            self.serving.next_deadline(),
+        ]
+    }
+}
+
+/// The timers that each group has.
+#[inline(always)]
+fn timers_of<P: Page>(log: &Log<P>) -> [Option<Time>; 5] {
+    [
+        log.pending.next_deadline(),
+        log.space_deadline(),
+        log.queue.next_deadline(),
+        log.settled.write_throttle.deadline().filter(|_| !log.queue.is_empty()),
+        log.settled.due,
+    ]
+}
