@@ -438,17 +438,19 @@ pub const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 64 << 10;
 /// How many connections of a shard may be in their TLS handshake or their first login.
 pub const UNAUTHENTICATED_MAX: usize = 1000;
 
-/// The longest message of a TLS handshake, such as a chain of certificates.
+/// The longest message of a TLS handshake, such as a chain of certificates. rustls sets it.
 pub const TLS_MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// The longest first message of a TLS handshake. It is held twice while it is incomplete.
 pub const TLS_FIRST_MESSAGE_BYTES_MAX: usize = TLS_MESSAGE_BYTES_MAX / 2;
 
-/// How many TLS records in a row may bring no data, but request ids, new keys, warnings or nothing.
-pub const TLS_RECORDS_WITHOUT_DATA_MAX: u32 = 32;
+/// How many plain bytes a connection sends with one key of TLS 1.3. Java stops at 128 GiB, and then
+/// asks for a new key with each record that it reads, which rustls takes for a flood.
+pub const TLS_SENT_BYTES_PER_KEY_MAX: u64 = 16 << 30;
 
-/// How many key updates and request ids one read of a TLS connection may bring, besides one for
-/// each [`TLS_DATA_BYTES_PER_KEY_MIN`] of its data. A new key is far more work than its few bytes.
+/// How many key updates and other records without data one read of a TLS connection may bring,
+/// besides one for each [`TLS_DATA_BYTES_PER_KEY_MIN`] of its data. A new key is far more work than
+/// its few bytes.
 pub const TLS_KEY_UPDATES_IN_A_READ_MAX: usize = 32;
 
 /// See [`TLS_KEY_UPDATES_IN_A_READ_MAX`].

@@ -13,13 +13,13 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
+use super::algorithms::{NODE_ALPN, provider};
 use super::client::{ClientSettings, ClientTls};
 use super::facts::Facts;
 use super::mistakes::date;
 use super::pem::{Identity, Pem};
 use super::settings::{ClientAuth, ListenerTls, PeerFiles, Settings};
 use super::verifiers::{Clients, Demand, Servers};
-use super::{NODE_ALPN, provider};
 use hutong_protocol::security::mapping::MappingRules;
 
 /// The contents of all files that the settings name.
@@ -128,7 +128,6 @@ fn server_config(identity: Arc<CertifiedKey>, verifier: Verifier) -> Result<Serv
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-    config.enable_secret_extraction = true;
     config.ignore_client_order = true;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

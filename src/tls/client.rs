@@ -6,21 +6,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rustls::client::{Resumption, UnbufferedClientConnection, WantsClientCert};
+use rustls::client::{Resumption, WantsClientCert};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
+use rustls::{ClientConfig, ClientConnection, ConfigBuilder, RootCertStore};
 
+use super::algorithms::{NODE_ALPN, provider};
 use super::mistakes::{explained, is_hang_up, mistake};
-use super::negotiation::{Negotiation, Side};
+use super::negotiation::Negotiation;
 use super::pem::Pem;
 use super::records::RECORD_BYTES_MAX;
 use super::server::Handshake;
 use super::session::Session;
 use super::trusted::Trusted;
 use super::verifiers::Servers;
-use super::{NODE_ALPN, provider};
 use crate::sender::Sender;
 
 /// Whom a client trusts, and who it is.
@@ -76,8 +76,7 @@ impl ClientTls {
         Ok(ClientTls::of(config, servers))
     }
 
-    fn of(mut config: ClientConfig, servers: Arc<Servers>) -> ClientTls {
-        config.enable_secret_extraction = true;
+    fn of(config: ClientConfig, servers: Arc<Servers>) -> ClientTls {
         ClientTls { config: Arc::new(config), servers }
     }
 
@@ -111,8 +110,8 @@ impl ClientTls {
     pub fn begin(&self, host: &str) -> io::Result<Negotiation> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|_| mistake(format!("no certificate can be for the host {host:?}")))?;
-        let tls = UnbufferedClientConnection::new(self.config.clone(), name).map_err(explained)?;
-        Ok(Negotiation::new(Side::Client(Box::new(tls))))
+        let tls = ClientConnection::new(self.config.clone(), name).map_err(explained)?;
+        Ok(Negotiation::new(tls.into()))
     }
 }
 
@@ -180,7 +179,7 @@ impl ClientStream {
                 negotiation.step(wire, reply)?;
                 Ok(negotiation.is_done().then_some(()))
             })?;
-            negotiation.finish()
+            Ok(negotiation.finish())
         });
         let hung_up = "it has closed the connection: does that listener expect plain text?";
         let session = shaken

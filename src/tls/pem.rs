@@ -12,9 +12,9 @@ use rustls::RootCertStore;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
 
+use super::algorithms::provider;
 use super::facts::Facts;
 use super::mistakes::explain;
-use super::provider;
 use super::trusted::Trusted;
 use crate::secret_file;
 use hutong_protocol::model::text;

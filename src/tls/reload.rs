@@ -4,9 +4,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::certificates::now;
+use super::certificates::{Expiry, now};
 use super::mistakes::date;
-use super::{Expiry, NodeTls};
+use super::node::NodeTls;
 
 /// How often the files are read.
 const LOOK_PERIOD: Duration = Duration::from_secs(2);

@@ -5,15 +5,16 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::crypto::aws_lc_rs::Ticketer;
-use rustls::server::{Acceptor, UnbufferedServerConnection};
-use rustls::{InvalidMessage, ProtocolVersion, ServerConfig};
+use rustls::server::Acceptor;
+use rustls::{InvalidMessage, ProtocolVersion, ServerConfig, ServerConnection};
 
+use super::algorithms::NODE_ALPN;
 use super::certificates::ForClients;
 use super::mistakes::{explained, mistake};
-use super::negotiation::{Negotiation, Side};
+use super::negotiation::Negotiation;
+use super::node::NodeTls;
 use super::session::Session;
 use super::verifiers::user_of;
-use super::{NODE_ALPN, NodeTls};
 use hutong_protocol::limits::TLS_FIRST_MESSAGE_BYTES_MAX;
 use hutong_protocol::model::ids::ListenerId;
 use hutong_protocol::security::names::TlsPeer;
@@ -135,7 +136,7 @@ impl Handshake {
             (Some(it), Some(rules)) => TlsPeer::User(user_of(it, rules).map_err(mistake)?),
             _ => TlsPeer::Anonymous,
         };
-        Ok(Some((negotiation.finish()?, peer)))
+        Ok(Some((negotiation.finish(), peer)))
     }
 
     /// Begins the negotiation, if the first message is complete.
@@ -152,7 +153,7 @@ impl Handshake {
             true => self.nodes.as_ref().ok_or(NO_NODES),
             false => self.clients.as_ref().map(|it| &it.config).ok_or(TLS_ON_PLAIN),
         };
-        let tls = UnbufferedServerConnection::new(config.map_err(mistake)?.clone());
-        Ok(Some(Negotiation::new(Side::Server(Box::new(tls.map_err(explained)?)))))
+        let tls = ServerConnection::new(config.map_err(mistake)?.clone());
+        Ok(Some(Negotiation::new(tls.map_err(explained)?.into())))
     }
 }

@@ -1,26 +1,22 @@
 //! One end of a TLS connection after its handshake, without a socket.
-//!
-//! The cipher reads from the caller's buffer and writes into it, so little plain text is copied.
-//! An idle session holds no buffer.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
-use rustls::{ContentType, Error, NamedGroup};
+use rustls::{Connection, ContentType, Error, HandshakeKind, PeerMisbehaved, ProtocolVersion};
 
-use super::control::{Control, KEY_UPDATE, alert_for, goodbye};
-use super::keys::Keys;
 use super::mistakes::{explained, mistake};
-use super::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX, SEALING_BYTES_MAX, whole_record};
+use super::records::{RECORD_BYTES_MAX, hand_over, whole_record};
+use hutong_protocol::limits::{
+    TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_SENT_BYTES_PER_KEY_MAX,
+};
 
 /// The most bytes of records that one read receives.
 const RECEIVE_BYTES: usize = 4 << 20;
 /// The most plain text that one write seals.
 const SEAL_BYTES: usize = 256 << 10;
-/// Shorter pieces are joined, because to copy them costs less than a record for each.
-const OWN_RECORD_BYTES_MIN: usize = 4 << 10;
 const KEY_IS_WORN: &str = "its key has sealed as many records as is safe, and TLS 1.2 can't \
     change keys: connect again, or use TLS 1.3";
 
@@ -29,66 +25,64 @@ thread_local! {
     static WIRE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Facts of the handshake.
-pub(super) struct Agreed {
-    pub(super) is_resumed: bool,
-    pub(super) key_exchange: Option<NamedGroup>,
-}
-
-/// The keys and the unfinished records of a connection. A mistake of the other side is an error of
-/// the kind `InvalidData`, with a sentence.
+/// A connection of rustls, and the bytes on their way in and out of it. A mistake of the other side
+/// is an error of the kind `InvalidData`, with a sentence.
 pub struct Session {
-    keys: Keys,
-    agreed: Agreed,
-    control: Control,
+    tls: Box<Connection>,
     /// The first bytes of a record, or whatever has come right behind the handshake.
     unopened: Vec<u8>,
     /// Plain text for which the last read had no room.
     unread: VecDeque<u8>,
     /// Once a record was wrong, nothing behind it is trusted.
     failure: Option<Box<Error>>,
-    /// Sealed records, and how many of their bytes have left.
-    sealed: Vec<u8>,
-    sent: usize,
+    /// How many records of the current read have brought no data.
+    records_without_data: usize,
+    unsent: usize,
+    /// How many plain bytes this side's key has sealed, and after how many it is changed.
+    key_bytes: u64,
+    pub(super) key_bytes_max: u64,
+    /// Whether the other side has said that it sends no more.
+    has_ended: bool,
     /// Whether this side's last record is sealed.
     is_closed: bool,
 }
 
 impl Session {
-    pub(super) fn new(keys: Keys, agreed: Agreed, unopened: Vec<u8>) -> Session {
+    pub(super) fn new(tls: Box<Connection>, unopened: Vec<u8>) -> Session {
         Session {
-            keys,
-            agreed,
-            control: Control::default(),
+            tls,
             unopened,
             unread: VecDeque::new(),
             failure: None,
-            sealed: Vec::new(),
-            sent: 0,
+            records_without_data: 0,
+            unsent: 0,
+            key_bytes: 0,
+            key_bytes_max: TLS_SENT_BYTES_PER_KEY_MAX,
+            has_ended: false,
             is_closed: false,
         }
     }
 
     /// Whether the handshake has continued an earlier session.
     pub fn is_resumed(&self) -> bool {
-        self.agreed.is_resumed
+        self.tls.handshake_kind() == Some(HandshakeKind::Resumed)
     }
 
     /// The names of the cipher suite and the key exchange. A resumed session may have none.
     pub fn algorithms(&self) -> Option<String> {
-        Some(format!("{:?} with {:?}", self.keys.suite.suite(), self.agreed.key_exchange?))
+        let suite = self.tls.negotiated_cipher_suite()?.suite();
+        Some(format!("{suite:?} with {:?}", self.tls.negotiated_key_exchange_group()?.name()))
     }
 
-    /// How many sealed bytes wait for [`Session::send`].
+    /// How many sealed bytes of [`Session::write`] wait for [`Session::send`].
     pub fn unsent(&self) -> usize {
-        self.sealed.len() - self.sent
+        self.unsent
     }
 
     /// Reads plain text, and calls `receive` until there is some. Zero bytes mean the end. Many
     /// clients close without a word, so that is no error: frames show whether something is missing.
     ///
-    /// All of `into` may be overwritten. If it has at least [`RECORD_BYTES_MAX`], no received plain
-    /// text is held back.
+    /// If `into` has at least [`RECORD_BYTES_MAX`], no received plain text is held back.
     pub fn read(
         &mut self,
         into: &mut [u8],
@@ -131,7 +125,8 @@ impl Session {
         into: &mut [u8],
         mut receive: impl FnMut(&mut [u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        while self.failure.is_none() && !self.control.has_ended {
+        self.records_without_data = 0;
+        while self.failure.is_none() && !self.has_ended && !self.is_closed {
             let kept = self.unopened.len().min(wire.len());
             let mut end = kept;
             if matches!(whole_record(&self.unopened), Ok(None)) {
@@ -160,17 +155,24 @@ impl Session {
     /// Returns how many bytes the records had.
     fn open(&mut self, wire: &[u8], into: &mut [u8], filled: &mut usize) -> Result<usize, Error> {
         let mut used = 0;
-        self.control.begin_read();
         // Whatever follows the other side's last word doesn't count.
-        while !self.control.has_ended
+        while !self.has_ended
             && let Some(bytes) = whole_record(&wire[used..])?
         {
-            let room = &mut into[*filled..];
-            let (kind, plain) = self.keys.opener.open(&wire[used..used + bytes], room)?;
-            if self.control.take(&mut self.keys, kind, &room[..plain])? {
-                *filled += plain;
+            // rustls would answer a renegotiation with a warning, which no reader sends.
+            if let got_type @ ContentType::Handshake = wire[used].into() {
+                return Err(Error::InappropriateMessage { expect_types: Vec::new(), got_type });
             }
-            used += bytes;
+            self.has_ended = hand_over(&mut self.tls, &wire[used..used + bytes])?.peer_has_closed();
+            // The only error says that there is no plain text.
+            let plain = self.tls.reader().read(&mut into[*filled..]).unwrap_or(0);
+            (used, *filled) = (used + bytes, *filled + plain);
+            // rustls only counts key updates in a row, and an empty record begins a new row.
+            self.records_without_data += usize::from(plain == 0 && !self.has_ended);
+            let earned = *filled / TLS_DATA_BYTES_PER_KEY_MIN;
+            if self.records_without_data > TLS_KEY_UPDATES_IN_A_READ_MAX + earned {
+                return Err(PeerMisbehaved::TooManyKeyUpdateRequests.into());
+            }
         }
         Ok(used)
     }
@@ -181,75 +183,45 @@ impl Session {
         if self.is_closed {
             return Err(ErrorKind::BrokenPipe.into());
         }
-        let taken = pieces.iter().map(|piece| piece.len()).sum::<usize>().min(SEAL_BYTES);
-        // Of two neighbouring records, at least one is that long.
-        let records = 2 * (taken / OWN_RECORD_BYTES_MIN) + 1;
-        self.sealed.reserve(taken + records * SEALING_BYTES_MAX);
-        let (mut left, mut joined) = (taken, Vec::new());
-        for piece in pieces {
-            let piece = &piece[..piece.len().min(left)];
-            left -= piece.len();
-            for part in piece.chunks(PLAIN_BYTES_MAX) {
-                let is_whole = part.len() >= OWN_RECORD_BYTES_MIN || part.len() == taken;
-                if is_whole || joined.len() + part.len() > PLAIN_BYTES_MAX {
-                    self.seal_data(&joined)?;
-                    joined.clear();
-                }
-                match is_whole {
-                    true => self.seal_data(part)?,
-                    false => joined.extend_from_slice(part),
-                }
-            }
+        self.seal(pieces).inspect_err(|_| self.close())
+    }
+
+    fn seal(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        let is_tls13 = self.tls.protocol_version() == Some(ProtocolVersion::TLSv1_3);
+        if is_tls13 && self.key_bytes >= self.key_bytes_max {
+            self.tls.refresh_traffic_keys().map_err(explained)?;
+            self.key_bytes = 0;
         }
-        self.seal_data(&joined)?;
+        let waiting = self.count_unsent()?;
+        self.tls.set_buffer_limit(Some(waiting + SEAL_BYTES));
+        // A sound connection only refuses to write when its key is used up.
+        let taken = self.tls.writer().write_vectored(pieces).map_err(|_| mistake(KEY_IS_WORN))?;
+        self.key_bytes += taken as u64;
+        self.unsent = self.count_unsent()?;
         Ok(taken)
     }
 
-    /// Adds a record of data, unless there is none. If a new key is due, that comes first.
-    fn seal_data(&mut self, plain: &[u8]) -> io::Result<()> {
-        if plain.is_empty() {
-            return Ok(());
-        }
-        if std::mem::take(&mut self.control.owes_key_update) || self.keys.is_worn() {
-            self.update_key()?;
-        }
-        self.seal(ContentType::ApplicationData, plain)
-    }
-
-    fn update_key(&mut self) -> io::Result<()> {
-        if !self.keys.is_tls13() {
-            self.close();
-            return Err(mistake(KEY_IS_WORN));
-        }
-        self.seal(ContentType::Handshake, &KEY_UPDATE)?;
-        self.keys.update_sealer().map_err(explained)
-    }
-
-    /// Adds one record to those that wait.
-    pub(super) fn seal(&mut self, kind: ContentType, plain: &[u8]) -> io::Result<()> {
-        self.keys.sealer.seal(kind, plain, &mut self.sealed).map_err(explained)
+    /// No record waits in rustls, so this only asks for its state.
+    fn count_unsent(&mut self) -> io::Result<usize> {
+        Ok(self.tls.process_new_packets().map_err(explained)?.tls_bytes_to_write())
     }
 
     /// Writes all sealed bytes. After an error, the rest of them still wait.
     pub fn send(&mut self, to: &mut dyn Write) -> io::Result<()> {
-        while self.unsent() > 0 {
-            match to.write(&self.sealed[self.sent..])? {
+        while self.tls.wants_write() {
+            match self.tls.write_tls(to)? {
                 0 => return Err(ErrorKind::WriteZero.into()),
-                sent => self.sent += sent,
+                sent => self.unsent = self.unsent.saturating_sub(sent),
             }
         }
-        (self.sealed, self.sent) = (Vec::new(), 0);
         Ok(())
     }
 
-    /// Seals the record that says that this side sends no more, or that tells the other side of its
-    /// mistake.
+    /// Seals the record that says that this side sends no more. After a mistake of the other side,
+    /// the alert of rustls takes its place, if there is one.
     pub fn close(&mut self) {
-        if !std::mem::replace(&mut self.is_closed, true)
-            && let Some(alert) = self.failure.as_deref().map_or(Some(goodbye()), alert_for)
-        {
-            // Without the alert, the other side still sees the end of the stream.
-            let _ = self.seal(ContentType::Alert, &alert);
+        if !std::mem::replace(&mut self.is_closed, true) && self.failure.is_none() {
+            self.tls.send_close_notify();
         }
     }
 }

@@ -13,8 +13,8 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
 
+use super::algorithms::provider;
 use super::facts::Facts;
-use super::provider;
 use super::trusted::{self, Trusted};
 use crate::settings::ClientAuth;
 use hutong_protocol::security::mapping::MappingRules;

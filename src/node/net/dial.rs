@@ -78,7 +78,7 @@ async fn shake_hands(stream: &mut Stream, mut negotiation: Negotiation) -> io::R
         let result = negotiation.step(&wire[..read], &mut reply);
         result.and(send(stream, &reply).await)?;
         if negotiation.is_done() {
-            return negotiation.finish();
+            return Ok(negotiation.finish());
         }
         read = poll_fn(|context| stream.poll_read(context, &mut wire)).await?;
         if read == 0 {

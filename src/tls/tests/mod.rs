@@ -1,5 +1,5 @@
-//! Handshakes and sessions, mostly without sockets. The other side is an ordinary connection of
-//! rustls wherever it can be, so that a mistake isn't made on both sides alike.
+//! Handshakes and sessions, mostly without sockets. The other side is a bare connection of rustls
+//! wherever it can be, so that a mistake isn't made on both sides alike.
 
 mod handshakes;
 mod sessions;
@@ -8,7 +8,6 @@ mod streams;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::sync::Arc;
 
-use rustls::client::UnbufferedClientConnection;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{
@@ -17,7 +16,7 @@ use rustls::{
 };
 
 use super::certificates::ForClients;
-use super::negotiation::{Negotiation, Side};
+use super::negotiation::Negotiation;
 use super::provider;
 use super::server::Handshake;
 use super::session::Session;
@@ -34,13 +33,14 @@ impl Configs {
         let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
         let server = ServerConfig::builder_with_provider(of_server.into());
         let server = server.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        let mut server = server.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+        let server = server.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(own.cert.der().clone()).unwrap();
         let client = ClientConfig::builder_with_provider(of_client.into());
         let client = client.with_safe_default_protocol_versions().unwrap();
         let mut client = client.with_root_certificates(roots).with_no_client_auth();
-        (client.enable_secret_extraction, server.enable_secret_extraction) = (true, true);
+        // For the tests that seal records of their own choice.
+        client.enable_secret_extraction = true;
         Configs { client, server }
     }
 
@@ -50,8 +50,8 @@ impl Configs {
 
     fn own_client(&self) -> Negotiation {
         let name = "localhost".try_into().unwrap();
-        let tls = UnbufferedClientConnection::new(self.client.clone().into(), name).unwrap();
-        Negotiation::new(Side::Client(Box::new(tls)))
+        let tls = ClientConnection::new(self.client.clone().into(), name).unwrap();
+        Negotiation::new(tls.into())
     }
 
     fn own_server(&self, asks_for_certificates: bool) -> Handshake {
@@ -86,7 +86,7 @@ impl Configs {
                 };
                 if session.is_some() || client.is_done() {
                     other.receive(&reply).unwrap();
-                    return (session.unwrap_or_else(|| client.finish().unwrap()), other);
+                    return (session.unwrap_or_else(|| client.finish()), other);
                 }
             }
         }

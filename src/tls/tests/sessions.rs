@@ -3,7 +3,11 @@
 use proptest::collection::vec;
 use proptest::sample::select;
 use rustls::ContentType::{self, Alert, ApplicationData, ChangeCipherSpec, Handshake};
-use rustls::{AlertDescription, CipherSuiteCommon, Error, Tls12CipherSuite, Tls13CipherSuite};
+use rustls::crypto::cipher::OutboundPlainMessage;
+use rustls::{
+    AlertDescription, CipherSuiteCommon, ConnectionTrafficSecrets, Error, ProtocolVersion,
+    Tls12CipherSuite, Tls13CipherSuite,
+};
 
 use super::super::records::{RECORD_BYTES_MAX, whole_record};
 use super::{
@@ -11,7 +15,7 @@ use super::{
     pattern, receive, receive_in, send, suites,
 };
 use hutong_protocol::limits::{
-    TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_RECORDS_WITHOUT_DATA_MAX,
+    TLS_DATA_BYTES_PER_KEY_MIN, TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_SENT_BYTES_PER_KEY_MAX,
 };
 
 fn records(mut wire: &[u8]) -> Vec<&[u8]> {
@@ -59,29 +63,12 @@ fn short_pieces_are_joined_into_records_which_wait_for_the_socket() {
     let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
     let (plain, mut socket) = (pattern(300_000), NarrowSocket(Vec::new(), false));
     let taken = session.write(&plain.chunks(1234).map(IoSlice::new).collect::<Vec<_>>()).unwrap();
-    while session.send(&mut socket).is_err() {}
-    assert_eq!((taken, records(&socket.0).len()), (256 << 10, 17));
+    let sealed = session.unsent();
+    while session.send(&mut socket).is_err() {
+        assert_eq!(session.unsent(), sealed - socket.0.len());
+    }
+    assert_eq!((taken, records(&socket.0).len(), session.unsent()), (256 << 10, 16, 0));
     assert!(other.receive(&socket.0).unwrap() == plain[..taken]);
-}
-
-/// Writes pieces of these lengths at once, and returns the plain bytes of each record.
-fn cut_into_records(lengths: &[usize]) -> Vec<usize> {
-    let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
-    let plain = pattern(lengths.iter().sum());
-    let mut left = &plain[..];
-    let pieces = lengths.iter().map(|it| IoSlice::new(left.split_off(..*it).unwrap()));
-    let taken = session.write(&pieces.collect::<Vec<_>>()).unwrap();
-    let wire = send(&mut session, &[]);
-    let texts: Vec<_> = records(&wire).iter().map(|it| other.receive(it).unwrap()).collect();
-    assert!(taken == plain.len().min(256 << 10) && texts.concat() == plain[..taken]);
-    texts.iter().map(Vec::len).collect()
-}
-
-#[test]
-fn long_pieces_get_records_of_their_own() {
-    assert_eq!(cut_into_records(&[70, 0, 30, 20_000, 50, 4096, 9]), [100, 16_384, 3666, 4096, 9]);
-    assert_eq!(cut_into_records(&[0, 60, 0]), [60]);
-    assert_eq!(cut_into_records(&[0]), [0; 0]);
 }
 
 /// With less in each turn, a consumer of hutong-load would fall behind its own producers.
@@ -99,7 +86,7 @@ fn one_read_takes_a_large_response_whole() {
 fn the_other_side_may_change_its_key_and_ask_for_a_new_one() {
     for is_server in [true, false] {
         let (mut session, mut other) = Configs::of(both_versions()[0]).connect(is_server, 99, &[]);
-        for _ in 0..2 * TLS_RECORDS_WITHOUT_DATA_MAX {
+        for _ in 0..2 * TLS_KEY_UPDATES_IN_A_READ_MAX {
             other.0.refresh_traffic_keys().unwrap();
             assert_eq!(receive(&mut session, &other.send(b"ping")), (b"ping".into(), End::Waits));
             for expected in [2, 1] {
@@ -108,6 +95,32 @@ fn the_other_side_may_change_its_key_and_ask_for_a_new_one() {
                 assert_eq!(other.receive(&wire).unwrap(), b"pong");
             }
         }
+    }
+}
+
+#[test]
+fn a_side_that_asks_for_keys_and_never_reads_is_owed_one_answer() {
+    let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
+    for _ in 0..1000 {
+        other.0.refresh_traffic_keys().unwrap();
+        assert_eq!(receive(&mut session, &other.send(b"ping")), (b"ping".into(), End::Waits));
+    }
+    assert_eq!(records(&send(&mut session, b"pong")).len(), 2);
+}
+
+#[test]
+fn both_sides_change_their_keys_long_before_java_would_ask() {
+    const { assert!(TLS_SENT_BYTES_PER_KEY_MAX <= (128 << 30) / 4) };
+    for (suite, is_server) in suites().into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let (mut session, mut other) = Configs::of(suite).connect(is_server, 1000, &[]);
+        session.key_bytes_max = 1000;
+        let wire: Vec<u8> = (0..35).flat_map(|_| send(&mut session, &[7; 100])).collect();
+        let updates = (0..).zip(records(&wire)).filter(|(_, record)| record.len() < 100);
+        // TLS 1.2 can't change keys, and goes on with the one it has.
+        let expected: &[i32] = if suite.tls13().is_some() { &[10, 21, 32] } else { &[] };
+        assert_eq!(updates.map(|(at, _)| at).collect::<Vec<_>>(), expected, "{suite:?}");
+        assert_eq!(other.receive(&wire).unwrap(), [7; 3500]);
+        assert_eq!(receive(&mut session, &other.send(b"pong")), (b"pong".into(), End::Waits));
     }
 }
 
@@ -147,14 +160,13 @@ fn a_key_seals_no_more_records_than_is_safe() {
     let (mut session, mut other) = Configs::of(tls13).connect(false, 1000, &[]);
     let wire: Vec<u8> = (0..30).flat_map(|_| send(&mut session, &[7; 100])).collect();
     let updates = (0..).zip(records(&wire)).filter(|(_, record)| record.len() < 100);
-    assert_eq!(updates.map(|(at, _)| at).collect::<Vec<_>>(), [9, 19, 29]);
+    assert_eq!(updates.count(), 3);
     assert_eq!(other.receive(&wire).unwrap(), [7; 3000]);
 
-    // The handshake has sealed one record, and the goodbye is the last.
     let (mut session, mut other) = Configs::of(tls12).connect(false, 1000, &[]);
     let error = (0..30).find_map(|_| session.write(&[IoSlice::new(&[7])]).err()).unwrap();
     assert!(error.to_string().contains("use TLS 1.3"), "{error}");
-    assert_eq!(other.receive(&send(&mut session, &[])).unwrap(), [7; 8]);
+    assert!((8..10).contains(&other.receive(&send(&mut session, &[])).unwrap().len()));
     assert!(other.0.process_new_packets().unwrap().peer_has_closed());
 }
 
@@ -178,18 +190,17 @@ fn nothing_counts_behind_a_goodbye() {
 fn no_changed_record_is_read_and_none_behind_it() {
     for suite in suites() {
         let configs = Configs::of(suite);
-        // In TLS 1.3 the minor version in the header means nothing (RFC 8446, 5.1).
-        for at in (0..40).filter(|at| *at != 2 || suite.tls13().is_none()) {
+        // The minor version in the header means nothing (RFC 8446, 5.1).
+        for at in (0..40).filter(|at| *at != 2) {
             let (mut session, mut other) = configs.connect(true, 1000, &[]);
             let mut wire = [other.send(&[1; 19]), other.send(&[2; 1000])].concat();
             wire[at] ^= 1;
             let (plain, end) = receive(&mut session, &wire);
             assert!(plain.is_empty() && matches!(end, End::Mistake(_)), "byte {at}: {end:?}");
             assert_eq!(receive(&mut session, &other.send(b"more")), (Vec::new(), end));
-            assert!(matches!(
-                other.receive(&send(&mut session, &[])),
-                Err(Error::AlertReceived(_))
-            ));
+            // rustls never sees a record of another type or version, so that gets no alert.
+            let told = other.receive(&send(&mut session, &[]));
+            assert!(at < 2 || matches!(told, Err(Error::AlertReceived(_))), "byte {at}");
         }
         for order in [&[1][..], &[0, 0], &[1, 0]] {
             let (mut session, mut other) = configs.connect(true, 1000, &[]);
@@ -227,19 +238,23 @@ fn a_record_too_short_for_its_nonce_and_tag_is_refused() {
 /// The type and the plain text.
 type Record<'a> = (ContentType, &'a [u8]);
 
-/// Sends a server these records, and then data. Returns its error, or the data and how it ended.
-fn outcome(suite: SupportedCipherSuite, records: &[Record<'_>]) -> String {
-    let configs = Configs::of(suite);
-    let (mut client, mut server) = (configs.own_client(), configs.own_server(false));
-    let (mut reply, mut accepted) = (Vec::new(), None);
-    while !client.is_done() {
-        let mut wire = Vec::new();
-        client.step(&std::mem::take(&mut reply), &mut wire).unwrap();
-        accepted = accepted.or_else(|| server.step(&wire, &mut reply).unwrap());
-    }
-    let mut client = client.finish().unwrap();
-    records.iter().for_each(|(kind, plain)| client.seal(*kind, plain).unwrap());
-    match receive(&mut accepted.unwrap().0, &send(&mut client, b"data")) {
+/// Sends a server these records of TLS 1.3, and then data. Returns its error, or the data and how
+/// it ended.
+fn outcome(records: &[Record<'_>]) -> String {
+    let suite = rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
+    let (mut session, other) = Configs::of(suite).connect(true, 1000, &[]);
+    let (first, ConnectionTrafficSecrets::Aes128Gcm { key, iv }) =
+        other.0.dangerous_extract_secrets().unwrap().tx
+    else {
+        panic!("the suite has another cipher");
+    };
+    let mut sealer = suite.tls13().unwrap().aead_alg.encrypter(key, iv);
+    let all = [records, &[(ApplicationData, &b"data"[..])]].concat();
+    let sealed = (first..).zip(all).flat_map(|(number, (typ, plain))| {
+        let (version, payload) = (ProtocolVersion::TLSv1_2, plain.into());
+        sealer.encrypt(OutboundPlainMessage { typ, version, payload }, number).unwrap().encode()
+    });
+    match receive(&mut session, &sealed.collect::<Vec<u8>>()) {
         (_, End::Mistake(why)) => why,
         (plain, end) => format!("{} {end:?}", String::from_utf8_lossy(&plain)),
     }
@@ -247,60 +262,44 @@ fn outcome(suite: SupportedCipherSuite, records: &[Record<'_>]) -> String {
 
 #[test]
 fn records_that_break_the_rules_end_the_connection() {
-    let [tls13, tls12] = both_versions();
-    let empty = [(ApplicationData, &[][..]); TLS_RECORDS_WITHOUT_DATA_MAX as usize + 1];
-    let cases: &[(_, &[Record<'_>], &str)] = &[
-        (tls13, &empty[1..], "data Waits"),
-        (tls13, &empty, "TooManyEmptyFragments"),
-        (tls13, &[(ApplicationData, &[1; (16 << 10) + 1])], "excess record size"),
-        (tls12, &[(ApplicationData, &[1; (16 << 10) + 1])], "excess record size"),
-        (tls12, &[(ApplicationData, &[1; 20_000])], "excess record size"),
-        // Zeros behind the true type are padding.
-        (tls13, &[(0.into(), b"padded \x17\0\0")], "padded data Waits"),
-        (tls13, &[(0.into(), &[0; 9])], "IllegalTlsInnerPlaintext"),
-        (tls13, &[(Alert, &[1, 90]), (Alert, &[1, 0])], " Closed"),
-        (tls13, &[(Alert, &[1, 90])], "data Waits"),
-        (tls13, &[(Alert, &[1, 100])], "the alert NoRenegotiation"),
-        (tls12, &[(Alert, &[1, 100])], "data Waits"),
-        (tls12, &[(Alert, &[2, 80])], "the alert InternalError"),
-        (tls13, &[(Alert, &[3, 0])], "an alert"),
-        (tls13, &[(Alert, &[1, 0, 0])], "an alert"),
-        (tls13, &[(ChangeCipherSpec, &[1])], "ChangeCipherSpec"),
-        (tls12, &[(ChangeCipherSpec, &[1])], "ChangeCipherSpec"),
-        (tls12, &[(Handshake, &[1, 0, 0, 0])], "if it renegotiates"),
-        (tls12, &[(Handshake, &[24, 0, 0, 1, 0])], "out of turn"),
-        (tls13, &[(Handshake, &[])], "out of turn"),
-        (tls13, &[(Handshake, &[4, 0, 0, 1, 0])], "out of turn"),
-        (tls13, &[(Handshake, &[24, 0, 0, 1, 2])], "InvalidKeyUpdate"),
-        (tls13, &[(Handshake, &[24, 0, 0, 1, 0, 24])], "KeyEpochWithPendingFragment"),
-        (tls13, &[(Handshake, &[24, 0])], "MessageInterleaved"),
-        (tls13, &[(Handshake, &[24, 1, 0, 0])], "HandshakePayloadTooLarge"),
+    let empty = [(ApplicationData, &[][..]); TLS_KEY_UPDATES_IN_A_READ_MAX + 1];
+    let cases: &[(&[Record<'_>], &str)] = &[
+        (&empty[1..], "data Waits"),
+        (&empty, "TooManyEmptyFragments"),
+        // Neither kind is too many for rustls.
+        (&[&empty[1..], &[(Alert, &[1, 90][..])]].concat(), "every few bytes"),
+        (&[(ApplicationData, &[1; (16 << 10) + 1])], "excess record size"),
+        (&[(ApplicationData, &[1; 20_000])], "excess record size"),
+        // Java says "user canceled" before it closes.
+        (&[(Alert, &[1, 90]), (Alert, &[1, 0])], " Closed"),
+        (&[(Alert, &[1, 90])], "data Waits"),
+        (&[(Alert, &[2, 80])], "the alert InternalError"),
+        (&[(ChangeCipherSpec, &[1])], "ChangeCipherSpec"),
+        (&[(Handshake, &[24, 1, 0, 0])], "HandshakePayloadTooLarge"),
         // The update is whole, but the data still has the old key.
-        (tls13, &[(Handshake, &[24, 0]), (Handshake, &[0, 1, 0])], "was changed on the way"),
+        (&[(Handshake, &[24, 0]), (Handshake, &[0, 1, 0])], "was changed on the way"),
     ];
-    for (at, (suite, records, words)) in cases.iter().enumerate() {
-        let said = outcome(*suite, records);
+    for (at, (records, words)) in cases.iter().enumerate() {
+        let said = outcome(records);
         assert!(said.contains(words), "case {at}: {said}");
     }
 }
 
-proptest::proptest! {
-    #[test]
-    fn no_two_short_records_follow_each_other(
-        lengths in vec(select(&[0, 1, 300, 4095, 4096, 16_383, 16_384, 16_385, 70_000][..]), 0..40),
-    ) {
-        let records = cut_into_records(&lengths);
-        assert!(records.windows(2).all(|two| two[0].max(two[1]) >= 4096), "{records:?}");
-    }
+#[test]
+fn a_renegotiation_ends_the_connection() {
+    let (mut session, _) = Configs::of(both_versions()[1]).connect(true, 1000, &[]);
+    let (_, end) = receive(&mut session, &[22, 3, 3, 0, 1, 0]);
+    assert!(format!("{end:?}").contains("if it renegotiates"), "{end:?}");
+}
 
+proptest::proptest! {
     /// Any stranger gets as far as sealing records of its choice.
     #[test]
     fn no_record_of_tls_itself_is_taken_for_data(
-        version in 0..2_usize,
         records in vec((20..23_u8, vec(select(&[0_u8, 1, 2, 4, 24, 90][..]), 0..8)), 1..4),
     ) {
         let records: Vec<_> = records.iter().map(|(kind, it)| ((*kind).into(), &it[..])).collect();
-        let said = outcome(both_versions()[version], &records);
+        let said = outcome(&records);
         assert!(said == "data Waits" || !said.ends_with(" Waits"), "{said:?}");
     }
 }

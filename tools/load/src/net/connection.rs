@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_tls::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX};
+use hutong_tls::sender::Sender;
 use hutong_tls::session::Session;
 
 use super::renewal::Renewal;
@@ -29,7 +30,7 @@ pub struct Connection {
     /// new login.
     released: usize,
     /// Whether the socket had no room for all of the last flush. Nothing more is sealed then,
-    /// because a session only frees its records when all have left.
+    /// because the records would only pile up.
     is_blocked: bool,
     input: Vec<u8>,
     /// How many bytes of `input` are filled.
@@ -71,8 +72,8 @@ impl Connection {
         &mut self.out
     }
 
-    /// Appends bytes to the requests. With TLS, whole records of them are encrypted where they are.
-    /// So the generator goes over a large batch once, as it does to copy it in plain text.
+    /// Appends bytes to the requests. With TLS, whole records of them go straight to the session,
+    /// which saves a copy of a large batch.
     pub fn put(&mut self, mut bytes: &[u8]) {
         // A new login may have to come before these bytes.
         if let (Some(tls), None, false) = (&mut self.tls, &self.renewal, self.is_blocked) {
@@ -135,13 +136,13 @@ impl Connection {
     fn write_released(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             if self.is_blocked {
-                tls.send(&mut self.stream)?;
+                tls.send(&mut Sender(&self.stream))?;
             }
-            // As in plain text, all requests go with one system call.
+            // All requests are sealed first, so that they take few system calls.
             while self.sent < self.released {
                 self.sent += tls.write(&[IoSlice::new(&self.out[self.sent..self.released])])?;
             }
-            return tls.send(&mut self.stream);
+            return tls.send(&mut Sender(&self.stream));
         }
         while self.sent < self.released {
             match self.stream.write(&self.out[self.sent..self.released])? {
