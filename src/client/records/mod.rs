@@ -1,6 +1,6 @@
 //! Fetches records from any Kafka broker, and hands out those that a consumer may see.
 //!
-//! The modules below have what `hutong produce` and `hutong consume` share.
+//! The modules below have what producers and consumers share.
 
 pub mod leaders;
 pub mod retry;
