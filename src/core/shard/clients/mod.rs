@@ -16,7 +16,7 @@
 //! - `producer_ids`: ids for idempotent and transactional producers
 //! - `transactions/coordinator`: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn
 //! - `transactions/enrol`: parks a request with records or offsets while its groups ask the
-//! coordinator
+//!   coordinator
 //! - `transactions/describe`, `transactions/abort`: the requests of operators
 //! - `transactions/waiting`, `transactions/codes`: the requests that wait, their responses, and the
 //!   error codes of each version
