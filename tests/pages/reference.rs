@@ -130,7 +130,9 @@ fn options<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
             None => (help, String::new()),
         };
         if arg.get_action().takes_values() && !arg.is_require_equals_set() {
-            default.extend(arg.get_default_values().iter().map(|it| it.to_string_lossy()));
+            let shown =
+                arg.get_default_values().iter().filter(|_| !arg.is_hide_default_value_set());
+            default.extend(shown.map(|it| it.to_string_lossy()));
             let values = arg.get_possible_values().into_iter().filter(|it| !it.is_hide_set());
             let values: Vec<String> = values.map(|it| it.get_name().to_owned()).collect();
             if values.iter().any(|value| !help.contains(value)) {
