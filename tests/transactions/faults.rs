@@ -1,5 +1,4 @@
-//! What the tests do to a cluster: hold messages between coordinator and member, and change
-//! leaders.
+//! Faults for the tests: held messages between coordinator and member, and changes of leaders.
 
 use hutong::journal::page::MemoryPage;
 use hutong::model::ids::{NodeId, RaftGroupId};

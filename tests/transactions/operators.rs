@@ -20,7 +20,7 @@ use crate::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
 
 impl Cluster {
-    /// What the coordinator says about a transactional id.
+    /// The state of a transactional id, as its coordinator describes it.
     pub fn describe(&mut self, id: &str) -> TransactionState {
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id)]);
         let node = self.coordinator_of(id);
