@@ -4,10 +4,9 @@ import itertools
 import logging
 import sys
 
+from kafka import KafkaConsumer, KafkaProducer
 from kafka.net.sasl.oauth import AbstractTokenProvider
 from pipe import Login, key_and_value, main, show
-
-from kafka import KafkaConsumer, KafkaProducer
 
 
 def settings(login: Login) -> dict[str, object]:

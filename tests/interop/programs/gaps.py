@@ -7,11 +7,10 @@ import subprocess
 import sys
 
 from confluent_kafka import Producer
+from kafka import KafkaProducer
 from pipe import Login
 from plan import CODECS, check, wait_until
 from topics import COMPACT_SOON, SECONDS, Topics
-
-from kafka import KafkaProducer
 
 # A word is a batch, and a letter a record. Each x is replaced by the next x, and each K is kept.
 # Batches lose their start, their end, their middle, everything and nothing. The last one is there

@@ -9,7 +9,6 @@ from plan import check
 from puppet import TIMEOUT_MS, Puppet, refused
 from stage import JAVA, Stage, main
 from topics import SECONDS
-
 from transactions import CLIENTS
 
 
