@@ -24,6 +24,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/replica", &["journal", "limits", "model"]),
     ("core/metadata", &["limits", "model", "security"]),
     ("core/shard", CORE),
+    ("core/coordinator", &["limits", "model", "replicated"]),
+    ("core/transactions", &["limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
     // takes complete frames. From `metadata`, only the nodes and groups are needed. `duplex` is
@@ -98,6 +100,7 @@ const CORE: &[&str] = &[
     "dense",
     "replica",
     "partition",
+    "replicated",
     "coordinator",
     "security",
     "metadata",

@@ -5,6 +5,7 @@
 //! - `dense`: the files in which records stay after the journal
 //! - `replica`: one member of a Raft group
 //! - `partition`: a partition as consumers see it
+//! - `replicated`: the shape that the next two share
 //! - `coordinator`: consumer groups and their offsets
 //! - `transactions`: transactions, and how they end
 //! - `metadata`: the catalog of topics, settings and nodes
@@ -18,5 +19,6 @@ pub mod journal;
 pub mod metadata;
 pub mod partition;
 pub mod replica;
+pub mod replicated;
 pub mod shard;
 pub mod transactions;

@@ -100,7 +100,7 @@ impl Cluster {
         self.until(3000, |cluster| {
             (0..3).map(RaftGroupId).all(|group| {
                 let logs = cluster.shards().filter_map(|(_, shard)| shard.groups().get(group));
-                let stores: Vec<_> = logs.map(|log| &log.log.transactions.store).collect();
+                let stores: Vec<_> = logs.map(|log| &log.log.stores.transactions).collect();
                 stores.windows(2).all(|pair| pair[0] == pair[1])
             })
         });

@@ -19,7 +19,7 @@ fn assert_stores_last(cluster: &mut Cluster) {
     let coordinator = cluster.group_of(FAR);
     let stores = |cluster: &Cluster| -> Vec<Store> {
         let groups = cluster.shards().filter_map(|(_, shard)| shard.groups().get(coordinator));
-        groups.map(|group| group.log.consumer_groups.clone()).collect()
+        groups.map(|group| group.log.stores.consumer_groups.clone()).collect()
     };
     cluster.run_ms(500);
     let live = vec![stores(cluster).remove(0); cluster.node_count()];

@@ -40,7 +40,7 @@ impl Cluster {
     fn offset_of(&self, group: &str, (topic, number): Partition) -> (Option<i64>, bool) {
         let (catalog, groups) = (self.catalog(), self.shard(0).expect("it runs").groups());
         let key = catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].key;
-        let store = &groups.get(catalog.coordinator_of(group)).unwrap().log.consumer_groups;
+        let store = &groups.get(catalog.coordinator_of(group)).unwrap().log.stores.consumer_groups;
         let offset = store.group(group).and_then(|group| group.offsets.get(&key));
         (offset.map(|it| it.offset), store.staged_bytes() > 0)
     }

@@ -9,10 +9,11 @@ use std::rc::Rc;
 
 use super::classic::{Answer, Caller, Classic, ClassicGroup, Context, Fault};
 use super::modern::{ConsumerGroup, Env};
-use super::outbox::{Outbox, Then};
+use super::outbox::{Assigned, Outbox, Then};
 use super::record::{CommittedOffset, Record};
 use super::registry::{LiveGroup, Registry};
 use super::store::{Members, Store};
+use crate::replicated::Batch;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -146,28 +147,16 @@ impl Coordinator {
         self.outbox.take_answers()
     }
 
-    /// Whether there are records to append.
-    pub(crate) fn has_decided(&self) -> bool {
-        self.outbox.has_records()
-    }
-
-    /// The next batch of records to append, with its number. Batches must be appended in this
-    /// order. `applied` must be called with the number once the batch is applied.
-    pub(crate) fn take_batch(&mut self) -> Option<(u64, Vec<u8>)> {
+    /// The next batch to append. `applied` must be called with its number once it is applied.
+    pub(crate) fn take_batch(&mut self) -> Option<Batch> {
         self.outbox.take_batch()
     }
 
     /// This batch and all earlier ones were applied.
     pub fn applied(&mut self, context: Context<'_>, batch: u64) {
-        while let Some(applied) = self.outbox.next_applied(batch) {
-            self.groups.applied(applied.last_record);
-            for then in applied.then {
-                match then {
-                    Then::Nothing => {}
-                    Then::Answer(caller, answer) => self.outbox.answer(caller, answer),
-                    Then::Synced { group } => self.classic().assigned(context, &group),
-                }
-            }
+        self.groups.applied(batch);
+        while let Some(Assigned(group)) = self.outbox.next_step(batch) {
+            self.classic().assigned(context, &group);
         }
     }
 

@@ -1,8 +1,7 @@
 //! Consumer groups: their members, who reads which partition, and the committed offsets.
 //!
-//! There are two kinds of state. The [`Store`] is the result of all records in a Raft group's
-//! journal. Every replica has it, only applied entries change it, and a new leader starts from
-//! it. The live state belongs to the leader alone. It says who waits for what, and until when.
+//! They have the shape of [`crate::replicated`]: every replica has the [`Store`], and the leader a
+//! [`Coordinator`], which knows who waits for what, and until when.
 //!
 //! - `record`: the records about consumer groups in a journal
 //! - `store`: the result of all records that were applied

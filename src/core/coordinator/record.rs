@@ -27,7 +27,7 @@ use bytes::Bytes;
 
 use super::modern::record::{ModernRecord, decode_batch, encode_batch};
 use hutong_protocol::model::codec::{
-    DecodeError, Reader, put_bytes, put_count, put_option, put_text,
+    DecodeError, Reader, put_bytes, put_count, put_option, put_text, read_all,
 };
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -218,17 +218,7 @@ impl Record {
     /// The records in `bytes`, in order. It ends after the first one that can't be read, since
     /// nothing behind that can be trusted.
     pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> + use<'_> {
-        let mut reader = Reader::new(bytes);
-        std::iter::from_fn(move || {
-            if reader.rest.is_empty() {
-                return None;
-            }
-            let record = Record::decode_next(&mut reader);
-            if record.is_err() {
-                reader = Reader::new(&[]);
-            }
-            Some(record)
-        })
+        read_all(bytes, Record::decode_next)
     }
 
     fn decode_next(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {

@@ -68,10 +68,10 @@ pub(crate) struct Registry {
     /// The ids of all groups, to go through them in order.
     ids: BTreeSet<Rc<str>>,
     timers: BTreeSet<(Time, Rc<str>)>,
-    /// Groups that had no members when the record with this number was their last one.
+    /// Groups that had no members when this batch had their last record.
     emptied: BTreeSet<(u64, Rc<str>)>,
-    /// The number of the last record that was applied.
-    applied_record: u64,
+    /// The number of the last batch that was applied.
+    applied_batch: u64,
     /// How much memory all groups took when they were last counted.
     held_bytes: usize,
 }
@@ -79,8 +79,8 @@ pub(crate) struct Registry {
 #[derive(Debug)]
 struct Entry {
     group: LiveGroup,
-    /// The number of the last record about its members, or 0.
-    last_record: u64,
+    /// The batch with the last record about its members, or 0.
+    last_batch: u64,
     timer: Option<Time>,
     /// How much memory the group took when it was last counted.
     counted_bytes: usize,
@@ -143,7 +143,7 @@ impl Registry {
         match self.groups.get_mut(&id) {
             Some(entry) => entry.group = group,
             None => {
-                let entry = Entry { group, last_record: 0, timer: None, counted_bytes: 0 };
+                let entry = Entry { group, last_batch: 0, timer: None, counted_bytes: 0 };
                 self.groups.insert(Rc::clone(&id), entry);
                 self.ids.insert(Rc::clone(&id));
             }
@@ -152,29 +152,29 @@ impl Registry {
         id
     }
 
-    /// A group without members is deleted by the record with this number.
-    pub fn delete(&mut self, id: &str, record: u64) {
+    /// A group without members is deleted by a record in this batch.
+    pub fn delete(&mut self, id: &str, batch: u64) {
         self.put(id, LiveGroup::Modern(ConsumerGroup::new()));
-        self.recorded(id, record);
+        self.recorded(id, batch);
         self.finish_event(id);
     }
 
-    /// The record with this number describes the group's members.
-    pub fn recorded(&mut self, id: &str, record: u64) {
+    /// A record in this batch describes the group's members.
+    pub fn recorded(&mut self, id: &str, batch: u64) {
         if let Some(entry) = self.groups.get_mut(id) {
-            entry.last_record = record;
+            entry.last_batch = batch;
         }
     }
 
     /// Whether all records about the group's members are applied.
     pub(crate) fn is_applied(&self, id: &str) -> bool {
-        self.groups.get(id).is_none_or(|entry| entry.last_record <= self.applied_record)
+        self.groups.get(id).is_none_or(|entry| entry.last_batch <= self.applied_batch)
     }
 
-    /// All records up to this one are applied.
-    pub fn applied(&mut self, record: u64) {
-        self.applied_record = record;
-        while self.emptied.first().is_some_and(|(last, _)| *last <= record)
+    /// All batches up to this one are applied.
+    pub fn applied(&mut self, batch: u64) {
+        self.applied_batch = batch;
+        while self.emptied.first().is_some_and(|(last, _)| *last <= batch)
             && let Some((_, id)) = self.emptied.pop_first()
         {
             self.finish_event(&id);
@@ -188,7 +188,7 @@ impl Registry {
         let bytes = entry.group.held_bytes();
         self.held_bytes -= std::mem::replace(&mut entry.counted_bytes, bytes);
         self.held_bytes += bytes;
-        let (is_empty, last) = (entry.group.is_empty(), entry.last_record);
+        let (is_empty, last) = (entry.group.is_empty(), entry.last_batch);
         // The classic protocol sets its timers itself, since finding a classic group's earliest
         // deadline takes a look at each member.
         if let LiveGroup::Modern(group) = &entry.group {
@@ -197,7 +197,7 @@ impl Registry {
                 self.wake_at(id, next);
             }
         }
-        if is_empty && last <= self.applied_record {
+        if is_empty && last <= self.applied_batch {
             self.forget(id);
         } else if is_empty && let Some(id) = self.id(id) {
             self.emptied.insert((last, id));

@@ -20,6 +20,7 @@ use std::ops::Bound;
 use super::modern::ModernState;
 use super::modern::record::{decode_batch, encode_batch};
 use super::record::{ClassicState, CommittedOffset, Record};
+use crate::replicated;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count};
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -241,6 +242,20 @@ impl Store {
             return Err(DecodeError::Inconsistent("the staged offsets are missing".to_owned()));
         }
         Ok(store)
+    }
+}
+
+impl replicated::Store for Store {
+    fn is_empty(&self) -> bool {
+        self.is_empty()
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.encode(out);
+    }
+
+    fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        Store::decode(bytes).map(|store| *self = store)
     }
 }
 

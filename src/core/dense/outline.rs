@@ -67,12 +67,7 @@ pub struct Outlines {
 impl Outlines {
     /// Notes an entry that was applied, and lies at byte `at` of a segment. All lists together take
     /// at most `memory_bytes`.
-    pub fn note(
-        &mut self,
-        entry: &Entry<'_>,
-        (segment, at): (SegmentId, u64),
-        memory_bytes: usize,
-    ) {
+    pub fn note(&mut self, entry: &Entry<'_>, segment: SegmentId, at: u64, memory_bytes: usize) {
         if std::mem::replace(&mut self.last_crc, entry.crc) != entry.header.previous_crc {
             self.open = None;
         }

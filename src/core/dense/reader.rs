@@ -74,7 +74,7 @@ impl BlockReader {
                 break;
             }
             if self.gathered.insert(block.place(), None).is_none()
-                && let Some(extent) = self.extent(storage, group, (key, block))
+                && let Some(extent) = self.extent(storage, group, key, block)
             {
                 sweep.add(key, block, extent);
             }
@@ -87,12 +87,13 @@ impl BlockReader {
         &mut self,
         storage: &mut dyn Storage,
         group: RaftGroupId,
-        (key, block): (PartitionKey, Block),
+        key: PartitionKey,
+        block: Block,
     ) -> Result<&[u8], Stop> {
         let bytes = match block.bytes {
             0 => return Ok(&[]),
             _ if block.is_scattered() => self.gathered[&block.place()].as_deref(),
-            _ => self.extent(storage, group, (key, block)),
+            _ => self.extent(storage, group, key, block),
         };
         bytes.map(|bytes| &bytes[block.batches(bytes)]).ok_or(Stop::Rotten(key, block))
     }
@@ -102,7 +103,8 @@ impl BlockReader {
         &mut self,
         storage: &mut dyn Storage,
         group: RaftGroupId,
-        (key, block): (PartitionKey, Block),
+        key: PartitionKey,
+        block: Block,
     ) -> Option<&[u8]> {
         let (at, bytes) = block.extent();
         let known = self.windows.iter().position(|(file, ..)| *file == block.file);

@@ -13,6 +13,7 @@ use super::jobs::outcomes::Outcomes;
 use super::jobs::rewrite::{Pieces, Rewrite, Round, Source};
 use super::reader::BlockReader;
 use super::*;
+use crate::dense::jobs::NewFile;
 use crate::partition::transactions::Aborted;
 use hutong_protocol::kafka::compact;
 use hutong_protocol::kafka::control_batch::Marker;
@@ -103,7 +104,7 @@ impl Node {
         let offsets = Offset(offsets.start as i64)..Offset(offsets.end as i64);
         let (purged, dropped, batches) = (Offset(0), Offset(0), batches.into());
         let parcel = Parcel { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
-        let output = (self.manifest.next_file(), Class::Lasting);
+        let output = NewFile { file: self.manifest.next_file(), class: Class::Lasting };
         self.run(Task::Store(Store::new(output, vec![parcel], Vec::new())));
     }
 
@@ -117,7 +118,7 @@ impl Node {
         let (key, period_ms, outcomes) = (KEY, i64::MAX, Outcomes::new(self.aborted.clone()));
         let source =
             Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
-        let output = (self.manifest.next_file(), Class::Compacted);
+        let output = NewFile { file: self.manifest.next_file(), class: Class::Compacted };
         let pieces =
             Pieces { bytes: 200, last: self.manifest.skip_files(self.more_pieces), room: 0 };
         let task = Rewrite::new(output, vec![source], KeyMap::new(1, 7), false);
@@ -130,7 +131,7 @@ impl Node {
         let (mut reader, mut records) = (BlockReader::default(), Vec::new());
         let manifest = self.manifest.clone();
         for block in manifest.blocks_from(KEY, Offset(0)) {
-            let batches = reader.read(self, GROUP, (KEY, *block)).ok()?;
+            let batches = reader.read(self, GROUP, KEY, *block).ok()?;
             for (range, header) in record_batch::batches(batches) {
                 records
                     .extend(header.is_control().then_some((header.base_offset as usize, MARKER)));

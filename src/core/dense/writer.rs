@@ -42,7 +42,8 @@ impl Writer {
     pub fn add(
         &mut self,
         storage: &mut dyn Storage,
-        (key, offsets): (PartitionKey, Range<Offset>),
+        key: PartitionKey,
+        offsets: Range<Offset>,
         batches: &[u8],
         undated: i64,
     ) -> Result<(), IoFailure> {

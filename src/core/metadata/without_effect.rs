@@ -8,6 +8,8 @@
 //!
 //! Settings without effect that every release knows are in the tables of topic and broker settings.
 
+use std::ops::RangeInclusive;
+
 use super::setting::ConfigKind::{self, Boolean, Double, Int, List, Long};
 use super::setting::{DefaultValue, Rule, Setting, find};
 use super::topic_settings::ONLY_DELETE;
@@ -30,16 +32,16 @@ pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
     setting("remote.storage.enable", Boolean, "false", Rule::Boolean, LOCAL),
     setting("remote.log.copy.disable", Boolean, "false", Rule::Boolean, LOCAL),
     setting("remote.log.delete.on.disable", Boolean, "false", Rule::Boolean, LOCAL),
-    number("local.retention.ms", Long, -2, (-2, i64::MAX), LOCAL),
-    number("local.retention.bytes", Long, -2, (-2, i64::MAX), LOCAL),
-    number(HIDDEN, Int, 0, (0, i32::MAX as i64), ""),
+    number("local.retention.ms", Long, -2, -2..=i64::MAX, LOCAL),
+    number("local.retention.bytes", Long, -2, -2..=i64::MAX, LOCAL),
+    number(HIDDEN, Int, 0, 0..=i32::MAX as i64, ""),
 ];
 
 /// The other topic settings among them.
 pub(super) const KEPT_LATER: &[Setting] = &[
     DECOMPRESSED_MAX,
-    number("remote.copy.lag.ms", Long, 0, (-1, i64::MAX), LOCAL),
-    number("remote.copy.lag.bytes", Long, -1, (-1, i64::MAX), LOCAL),
+    number("remote.copy.lag.ms", Long, 0, -1..=i64::MAX, LOCAL),
+    number("remote.copy.lag.bytes", Long, -1, -1..=i64::MAX, LOCAL),
     setting(
         "errors.deadletterqueue.group.enable",
         Boolean,
@@ -64,15 +66,14 @@ const GZIP_LEVEL: Setting = setting(
     Rule::NumberOr { or: -1, min: 1, max: 9 },
     COMPRESSED_BY_PRODUCERS,
 );
-const LZ4_LEVEL: Setting =
-    number("compression.lz4.level", Int, 9, (1, 17), COMPRESSED_BY_PRODUCERS);
+const LZ4_LEVEL: Setting = number("compression.lz4.level", Int, 9, 1..=17, COMPRESSED_BY_PRODUCERS);
 const ZSTD_LEVEL: Setting =
-    number("compression.zstd.level", Int, 3, (-131_072, 22), COMPRESSED_BY_PRODUCERS);
+    number("compression.zstd.level", Int, 3, -131_072..=22, COMPRESSED_BY_PRODUCERS);
 const DECOMPRESSED_MAX: Setting = number(
     "max.decompressed.message.bytes",
     Int,
     2_147_483_639,
-    (1, i32::MAX as i64),
+    1..=i32::MAX as i64,
     "Accepted for compatibility, without effect: there is a fixed limit for all that is \
      decompressed for one request.",
 );
@@ -198,10 +199,10 @@ const fn number(
     name: &'static str,
     kind: ConfigKind,
     default: i64,
-    (min, max): (i64, i64),
+    range: RangeInclusive<i64>,
     documentation: &'static str,
 ) -> Setting {
-    let rule = Rule::Number { min, max };
+    let rule = Rule::Number { min: *range.start(), max: *range.end() };
     Setting { name, kind, default: DefaultValue::Number(default), rule, documentation }
 }
 

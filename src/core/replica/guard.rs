@@ -120,7 +120,9 @@ mod tests {
     use raft::eraftpb::Entry;
 
     use super::*;
+    use crate::replica::wire::MESSAGE_TYPES;
     use crate::replica::{Descriptor, Incoming, Members, ReplicaStart, Vote, Work, wire};
+    use hutong_protocol::model::position::Chain;
     use hutong_protocol::model::position::Position;
 
     fn place(index: u64) -> Descriptor {
@@ -138,7 +140,12 @@ mod tests {
             node: NodeId(0),
             members,
             vote,
-            applied: (LogIndex(applied as u64), Term(last), place(applied as u64).end()),
+            applied: Chain {
+                index: LogIndex(applied as u64),
+                term: Term(last),
+                end: place(applied as u64).end(),
+                crc: 0,
+            },
             entries: places.skip(applied).collect(),
             may_be_lost: false,
             seed: 7,
@@ -205,24 +212,11 @@ mod tests {
     }
 
     fn any_message() -> impl Strategy<Value = Message> {
-        let kinds = [
-            MessageType::MsgAppend,
-            MessageType::MsgAppend,
-            MessageType::MsgAppendResponse,
-            MessageType::MsgRequestVote,
-            MessageType::MsgRequestVoteResponse,
-            MessageType::MsgSnapshot,
-            MessageType::MsgHeartbeat,
-            MessageType::MsgHeartbeatResponse,
-            MessageType::MsgTransferLeader,
-            MessageType::MsgTimeoutNow,
-            MessageType::MsgRequestPreVote,
-            MessageType::MsgRequestPreVoteResponse,
-        ];
+        let kinds = [&[MessageType::MsgAppend][..], &MESSAGE_TYPES].concat();
         let numbers = (number(), number(), number(), number(), number(), number(), number());
         let more = (any::<bool>(), -1..2i64, any::<bool>());
         let terms = prop::collection::vec(0..9u64, 0..4);
-        let parts = (prop::sample::select(kinds.to_vec()), numbers, more, terms);
+        let parts = (prop::sample::select(kinds), numbers, more, terms);
         parts.prop_map(|(msg_type, numbers, (reject, priority, is_transfer), terms)| {
             let (term, log_term, index, commit, commit_term, reject_hint, request_snapshot) =
                 numbers;

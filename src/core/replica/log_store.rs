@@ -8,7 +8,7 @@ use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
 use hutong_protocol::limits::RAFT_ENTRIES_PER_MESSAGE_MAX;
-use hutong_protocol::model::position::{LogIndex, Position, Term};
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 /// The place of an entry in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,10 +72,10 @@ impl LogStore {
     pub fn new(
         hard_state: HardState,
         conf_state: ConfState,
-        base: (LogIndex, Term, Position),
+        base: Chain,
         entries: Vec<(Term, Descriptor)>,
     ) -> LogStore {
-        let (base_index, base_term, base_end) = base;
+        let Chain { index: base_index, term: base_term, end: base_end, .. } = base;
         let entries = (base_index.0 + 1..)
             .zip(entries)
             .map(|(index, (term, descriptor))| Stored {
@@ -278,7 +278,8 @@ mod tests {
             crc: number as u32,
         };
         let entries = terms.iter().enumerate().map(|(at, term)| (Term(*term), place(at)));
-        let base = (LogIndex(base.0), Term(base.1), Position(4096));
+        let base =
+            Chain { index: LogIndex(base.0), term: Term(base.1), end: Position(4096), crc: 0 };
         LogStore::new(HardState::default(), ConfState::default(), base, entries.collect())
     }
 

@@ -12,7 +12,7 @@ use crate::replica::wire::{self, WireError};
 use crate::replica::{ASIDE_TICKS, Replica, node_of, raft_id};
 use hutong_protocol::limits::RAFT_NUMBER_MAX;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::position::{Chain, LogIndex, Term};
 
 /// A member that lacks no more entries than this will have them in a moment.
 const NEARLY_ALL: u64 = 64;
@@ -130,7 +130,7 @@ impl Replica {
             message.msg_type,
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
         );
-        if asks_for_vote && !self.may_vote_for((message.log_term, message.index)) {
+        if asks_for_vote && !self.may_vote_for(&message) {
             return Ok(());
         }
         message.to = raft_id(self.node);
@@ -146,7 +146,8 @@ impl Replica {
     /// Whether this replica may vote for a candidate whose last entry has this term and index.
     /// After a start it may not vote at first, and then only for a log as long as that of any
     /// earlier candidate.
-    fn may_vote_for(&mut self, last: (u64, u64)) -> bool {
+    fn may_vote_for(&mut self, request: &Message) -> bool {
+        let last = (request.log_term, request.index);
         if self.silent > 0 {
             self.longest_asked = self.longest_asked.max(last);
         }
@@ -215,7 +216,7 @@ impl Replica {
     pub(crate) fn append_message(
         &self,
         to: NodeId,
-        previous: (LogIndex, Term),
+        previous: Chain,
         entries: &[(Term, LogIndex, Descriptor)],
     ) -> Option<Outgoing> {
         if !self.is_leader() {
@@ -226,8 +227,8 @@ impl Replica {
             to: raft_id(to),
             from: raft_id(self.node),
             term: self.raw.raft.term,
-            index: previous.0.0,
-            log_term: previous.1.0,
+            index: previous.index.0,
+            log_term: previous.term.0,
             commit: self.raw.raft.raft_log.committed,
             ..Message::default()
         };

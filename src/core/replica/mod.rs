@@ -34,7 +34,7 @@ use crate::replica::log_store::LogStore;
 use crate::replica::status::Leaderships;
 use hutong_protocol::limits::{RAFT_MESSAGE_BYTES_MAX, RAFT_MESSAGES_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::position::{LogIndex, Position, Term};
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 mod guard;
 pub mod log_store;
@@ -72,7 +72,7 @@ pub struct ReplicaStart {
     pub members: Members,
     pub vote: Vote,
     /// The last entry that is applied and covered by the checkpoint.
-    pub applied: (LogIndex, Term, Position),
+    pub applied: Chain,
     /// The entries that were recovered behind it, in order.
     pub entries: Vec<(Term, Descriptor)>,
     /// Whether other members may know this node by a data directory that was lost.
@@ -149,7 +149,7 @@ struct Persisting {
 impl Replica {
     /// A replica that continues from what is on disk. It is a follower until it wins an election.
     pub fn new(start: ReplicaStart) -> Replica {
-        let (applied, applied_term, applied_end) = start.applied;
+        let Chain { index: applied, term: applied_term, end: applied_end, .. } = start.applied;
         let last_term = start.entries.last().map_or(applied_term, |(term, _)| *term);
         // An entry may reach the disk before the vote of its term. Then the term is known and the
         // vote isn't. The vote can't have gone to another node (raft thesis, 3.8).

@@ -8,7 +8,7 @@ fn start() -> ReplicaStart {
         node: NodeId(0),
         members: Members::formed(vec![NodeId(0)]),
         vote: Vote::default(),
-        applied: (LogIndex(0), Term(0), Position(4096)),
+        applied: Chain { index: LogIndex(0), term: Term(0), end: Position(4096), crc: 0 },
         entries: Vec::new(),
         may_be_lost: false,
         seed: 7,
@@ -70,7 +70,7 @@ fn commit_follows_flush() {
 fn a_restart_goes_on_in_a_later_term_with_what_was_recovered() {
     let mut replica = Replica::new(ReplicaStart {
         vote: Vote { term: Term(4), voted_for: Some(NodeId(0)) },
-        applied: (LogIndex(9), Term(3), Position(9 * 4096)),
+        applied: Chain { index: LogIndex(9), term: Term(3), end: Position(9 * 4096), crc: 0 },
         entries: vec![(Term(4), entry(9)), (Term(5), entry(10))],
         ..start()
     });

@@ -35,7 +35,7 @@ pub enum WireError {
 }
 
 /// The messages that are sent to other nodes. Their type bytes are Raft's own numbers.
-const MESSAGE_TYPES: [MessageType; 11] = [
+pub(super) const MESSAGE_TYPES: [MessageType; 11] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
     MessageType::MsgRequestVote,

@@ -45,7 +45,7 @@ use crate::shard::log::entry::LogEvent;
 use crate::shard::log::retention::Upkeep;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
-use crate::shard::replication::groups::RaftGroups;
+use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use crate::shard::replication::snapshot_transfer::member_reads::MemberReads;
 use crate::shard::start::open;
 use crate::shard::turn::access::AccessUpkeep;
@@ -112,7 +112,7 @@ pub struct Shard<P: Page> {
     holdings: Holdings,
     level: LevelChanges,
     serving: Serving,
-    events: Vec<(usize, LogEvent)>,
+    events: Vec<(GroupIndex, LogEvent)>,
     intake: Intake,
     state: State,
     /// This turn left work for another one, which should follow at once.

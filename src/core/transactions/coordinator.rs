@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::id_state::{IdState, Phase, Rise, Verdict};
 use super::leader::{Context, Leader};
 use super::message::{Asker, Enrolment, Message};
-use super::outbox::{Outbox, Then, Waiter};
+use super::outbox::{Outbox, Step, Then, Waiter};
 use super::record::Record;
 use super::timers::{Clock, REPEAT_MS};
 use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
@@ -37,6 +37,16 @@ pub(super) struct LiveId {
     heir: Option<Caller>,
     /// The newest connection over which a request of version 1 came.
     connection: Option<ConnectionId>,
+}
+
+/// An EndTxn request.
+#[derive(Clone, Copy, Debug)]
+pub struct EndRequest<'a> {
+    pub id: &'a str,
+    pub producer: Producer,
+    pub connection: ConnectionId,
+    pub commit: bool,
+    pub protocol: Protocol,
 }
 
 /// How a transaction ends.
@@ -86,7 +96,7 @@ impl LiveId {
         };
         for waiter in self.waiters.extract_if(.., is_free) {
             self.heir.take_if(|heir| *heir == waiter.caller);
-            outbox.answers.push((waiter.caller, Answer::Done(waiter.producer)));
+            outbox.answer(waiter.caller, Answer::Done(waiter.producer));
         }
     }
 
@@ -182,7 +192,7 @@ impl Leader {
         match live.heir.filter(|_| named.is_none()) {
             // Nobody knows the present epoch yet. So attempts that fail don't use up epochs.
             Some(earlier) => {
-                self.outbox.answers.push((earlier, Answer::Refused(Fault::Busy)));
+                self.outbox.answer(earlier, Answer::Refused(Fault::Busy));
                 live.record(&mut self.outbox);
             }
             None => self.decide(id, End::Init { is_same: named.is_some() }, context),
@@ -203,7 +213,8 @@ impl Leader {
     /// last outcome. Before that they would take new records for those of the last transaction.
     pub fn add(
         &mut self,
-        (caller, connection): (Caller, ConnectionId),
+        caller: Caller,
+        connection: ConnectionId,
         enrolment: &Enrolment<'_>,
         groups: Vec<RaftGroupId>,
         now: Now,
@@ -223,7 +234,7 @@ impl Leader {
             let LiveId { id, state, .. } = &self.ids[id];
             let number = state.number - u64::from(state.phase == Phase::Ongoing);
             let (producer, until) = (state.producer, now.time.after_ms(TRANSACTION_WAIT_MS));
-            Then::Await(id.clone(), Waiter { caller, producer, groups, number, until })
+            Then::Step(Step::Await(id.clone(), Waiter { caller, producer, groups, number, until }))
         });
         self.outbox.then(then.unwrap_or_else(|it| Then::Answer(caller, Answer::Refused(it))));
     }
@@ -329,9 +340,8 @@ impl Leader {
     /// Handles EndTxn.
     pub fn end(
         &mut self,
-        (caller, connection): (Caller, ConnectionId),
-        (id, named): (&str, Producer),
-        (commit, protocol): (bool, Protocol),
+        caller: Caller,
+        EndRequest { id, producer: named, connection, commit, protocol }: EndRequest<'_>,
         context: &mut Context<'_>,
     ) {
         let may_be_late = protocol == Protocol::V1 && self.doubts(id, named, connection);
@@ -371,13 +381,13 @@ impl Leader {
         }
         live.enter(phase, context.now);
         self.parts -= std::mem::take(&mut live.parts).len();
-        let (number, own) = (live.state.number, self.outbox.group);
+        let (number, own) = (live.state.number, self.outbox.own.group);
         let outcome = Outcome { producer, number, commit };
         let mut others = std::mem::take(&mut live.state.groups);
         others.retain(|group| *group != own);
         live.state.unconfirmed.extend(others.iter().map(|group| (*group, outcome)));
         let decision = live.take_record();
-        live.recorded = match self.participant.close(outcome, self.outbox.term) {
+        live.recorded = match self.participant.close(outcome, self.outbox.own.term) {
             Some(ending) => self.outbox.end(Some(&decision), ending),
             None => self.outbox.record(&decision),
         };
@@ -387,7 +397,7 @@ impl Leader {
         }
         if was_open {
             let timed_out = end == End::Forced { timed_out: true };
-            self.outbox.then(Then::Count { commit, timed_out });
+            self.outbox.then(Then::Step(Step::Count { commit, timed_out }));
         }
         self.timers.arm(live, context.now.time.after_ms(REPEAT_MS));
     }

@@ -1,16 +1,17 @@
 //! The leader of one group, which is a coordinator and a participant at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::coordinator::LiveId;
 use super::id_state::Phase;
 use super::message::{Asker, Enrolment, Envelope, Message};
-use super::outbox::{Batch, Outbox, Then};
+use super::outbox::{Ending, Outbox, Sender, Step};
 use super::participant::Participant;
 use super::store::Store;
 use super::timers::Timers;
 use super::words::{Answer, Caller, Outcome};
+use crate::replicated::Batch;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Wallclock};
@@ -29,7 +30,6 @@ pub struct Leader {
     pub(super) timers: Timers,
     /// The newest connection that was open while another node may have led.
     pub(super) older_connections: Option<ConnectionId>,
-    counted: Numbers,
 }
 
 /// The time, settings and resources that a leader's decisions depend on.
@@ -69,23 +69,27 @@ pub struct Numbers {
 
 impl Leader {
     /// Continues with the state that the last leader recorded. `written` has the producer ids of
-    /// each partition's open transactions, and `counted` the counters of earlier terms.
+    /// each partition's open transactions.
     pub fn recover(
-        (group, term): (RaftGroupId, Term),
+        group: RaftGroupId,
+        term: Term,
         store: &Store,
         written: impl Iterator<Item = (i64, PartitionKey)>,
         older_connections: Option<ConnectionId>,
-        counted: Numbers,
         now: Now,
     ) -> Leader {
         let mut leader = Leader {
             ids: BTreeMap::new(),
             parts: 0,
             participant: Participant::recover(store, written, now),
-            outbox: Outbox::new(group, term),
+            outbox: Outbox::new(Sender {
+                group,
+                term,
+                messages: Vec::new(),
+                endings: VecDeque::new(),
+            }),
             timers: Timers::default(),
             older_connections,
-            counted,
         };
         store.ids().for_each(|(id, stored)| leader.inherit(id, stored, now));
         leader
@@ -93,7 +97,7 @@ impl Leader {
 
     /// The term in which it leads.
     pub fn term(&self) -> Term {
-        self.outbox.term
+        self.outbox.own.term
     }
 
     /// Handles a message of another group's leader.
@@ -115,7 +119,7 @@ impl Leader {
             }
             Message::Admit { asker, number, timeout_ms, owed } => {
                 owed.into_iter().for_each(|outcome| self.on_outcome(from, term, &id, outcome));
-                self.on_admit(term, (producer.id, asker.caller), number, timeout_ms, context.now);
+                self.on_admit(term, producer.id, asker.caller, number, timeout_ms, context.now);
             }
             Message::Refuse { asker, fault } => self.on_refuse(producer.id, asker.caller, fault),
             Message::Outcome { number, commit } => {
@@ -130,7 +134,7 @@ impl Leader {
                 self.outbox.send(from, &id, producer, Message::Partitions { asker, keys });
             }
             Message::Partitions { asker, keys } => {
-                self.outbox.answers.push((asker.caller, Answer::Partitions(producer.id, keys)));
+                self.outbox.answer(asker.caller, Answer::Partitions(producer.id, keys));
             }
         }
     }
@@ -145,26 +149,28 @@ impl Leader {
         live.state.groups.len()
     }
 
-    /// The batches to append, in this order.
-    pub(crate) fn take_batches(&mut self) -> impl Iterator<Item = Batch> {
-        self.outbox.batches.drain(..)
+    /// The next batch to append, and the markers that must go into the same entry.
+    pub(crate) fn take_batch(&mut self) -> Option<(Batch, Vec<Ending>)> {
+        let batch = self.outbox.take_batch()?;
+        let endings = &mut self.outbox.own.endings;
+        let count = endings.partition_point(|(number, _)| *number == batch.number);
+        Some((batch, endings.drain(..count).map(|(_, ending)| ending).collect()))
     }
 
-    /// This batch and all earlier ones were applied.
-    pub fn applied(&mut self, batch: u64) {
-        while let Some(then) = self.outbox.next_after(batch) {
-            match then {
-                Then::Answer(caller, answer) => self.outbox.answers.push((caller, answer)),
-                Then::Send(to, envelope) => self.outbox.messages.push((to, envelope)),
-                Then::Await(id, waiter) => {
+    /// This batch and all earlier ones were applied. Their transactions are added to `counted`.
+    pub fn applied(&mut self, batch: u64, counted: &mut Numbers) {
+        while let Some(step) = self.outbox.next_step(batch) {
+            match step {
+                Step::Send(to, envelope) => self.outbox.own.messages.push((to, envelope)),
+                Step::Await(id, waiter) => {
                     let Some(live) = self.ids.get_mut(&id) else { continue };
                     live.waiters.push(waiter);
                     live.release_waiters(&mut self.outbox);
                 }
-                Then::Count { commit, timed_out } => {
-                    self.counted.committed += u64::from(commit);
-                    self.counted.aborted += u64::from(!commit);
-                    self.counted.timed_out += u64::from(timed_out);
+                Step::Count { commit, timed_out } => {
+                    counted.committed += u64::from(commit);
+                    counted.aborted += u64::from(!commit);
+                    counted.timed_out += u64::from(timed_out);
                 }
             }
         }
@@ -172,21 +178,16 @@ impl Leader {
 
     /// The answers that are due.
     pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
-        std::mem::take(&mut self.outbox.answers)
+        self.outbox.take_answers()
     }
 
     /// The messages that are due, each with the group that it is for.
     pub(crate) fn take_messages(&mut self) -> Vec<(RaftGroupId, Envelope)> {
-        std::mem::take(&mut self.outbox.messages)
+        std::mem::take(&mut self.outbox.own.messages)
     }
 
-    /// The counters alone.
-    pub fn counted(&self) -> Numbers {
-        self.counted
-    }
-
-    /// The counters and the gauges. Only the partitions know `aborted_kept`.
-    pub fn numbers(&self, store: &Store, now: Wallclock) -> Numbers {
+    /// Adds the gauges to the counters. Only the partitions know `aborted_kept`.
+    pub fn numbers(&self, store: &Store, counted: Numbers, now: Wallclock) -> Numbers {
         let states = || self.ids.values().map(|live| &live.state);
         let open = || states().filter(|state| state.phase == Phase::Ongoing);
         let overdue = store.all_opened().map(|it| now.0 - it.since.0 - i64::from(it.timeout_ms));
@@ -196,7 +197,7 @@ impl Leader {
             oldest_open_ms: open().map(|state| now.0 - state.since.0).fold(0, i64::max) as u64,
             hanging: overdue.filter(|ms| *ms > HANGS_AFTER_MS).count() as u64,
             unconfirmed: states().map(|state| state.unconfirmed.len() as u64).sum(),
-            ..self.counted
+            ..counted
         }
     }
 }

@@ -5,10 +5,8 @@
 
 use std::rc::Rc;
 
-use super::words::{
-    Caller, Fault, Outcome, Part, Producer, Protocol, put_list, read_all, read_id, read_list,
-};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_text};
+use super::words::{Caller, Fault, Outcome, Part, Producer, Protocol, read_id};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_all, read_list};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 
@@ -94,12 +92,12 @@ impl Message {
             Message::Enrol { caller, proven, protocol, parts } => {
                 begin(1, &[caller.0, proven.0]);
                 out.push((*protocol == Protocol::V2).into());
-                put_list(out, parts, Part::encode);
+                put_list(out, parts, |out, it| it.encode(out));
             }
             Message::Admit { asker, number, timeout_ms, owed } => {
                 begin(2, &[asker.term.0, asker.caller.0, *number]);
                 out.extend(timeout_ms.to_le_bytes());
-                put_list(out, owed, Outcome::encode);
+                put_list(out, owed, |out, it| it.encode(out));
             }
             Message::Refuse { asker, fault } => {
                 begin(3, &[asker.term.0, asker.caller.0]);
@@ -117,7 +115,7 @@ impl Message {
             Message::Describe { caller } => begin(7, &[caller.0]),
             Message::Partitions { asker, keys } => {
                 begin(8, &[asker.term.0, asker.caller.0]);
-                put_list(out, keys, |key, out| out.extend(key.0.to_le_bytes()));
+                put_list(out, keys, |out, key| out.extend(key.0.to_le_bytes()));
             }
         }
     }
@@ -128,13 +126,13 @@ impl Message {
                 caller: Caller(reader.u64()?),
                 proven: Term(reader.u64()?),
                 protocol: if reader.boolean()? { Protocol::V2 } else { Protocol::V1 },
-                parts: read_list(reader, Part::decode)?,
+                parts: read_list(reader, usize::MAX, Part::decode)?,
             },
             2 => Message::Admit {
                 asker: read_asker(reader)?,
                 number: reader.u64()?,
                 timeout_ms: reader.u32()?,
-                owed: read_list(reader, Outcome::decode)?,
+                owed: read_list(reader, usize::MAX, Outcome::decode)?,
             },
             3 => Message::Refuse { asker: read_asker(reader)?, fault: Fault::decode(reader)? },
             4 => Message::Outcome { number: reader.u64()?, commit: reader.boolean()? },
@@ -143,7 +141,7 @@ impl Message {
             7 => Message::Describe { caller: Caller(reader.u64()?) },
             8 => Message::Partitions {
                 asker: read_asker(reader)?,
-                keys: read_list(reader, |reader| Ok(PartitionKey(reader.u32()?)))?,
+                keys: read_list(reader, usize::MAX, |reader| Ok(PartitionKey(reader.u32()?)))?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "message about transactions", tag }),
         })

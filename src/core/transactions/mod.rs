@@ -5,8 +5,8 @@
 //! that accepts any data. The end is one record at the coordinator, and then one record with
 //! markers at each participant.
 //!
-//! Every replica has the [`Store`], which only applied records change. A group's [`Leader`] begins
-//! with a copy of it, and works ahead of it. The leader reports nothing before it is applied.
+//! They have the shape of [`crate::replicated`], with a [`Store`] and a [`Leader`]. The leader
+//! reports nothing before it is applied.
 //!
 //! - `words`: the small types that all others share
 //! - `id_state`: the state of a transactional id, and Kafka's rules for its requests
@@ -15,7 +15,7 @@
 //! - `leader`: the leader of one group, which is a coordinator and a participant at once
 //! - `coordinator`, `timers`: new epochs, participants and ends; time-outs and expiry
 //! - `participant`: asks the coordinator before data is accepted, and makes the markers
-//! - `outbox`: the records that were decided, and what waits for them
+//! - `outbox`: the records, markers and messages that were decided
 //! - `restore`: new producer ids and the ends of open transactions, when journals end at different
 //!   moments
 
@@ -31,10 +31,11 @@ mod store;
 mod timers;
 mod words;
 
+pub use coordinator::EndRequest;
 pub use id_state::{IdState, Phase};
 pub use leader::{Context, Leader, Numbers};
 pub use message::{Enrolment, Envelope, Message};
-pub use outbox::{Batch, Ending};
+pub use outbox::Ending;
 pub use participant::Pass;
 pub use record::{Opened, Record};
 pub use restore::{KnownEnds, fence_all};

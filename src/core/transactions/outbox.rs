@@ -1,7 +1,4 @@
-//! A leader's decisions: records to append, and the answers and messages that wait for them.
-//!
-//! An answer waits for a batch even if it has no record of its own. A deposed leader can't commit
-//! that batch, so nobody is told anything from its outdated state.
+//! The records, markers and messages that a leader has decided.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -9,23 +6,14 @@ use std::rc::Rc;
 use super::message::{Envelope, Message};
 use super::record::Record;
 use super::words::{Answer, Caller, Outcome, Producer};
-use hutong_protocol::limits::{
-    ENTRY_BYTES_TARGET, MARKER_RUN_BYTES, TRANSACTION_ANSWERS_WAITING_MAX,
-};
+use crate::replicated;
+use hutong_protocol::limits::{MARKER_RUN_BYTES, TRANSACTION_ANSWERS_WAITING_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
-/// Records and markers that must go into one entry.
-#[derive(Clone, Debug, Default)]
-pub struct Batch {
-    /// The leader's number for it, counted from 1.
-    pub number: u64,
-    pub records: Vec<u8>,
-    pub endings: Vec<Ending>,
-    /// The most bytes that the markers take in the entry.
-    pub marker_bytes: usize,
-}
+pub(super) type Then = replicated::Then<Answer, Step>;
+pub(super) type Outbox = replicated::Outbox<Answer, Step, Sender>;
 
 /// The markers of one transaction.
 #[derive(Clone, Debug)]
@@ -37,8 +25,7 @@ pub struct Ending {
 
 /// The step that follows once a batch is applied.
 #[derive(Debug)]
-pub(super) enum Then {
-    Answer(Caller, Answer),
+pub(super) enum Step {
     Send(RaftGroupId, Envelope),
     /// Go on waiting, for the participants of this id's earlier transactions.
     Await(Rc<str>, Waiter),
@@ -59,47 +46,22 @@ pub(super) struct Waiter {
     pub until: Time,
 }
 
+/// The leader as other groups know it, with its messages and markers.
 #[derive(Debug)]
-pub(super) struct Outbox {
+pub(super) struct Sender {
     pub group: RaftGroupId,
     pub term: Term,
-    pub answers: Vec<(Caller, Answer)>,
     pub messages: Vec<(RaftGroupId, Envelope)>,
-    /// The batches that weren't taken yet. Records go into the last one.
-    pub batches: Vec<Batch>,
-    last_batch: u64,
-    applied: u64,
-    waiting: VecDeque<(u64, Then)>,
+    /// The markers of the batches that weren't taken yet, each with the number of its batch.
+    pub endings: VecDeque<(u64, Ending)>,
 }
 
 impl Outbox {
-    pub(super) fn new(group: RaftGroupId, term: Term) -> Outbox {
-        Outbox {
-            group,
-            term,
-            answers: Vec::new(),
-            messages: Vec::new(),
-            batches: Vec::new(),
-            last_batch: 0,
-            applied: 0,
-            waiting: VecDeque::new(),
-        }
-    }
-
-    /// The batch that has room for more.
-    fn batch(&mut self) -> &mut Batch {
-        let is_full = |it: &Batch| it.records.len() + it.marker_bytes >= ENTRY_BYTES_TARGET;
-        if self.batches.last().is_none_or(is_full) {
-            self.last_batch += 1;
-            self.batches.push(Batch { number: self.last_batch, ..Batch::default() });
-        }
-        self.batches.last_mut().expect("it was just ensured")
-    }
-
     /// Adds a record, and returns the number of its batch.
     pub(super) fn record(&mut self, record: &Record) -> u64 {
-        record.encode(&mut self.batch().records);
-        self.last_batch
+        let batch = self.batch();
+        record.encode(&mut batch.records);
+        batch.number
     }
 
     /// Ends a transaction in this group. The coordinator's `decision` goes into the same batch,
@@ -109,21 +71,19 @@ impl Outbox {
         let Outcome { producer, commit, .. } = ending.outcome;
         let ended = Record::Ended { producer_id: producer.id, commit };
         decision.into_iter().chain([&ended]).for_each(|it| it.encode(&mut batch.records));
-        batch.marker_bytes += ending.partitions.len() * MARKER_RUN_BYTES;
-        batch.endings.push(ending);
-        batch.number
+        batch.partition_bytes += ending.partitions.len() * MARKER_RUN_BYTES;
+        let number = batch.number;
+        self.own.endings.push_back((number, ending));
+        number
     }
 
-    /// Does something once all records so far are applied, and this leader has proven to lead.
-    pub(super) fn then(&mut self, then: Then) {
-        if self.batches.is_empty() {
-            self.batch();
-        }
-        self.waiting.push_back((self.last_batch, then));
+    /// Whether more messages may wait for batches.
+    pub(super) fn has_room(&self) -> bool {
+        self.waiting() < TRANSACTION_ANSWERS_WAITING_MAX
     }
 
     pub(super) fn envelope(&self, id: &Rc<str>, producer: Producer, message: Message) -> Envelope {
-        Envelope { from: self.group, term: self.term, id: id.clone(), producer, message }
+        Envelope { from: self.own.group, term: self.own.term, id: id.clone(), producer, message }
     }
 
     /// Sends a message at once.
@@ -134,10 +94,11 @@ impl Outbox {
         producer: Producer,
         message: Message,
     ) {
-        self.messages.push((to, self.envelope(id, producer, message)));
+        let envelope = self.envelope(id, producer, message);
+        self.own.messages.push((to, envelope));
     }
 
-    /// Sends a message as [`Outbox::then`] says.
+    /// Sends a message once this leader has proven to lead.
     pub(super) fn then_send(
         &mut self,
         to: RaftGroupId,
@@ -145,22 +106,6 @@ impl Outbox {
         of: Producer,
         message: Message,
     ) {
-        self.then(Then::Send(to, self.envelope(id, of, message)));
-    }
-
-    pub(super) fn is_applied(&self, batch: u64) -> bool {
-        batch <= self.applied
-    }
-
-    /// Takes the next thing that has waited for this batch, which is applied now.
-    pub(super) fn next_after(&mut self, batch: u64) -> Option<Then> {
-        self.applied = batch;
-        self.waiting.front().filter(|(needs, _)| *needs <= batch)?;
-        self.waiting.pop_front().map(|(_, then)| then)
-    }
-
-    /// Whether more messages may wait for batches.
-    pub(super) fn has_room(&self) -> bool {
-        self.waiting.len() < TRANSACTION_ANSWERS_WAITING_MAX
+        self.then(Then::Step(Step::Send(to, self.envelope(id, of, message))));
     }
 }

@@ -189,14 +189,15 @@ impl Leader {
     /// first.
     pub(crate) fn enrol(
         &mut self,
-        (caller, until): (Caller, Time),
+        caller: Caller,
+        until: Time,
         coordinator: RaftGroupId,
         enrolment: &Enrolment<'_>,
         now: Now,
     ) -> bool {
         let Enrolment { id, producer, protocol, parts } = *enrolment;
         let parts = if protocol == Protocol::V1 { parts } else { &[] };
-        if coordinator != self.outbox.group {
+        if coordinator != self.outbox.own.group {
             let known =
                 self.participant.coordinators.get(&coordinator).filter(|known| known.is_proven);
             let proven = known.map_or(Term(0), |known| known.term);
@@ -260,11 +261,13 @@ impl Leader {
     pub(super) fn on_admit(
         &mut self,
         coordinator_term: Term,
-        key: (i64, Caller),
+        producer_id: i64,
+        caller: Caller,
         number: u64,
         timeout_ms: u32,
         now: Now,
     ) {
+        let key = (producer_id, caller);
         let Some(&Question { coordinator, ended, .. }) = self.participant.questions.get(&key)
         else {
             return;
@@ -279,13 +282,13 @@ impl Leader {
         {
             let since = now.wallclock;
             self.open(Opened { id, coordinator, producer, number, since, timeout_ms }, &parts, now);
-            self.outbox.answers.push((key.1, Answer::Done(producer)));
+            self.outbox.answer(caller, Answer::Done(producer));
         }
     }
 
     pub(super) fn on_refuse(&mut self, producer_id: i64, caller: Caller, fault: Fault) {
         if self.participant.questions.remove(&(producer_id, caller)).is_some() {
-            self.outbox.answers.push((caller, Answer::Refused(fault)));
+            self.outbox.answer(caller, Answer::Refused(fault));
         }
     }
 

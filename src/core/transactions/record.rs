@@ -3,8 +3,10 @@
 use std::rc::Rc;
 
 use super::id_state::{IdState, Phase, Rise};
-use super::words::{Outcome, Part, Producer, one_of, put_list, read_all, read_id, read_list};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_option, put_text};
+use super::words::{Outcome, Part, Producer, one_of, read_id};
+use hutong_protocol::model::codec::{
+    DecodeError, Reader, put_list, put_option, put_text, read_all, read_list,
+};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Wallclock;
 
@@ -47,7 +49,7 @@ impl Record {
             Record::Added { id, parts } => {
                 out.push(2);
                 put_text(out, id);
-                put_list(out, parts, Part::encode);
+                put_list(out, parts, |out, it| it.encode(out));
             }
             Record::Expired { id } => {
                 out.push(3);
@@ -78,7 +80,10 @@ impl Record {
     fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
         Ok(match reader.u8()? {
             1 => Record::Id { id: read_id(reader)?, state: decode_state(reader)? },
-            2 => Record::Added { id: read_id(reader)?, parts: read_list(reader, Part::decode)? },
+            2 => Record::Added {
+                id: read_id(reader)?,
+                parts: read_list(reader, usize::MAX, Part::decode)?,
+            },
             3 => Record::Expired { id: read_id(reader)? },
             4 => Record::Opened(Opened {
                 id: read_id(reader)?,
@@ -105,8 +110,8 @@ fn encode_state(state: &IdState, out: &mut Vec<u8>) {
     out.push(state.phase as u8);
     out.extend(state.since.0.to_le_bytes());
     out.push(state.is_extended.into());
-    put_list(out, &state.groups, |group, out| out.extend(group.0.to_le_bytes()));
-    put_list(out, &state.unconfirmed, |(group, outcome), out| {
+    put_list(out, &state.groups, |out, group| out.extend(group.0.to_le_bytes()));
+    put_list(out, &state.unconfirmed, |out, (group, outcome)| {
         out.extend(group.0.to_le_bytes());
         outcome.encode(out);
     });
@@ -125,7 +130,9 @@ fn decode_state(reader: &mut Reader<'_>) -> Result<IdState, DecodeError> {
         phase: one_of(reader, "phase", &phases, |phase| phase as u8)?,
         since: Wallclock(reader.i64()?),
         is_extended: reader.boolean()?,
-        groups: read_list(reader, |reader| Ok(RaftGroupId(reader.u32()?)))?,
-        unconfirmed: read_list(reader, |it| Ok((RaftGroupId(it.u32()?), Outcome::decode(it)?)))?,
+        groups: read_list(reader, usize::MAX, |reader| Ok(RaftGroupId(reader.u32()?)))?,
+        unconfirmed: read_list(reader, usize::MAX, |it| {
+            Ok((RaftGroupId(it.u32()?), Outcome::decode(it)?))
+        })?,
     })
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use super::id_state::{IdState, Phase};
 use super::record::{Opened, Record};
 use super::words::Part;
+use crate::replicated;
 use hutong_protocol::model::codec::DecodeError;
 
 /// The ids whose coordinator a group is, and the transactions in which it takes part.
@@ -97,5 +98,19 @@ impl Store {
             store.apply(record?);
         }
         Ok(store)
+    }
+}
+
+impl replicated::Store for Store {
+    fn is_empty(&self) -> bool {
+        self.is_empty()
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.encode(out);
+    }
+
+    fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        Store::decode(bytes).map(|store| *self = store)
     }
 }

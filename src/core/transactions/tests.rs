@@ -89,8 +89,8 @@ fn messages_are_read_as_they_were_written() {
 }
 
 fn new_leader() -> Leader {
-    let (led, store) = ((RaftGroupId(0), ASKER.term), Store::default());
-    Leader::recover(led, &store, std::iter::empty(), None, Numbers::default(), Now::default())
+    let store = Store::default();
+    Leader::recover(RaftGroupId(0), ASKER.term, &store, std::iter::empty(), None, Now::default())
 }
 
 fn receive(leader: &mut Leader, envelope: Envelope) {
@@ -110,7 +110,7 @@ fn receive(leader: &mut Leader, envelope: Envelope) {
 fn opens(before: &[Envelope], after: &[Envelope]) -> bool {
     let mut leader = new_leader();
     before.iter().for_each(|envelope| receive(&mut leader, envelope.clone()));
-    assert!(!leader.enrol((ASKER.caller, Time::NEVER), COORDINATOR, &ENROLMENT, Now::default()));
+    assert!(!leader.enrol(ASKER.caller, Time::NEVER, COORDINATOR, &ENROLMENT, Now::default()));
     after.iter().for_each(|envelope| receive(&mut leader, envelope.clone()));
     leader.admitted(&ENROLMENT).is_some()
 }
@@ -134,8 +134,8 @@ fn a_coordinator_aborts_an_unknown_transaction_once_it_has_proven_to_lead() {
     let mut coordinator = new_leader();
     receive(&mut coordinator, envelope(2, Message::Remind { number: 4, abort: false }));
     assert_eq!(coordinator.take_messages(), []);
-    let batch = coordinator.take_batches().next().expect("an empty batch is appended");
-    coordinator.applied(batch.number);
+    let (batch, _) = coordinator.take_batch().expect("an empty batch is appended");
+    coordinator.applied(batch.number, &mut Numbers::default());
     assert_eq!(
         coordinator.take_messages()[0].1.message,
         Message::Outcome { number: 4, commit: false }

@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
+pub use crate::replicated::Caller;
 use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
+use hutong_protocol::model::codec::{DecodeError, Reader};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// One instance of a producer.
@@ -39,10 +40,6 @@ pub struct Outcome {
     pub number: u64,
     pub commit: bool,
 }
-
-/// A request that waits for an answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Caller(pub u64);
 
 /// Why a request is refused. The numbers are sent between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,27 +133,4 @@ pub(super) fn one_of<T: Copy>(
 
 pub(super) fn read_id(reader: &mut Reader<'_>) -> Result<Rc<str>, DecodeError> {
     Ok(reader.text(TRANSACTIONAL_ID_BYTES_MAX)?.into())
-}
-
-pub(super) fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: impl Fn(&T, &mut Vec<u8>)) {
-    put_count(out, items.len());
-    items.iter().for_each(|item| put(item, out));
-}
-
-pub(super) fn read_list<'a, T>(
-    reader: &mut Reader<'a>,
-    read: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
-) -> Result<Vec<T>, DecodeError> {
-    (0..reader.count("items", usize::MAX)?).map(|_| read(reader)).collect()
-}
-
-/// Reads items up to the end of the bytes, or up to the first error.
-pub(super) fn read_all<'a, T>(
-    bytes: &'a [u8],
-    read: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
-) -> impl Iterator<Item = Result<T, DecodeError>> {
-    let mut reader = Reader::new(bytes);
-    std::iter::from_fn(move || {
-        (!reader.rest.is_empty()).then(|| read(&mut reader).inspect_err(|_| reader.rest = &[]))
-    })
 }

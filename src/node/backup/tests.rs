@@ -19,6 +19,7 @@ use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::log::marker::marker;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
 const SEGMENT_BYTES: u64 = 32 << 10;
@@ -68,7 +69,7 @@ impl Running {
     /// Writes a checkpoint of all entries.
     fn save(&self) {
         let nothing = Checkpoint::before_all(Members::formed(vec![NODE]));
-        let checkpoint = Checkpoint { applied: self.last, ..nothing }.encode();
+        let checkpoint = Checkpoint { applied: self.last, ..nothing }.encode(FeatureLevel::NEWEST);
         fs::write(group_dir(&self.top.join("data"), GROUP).join("checkpoint"), checkpoint).unwrap();
     }
 

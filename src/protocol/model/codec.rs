@@ -140,3 +140,37 @@ pub fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: impl FnOnce(&mut 
         put(out, value);
     }
 }
+
+/// Appends the count of items, and then each of them.
+pub fn put_list<T>(
+    out: &mut Vec<u8>,
+    items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
+    put: impl Fn(&mut Vec<u8>, T),
+) {
+    let items = items.into_iter();
+    put_count(out, items.len());
+    items.for_each(|item| put(out, item));
+}
+
+/// Reads what [`put_list`] has written, if that is at most `max` items.
+///
+/// # Errors
+/// What is wrong with the count or with an item.
+pub fn read_list<'a, T, All: FromIterator<T>>(
+    reader: &mut Reader<'a>,
+    max: usize,
+    read: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> Result<All, DecodeError> {
+    (0..reader.count("items", max)?).map(|_| read(reader)).collect()
+}
+
+/// Reads items up to the end of the bytes, or up to the first error.
+pub fn read_all<'a, T>(
+    bytes: &'a [u8],
+    read: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> impl Iterator<Item = Result<T, DecodeError>> {
+    let mut reader = Reader::new(bytes);
+    std::iter::from_fn(move || {
+        (!reader.rest.is_empty()).then(|| read(&mut reader).inspect_err(|_| reader.rest = &[]))
+    })
+}

@@ -164,8 +164,8 @@ impl World {
         let coordinator = self.checks.consensus.coordinator_for(&by.group);
         let coordinator = coordinator
             .and_then(|coordinator| held(&self.hosts[place.node], RaftGroupId(coordinator)));
-        let stored =
-            coordinator.and_then(|coordinator| coordinator.log.consumer_groups.group(&by.group));
+        let stored = coordinator
+            .and_then(|coordinator| coordinator.log.stores.consumer_groups.group(&by.group));
         by.group.starts_with(BOTH) && stored.is_some_and(|it| owners(it).all(|it| it != by.owner))
     }
 

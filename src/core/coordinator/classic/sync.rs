@@ -9,6 +9,7 @@ use super::group::State;
 use super::join::check_member;
 use super::words::{Answer, Fault, Sync, Synced};
 use super::{Classic, ClassicGroup, Context, Then};
+use crate::coordinator::outbox::Assigned;
 use crate::coordinator::registry::LiveGroup;
 use crate::coordinator::room::has_room;
 use hutong_protocol::limits::CONSUMER_GROUP_BYTES_MAX;
@@ -89,7 +90,7 @@ impl Classic<'_> {
         group.storing = true;
         let mut state = group.to_stored();
         state.changed_at = context.now.wallclock.0;
-        let then = Then::Synced { group: Rc::clone(id) };
+        let then = Then::Step(Assigned(Rc::clone(id)));
         self.record(id, state, then);
     }
 

@@ -6,9 +6,7 @@ use bytes::Bytes;
 
 use crate::coordinator::modern::{ErrorKind, GroupError, HeartbeatAnswer};
 
-/// A request that waits for an answer. The shard chooses the number, and never uses one twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Caller(pub u64);
+pub use crate::replicated::Caller;
 
 /// The settings that limit what groups may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,6 +17,7 @@ use crate::coordinator::modern::{
     Env, ErrorKind, Heartbeat, ModernState, Partitions, Settings, Topics,
 };
 use crate::coordinator::record::Record;
+use crate::replicated::Batch;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::{Now, Wallclock};
@@ -104,7 +105,8 @@ impl Rig {
     }
 
     fn take(&mut self) {
-        while let Some(batch) = self.coordinator.take_batch() {
+        while let Some(Batch { number, records, .. }) = self.coordinator.take_batch() {
+            let batch = (number, records);
             self.unapplied.push(batch);
         }
         for (caller, answer) in self.coordinator.take_answers() {

@@ -33,11 +33,11 @@ impl Check {
         if let Some(progress) = files.prepare(storage, self.blocks.as_slice().iter().copied()) {
             return progress;
         }
-        if let Some(block) = self.blocks.next() {
-            if files.reader.read(storage, group, block).is_err() {
-                self.rotten.push(block);
+        if let Some((key, block)) = self.blocks.next() {
+            if files.reader.read(storage, group, key, block).is_err() {
+                self.rotten.push((key, block));
             }
-            return Progress::Bytes(block.1.bytes as usize);
+            return Progress::Bytes(block.bytes as usize);
         }
         let directory = Directory::read(group, file, self.file_bytes, &mut |at, into| {
             storage.read(group, file, at, into).map_err(|failure| failure.to_string())

@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::NewFile;
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
-use crate::dense::{Block, Class, Cleaned, Storage};
-use hutong_protocol::model::ids::{DenseId, PartitionKey};
+use crate::dense::{Block, Cleaned, Storage};
+use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// All batches that a node has of some offsets.
@@ -51,7 +52,7 @@ impl Give {
             return Progress::Done(Done::Given(std::mem::take(&mut self.given)));
         };
         if let Some(block) = block {
-            let Ok(batches) = files.reader.read(storage, files.group, (parcel.key, block)) else {
+            let Ok(batches) = files.reader.read(storage, files.group, parcel.key, block) else {
                 self.given.rotten.push((parcel.key, block));
                 return Progress::Bytes(block.read_bytes());
             };
@@ -68,7 +69,7 @@ pub struct Store {
     pub parcels: Vec<Parcel>,
     /// Whether the parcels replace larger blocks, so that the file may use the disk's reserve.
     pub frees_space: bool,
-    output: (DenseId, Class),
+    output: NewFile,
     cleaned: Vec<(PartitionKey, Cleaned)>,
     stored: usize,
 }
@@ -76,7 +77,7 @@ pub struct Store {
 impl Store {
     /// `cleaned` is the state of the partitions' compaction once they have these parcels.
     pub fn new(
-        output: (DenseId, Class),
+        output: NewFile,
         parcels: Vec<Parcel>,
         cleaned: Vec<(PartitionKey, Cleaned)>,
     ) -> Store {
@@ -97,8 +98,8 @@ impl Store {
             return Ok(Progress::Done(Done::Stored));
         };
         self.stored += 1;
-        let covered = (parcel.key, parcel.offsets.clone());
-        writer.add(storage, covered, &parcel.batches, parcel.max_timestamp)?;
+        let offsets = parcel.offsets.clone();
+        writer.add(storage, parcel.key, offsets, &parcel.batches, parcel.max_timestamp)?;
         // The giver may have kept these blocks apart because of their age.
         writer.cut(storage)?;
         Ok(Progress::Bytes(parcel.batches.len()))

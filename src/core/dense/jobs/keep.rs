@@ -33,7 +33,8 @@ pub struct Keep {
 impl Keep {
     /// A task that reads the segment first, unless its `runs` are known.
     pub fn new(
-        (group, file): (RaftGroupId, DenseId),
+        group: RaftGroupId,
+        file: DenseId,
         stretch: Stretch,
         settlers: Vec<Settler>,
         runs: Option<Vec<Run>>,

@@ -18,6 +18,13 @@ use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Wallclock;
 
+/// A dense file that a job writes.
+#[derive(Clone, Copy, Debug)]
+pub struct NewFile {
+    pub file: DenseId,
+    pub class: Class,
+}
+
 /// A step ends once it has gone through this many bytes.
 const STEP_BYTES: usize = READ_CHUNK_BYTES / 2;
 /// Each block or run counts as at least this many bytes of a step.
@@ -182,7 +189,7 @@ impl JobFiles {
     fn create(
         &mut self,
         storage: &mut dyn Storage,
-        (file, class): (DenseId, Class),
+        NewFile { file, class }: NewFile,
         bytes: u64,
         frees_space: bool,
     ) -> Result<Progress, Stop> {

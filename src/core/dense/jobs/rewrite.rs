@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use super::NewFile;
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
-use crate::dense::{Block, Class, Cleaned, Storage};
+use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::kafka::compact::{self, Keyed};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
@@ -57,7 +58,7 @@ pub struct Pieces {
 #[derive(Debug)]
 pub struct Rewrite {
     pub sources: Vec<Source>,
-    output: (DenseId, Class),
+    output: NewFile,
     frees_space: bool,
     /// The free space that the next file asks for, at most.
     room: u64,
@@ -78,12 +79,7 @@ pub struct Rewrite {
 
 impl Rewrite {
     /// A task that writes these sources to one file.
-    pub fn new(
-        output: (DenseId, Class),
-        sources: Vec<Source>,
-        keys: KeyMap,
-        frees_space: bool,
-    ) -> Rewrite {
+    pub fn new(output: NewFile, sources: Vec<Source>, keys: KeyMap, frees_space: bool) -> Rewrite {
         Rewrite {
             left_bytes: bytes_of(sources.iter().flat_map(|source| &source.blocks)),
             sources,
@@ -132,15 +128,15 @@ impl Rewrite {
         };
         if let Some(pieces) = self.pieces
             && writer.bytes() >= pieces.bytes
-            && self.output.0 < pieces.last
+            && self.output.file < pieces.last
         {
-            (self.output.0, self.room) = (DenseId(self.output.0.0 + 1), pieces.room);
+            (self.output.file, self.room) = (DenseId(self.output.file.0 + 1), pieces.room);
             return self.finish(job_files, storage, now);
         }
         self.copied += 1;
         self.left_bytes -= u64::from(block.bytes);
         self.read_bytes += u64::from(block.bytes);
-        let mut batches = job_files.reader.read(storage, job_files.group, (source.key, block))?;
+        let mut batches = job_files.reader.read(storage, job_files.group, source.key, block)?;
         if let Some(round) = source.round {
             self.kept.clear();
             source.sift(&round, batches, &self.keys, &mut self.scratch, &mut self.kept, storage);
@@ -157,7 +153,7 @@ impl Rewrite {
         if turns_dirty || (!batches.is_empty() && writer.open_block().is_some_and(stays_apart)) {
             writer.cut(storage)?;
         }
-        writer.add(storage, (source.key, block.first..block.next), batches, block.max_timestamp)?;
+        writer.add(storage, source.key, block.first..block.next, batches, block.max_timestamp)?;
         Ok(Progress::Bytes(block.read_bytes()))
     }
 
@@ -192,7 +188,7 @@ impl Rewrite {
         if block.next <= dirty {
             return Ok(Progress::Bytes(0));
         }
-        let batches = job_files.reader.read(storage, job_files.group, (source.key, block))?;
+        let batches = job_files.reader.read(storage, job_files.group, source.key, block)?;
         let all = record_batch::batches(batches);
         for (range, _) in all.filter(|(_, header)| !source.outcomes.is_aborted(header)) {
             storage.give_way();

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
+use super::NewFile;
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
@@ -132,10 +133,11 @@ impl Settle {
         let Some(writer) = &mut job_files.writer else {
             let runs = self.runs.iter().filter(|run| run.class == class);
             let bytes = runs.map(|run| run.data.len() as u64).sum();
-            return job_files.create(storage, (self.files[class as usize - 1], class), bytes, true);
+            let output = NewFile { file: self.files[class as usize - 1], class };
+            return job_files.create(storage, output, bytes, true);
         };
         let batches = &self.data[run.data.start as usize..run.data.end as usize];
-        writer.add(storage, (run.key, run.offsets.clone()), batches, run.timestamp)?;
+        writer.add(storage, run.key, run.offsets.clone(), batches, run.timestamp)?;
         self.runs.pop();
         if self.runs.last().is_none_or(|next| next.class != class) {
             job_files.finish(storage, Vec::new())?;

@@ -10,7 +10,7 @@ use hutong_protocol::limits::{
     QUOTAS_MAX, SALT_BYTES_MAX, SUPER_USERS_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX,
 };
 use hutong_protocol::model::codec::{
-    DecodeError, Reader, put_bytes, put_count, put_option, put_text,
+    DecodeError, Reader, put_bytes, put_count, put_list, put_option, put_text, read_list,
 };
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind};
@@ -64,16 +64,18 @@ impl AccessChange {
         Ok(match reader.u8()? {
             USER => AccessChange::User(UserChange {
                 name: reader.text(USER_NAME_BYTES_MAX)?.to_owned(),
-                set: list(reader, Hash::ALL.len(), credential)?,
-                delete: list(reader, Hash::ALL.len(), |it| coded(it, "hash", Hash::from_code))?,
+                set: read_list(reader, Hash::ALL.len(), credential)?,
+                delete: read_list(reader, Hash::ALL.len(), |it| {
+                    coded(it, "hash", Hash::from_code)
+                })?,
                 is_first: reader.boolean()?,
                 random: Secret::new(reader.bytes(SALT_BYTES_MAX)?),
             }),
-            CREATE_ACLS => AccessChange::CreateAcls(list(reader, ACLS_PER_CHANGE_MAX, acl)?),
-            DELETE_ACLS => AccessChange::DeleteAcls(list(reader, ACLS_PER_CHANGE_MAX, acl)?),
+            CREATE_ACLS => AccessChange::CreateAcls(read_list(reader, ACLS_PER_CHANGE_MAX, acl)?),
+            DELETE_ACLS => AccessChange::DeleteAcls(read_list(reader, ACLS_PER_CHANGE_MAX, acl)?),
             QUOTA => AccessChange::Quota {
                 entity: Entity([name(reader)?, name(reader)?, name(reader)?]),
-                rates: list(reader, QuotaKey::ALL.len(), |reader| {
+                rates: read_list(reader, QuotaKey::ALL.len(), |reader| {
                     let key = coded(reader, "quota", |key| QuotaKey::ALL.get(key as usize))?;
                     Ok((*key, reader.option(|it| Ok(Rate(f64::from_le_bytes(it.array()?))))?))
                 })?,
@@ -81,7 +83,7 @@ impl AccessChange {
             SETTINGS => AccessChange::Settings {
                 authorizer: reader.option(Reader::boolean)?,
                 open_without_acl: reader.option(Reader::boolean)?,
-                super_users: reader.option(|it| list(it, SUPER_USERS_BYTES_MAX, principal))?,
+                super_users: reader.option(|it| read_list(it, SUPER_USERS_BYTES_MAX, principal))?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "change of access", tag }),
         })
@@ -127,23 +129,6 @@ impl Access {
         }
         Ok(Access { version, ..access })
     }
-}
-
-fn put_list<T>(
-    out: &mut Vec<u8>,
-    items: impl ExactSizeIterator<Item = T>,
-    put: impl Fn(&mut Vec<u8>, T),
-) {
-    put_count(out, items.len());
-    items.for_each(|item| put(out, item));
-}
-
-fn list<T, All: FromIterator<T>>(
-    reader: &mut Reader<'_>,
-    max: usize,
-    read: impl Fn(&mut Reader<'_>) -> Decoded<T>,
-) -> Decoded<All> {
-    (0..reader.count("items", max)?).map(|_| read(reader)).collect()
 }
 
 fn coded<T>(reader: &mut Reader<'_>, what: &'static str, of: fn(i8) -> Option<T>) -> Decoded<T> {

@@ -41,7 +41,10 @@
 //! - `consumer_groups/describe`: describes, lists and deletes consumer groups
 //! - `consumer_groups/retention`: deletes committed offsets that have expired
 //! - `consumer_groups/topics`: the part of the catalog that consumer groups need
+//! - `waitlist`: the requests that wait for the leaders of consumer groups or transactions
 //! - `random`: the shard's only source of randomness
+
+use kafka_protocol::protocol::StrBytes;
 
 pub mod access;
 pub mod admin;
@@ -52,3 +55,9 @@ pub mod produce;
 pub mod producer_ids;
 pub mod random;
 pub mod transactions;
+mod waitlist;
+
+/// A name or a message for a response.
+fn text(text: &(impl ToString + ?Sized)) -> StrBytes {
+    StrBytes::from_string(text.to_string())
+}

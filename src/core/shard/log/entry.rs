@@ -6,8 +6,8 @@ use crate::metadata::Command;
 use crate::replica::Members;
 use crate::shard::boundary::request_ids::{CommandId, LogStartRequest};
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::states::{Decided, StateKind};
 use crate::shard::log::transactions::Edge;
-use crate::transactions::Batch;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Time;
@@ -19,12 +19,10 @@ pub enum ControlItem {
     Command { command: Command, request_id: Option<CommandId> },
     /// A partition's log start moves.
     LogStart { partition: PartitionKey, offset: Offset, request: Option<LogStartRequest> },
-    /// Records about consumer groups, and the number that their coordinator gave this batch.
-    Coordinator { data: Vec<u8>, batch: Option<u64> },
     /// The members of the group from this entry on.
     Members(Members),
-    /// Records about transactions. On the leader, the markers that go with them as well.
-    Transactions(Batch),
+    /// Records about consumer groups or transactions.
+    State(Decided),
 }
 
 impl ControlItem {
@@ -92,6 +90,6 @@ pub enum LogEvent {
     Command { command: Command, request_id: Option<CommandId> },
     /// A partition's log start has moved.
     LogStart { partition: PartitionKey, request: Option<LogStartRequest> },
-    /// A batch of records about consumer groups was applied.
-    Coordinator { batch: u64 },
+    /// A batch of a leader that is still here was applied.
+    State { kind: StateKind, batch: u64 },
 }

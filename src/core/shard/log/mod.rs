@@ -7,13 +7,14 @@
 //! - `request_queue`: checked batches that wait to be appended
 //! - `append/`: turns the queue into entries. `control` adds what isn't records, and `transactions`
 //!   the markers
-//! - `transactions`: the group's transactions, and what applied entries do to them
+//! - `states`: the stores and leaders of consumer groups and transactions
+//! - `transactions`: the counts of transactions, and what applied entries do to stable offsets
 //! - `replay`: puts an entry that was read from disk or came from the leader into its partitions
 //! - `entry`, `outcome`: what an entry does when it is applied, and what happens to a producer's
 //!   batch
 //! - `partitions`: the partitions of a group, by slot and by key
 //! - `pending_responses`: produce requests that wait until their level is reached
-//! - `checkpoint`: the checkpoint file
+//! - `checkpoint/`: the checkpoint file, and when the next one is due
 //! - `marker`: replaces the checkpoint file while the group receives a snapshot
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `settled`: the group's dense files, and what the journal keeps for their sake
@@ -24,7 +25,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::coordinator::Store;
 use crate::journal::cache::CachedEntry;
 use crate::journal::format::Entry;
 use crate::journal::page::Page;
@@ -43,7 +43,8 @@ use crate::shard::log::partitions::Partitions;
 use crate::shard::log::pending_responses::{PendingResponses, Progress};
 use crate::shard::log::request_queue::RequestQueue;
 use crate::shard::log::settled::Settled;
-use crate::shard::log::transactions::GroupTransactions;
+use crate::shard::log::states::{Leaders, Stores};
+use crate::shard::log::transactions::TransactionCounts;
 use hutong_protocol::limits::{
     JOURNAL_ENTRIES_IN_FLIGHT_MAX, JOURNAL_WRITE_BYTES_ENOUGH, JOURNAL_WRITES_IN_FLIGHT_MAX,
     MemorySizes,
@@ -66,6 +67,7 @@ pub mod replay;
 pub mod request_queue;
 pub mod retention;
 pub mod settled;
+pub mod states;
 pub mod transactions;
 pub mod write_throttle;
 
@@ -80,9 +82,9 @@ pub struct Log<P> {
     pub replica: Replica,
     pub partitions: Partitions,
     pub settled: Settled,
-    /// The committed state of the consumer groups that this group stores.
-    pub consumer_groups: Store,
-    pub transactions: GroupTransactions,
+    pub stores: Stores,
+    pub leaders: Leaders,
+    transaction_counts: TransactionCounts,
     pub queue: RequestQueue,
     pub pending: PendingResponses<PendingProduce>,
     pub checkpoint: CheckpointState,
@@ -129,8 +131,7 @@ pub struct LogParts<P> {
     pub journal: Journal<P>,
     pub replica: Replica,
     pub partitions: Partitions,
-    pub consumer_groups: Store,
-    pub transactions: crate::transactions::Store,
+    pub stores: Stores,
     pub vote_file: VoteFile,
     pub applied: Chain,
     pub checkpoint: CheckpointState,
@@ -155,8 +156,9 @@ impl<P: Page> Log<P> {
             replica: parts.replica,
             partitions: parts.partitions,
             settled: Settled::default(),
-            consumer_groups: parts.consumer_groups,
-            transactions: GroupTransactions::new(parts.transactions),
+            stores: parts.stores,
+            leaders: Leaders::default(),
+            transaction_counts: TransactionCounts::default(),
             queue: RequestQueue::default(),
             pending: PendingResponses::default(),
             checkpoint: parts.checkpoint,
@@ -278,17 +280,6 @@ impl<P: Page> Log<P> {
         levels.max()
     }
 
-    /// This node's coordinator of consumer groups is gone. The next one numbers its batches from
-    /// the beginning, so the old numbers are forgotten.
-    pub(crate) fn forget_batches(&mut self) {
-        let control = self.entries.iter_mut().flat_map(|entry| &mut entry.control);
-        for item in control {
-            if let ControlItem::Coordinator { batch, .. } = item {
-                *batch = None;
-            }
-        }
-    }
-
     /// The end of a partition after all entries that were appended but not applied.
     pub(crate) fn end_of_appended(&self, key: PartitionKey) -> Option<Offset> {
         let grown = self.entries.iter().rev().flat_map(|entry| &entry.grown);
@@ -405,22 +396,15 @@ impl<P: Page> Log<P> {
     /// The journal was given up. It begins anew at its current end.
     pub(crate) fn forget_all(&mut self) {
         let nothing = Chain { end: self.journal.append_position(), ..Chain::default() };
-        self.go_on_from(nothing, Partitions::default(), Store::default(), Default::default());
+        self.go_on_from(nothing, Partitions::default(), Stores::default());
     }
 
     /// Continues from a checkpoint, with no entries behind it in the journal.
-    pub fn go_on_from(
-        &mut self,
-        applied: Chain,
-        partitions: Partitions,
-        consumer_groups: Store,
-        transactions: crate::transactions::Store,
-    ) {
+    pub fn go_on_from(&mut self, applied: Chain, partitions: Partitions, stores: Stores) {
         let end = applied.end;
         self.partitions = partitions;
-        self.consumer_groups = consumer_groups;
-        self.transactions.resign();
-        self.transactions.store = transactions;
+        self.stores = stores;
+        self.leaders.resign();
         self.checkpoint = CheckpointState::new(end);
         self.progress = Progress { append: end, flush: end, received: end, commit: end };
         self.entries.clear();
@@ -497,18 +481,10 @@ impl<P: Page> Log<P> {
                     }
                     event(LogEvent::LogStart { partition, request });
                 }
-                ControlItem::Coordinator { data, batch } => {
-                    let store = &self.transactions.store;
-                    transactions::apply_group_records(&data, store, &mut self.consumer_groups)?;
-                    if let Some(batch) = batch {
-                        event(LogEvent::Coordinator { batch });
-                    }
-                }
-                ControlItem::Transactions(batch) => {
-                    let GroupTransactions { store, leader, .. } = &mut self.transactions;
-                    transactions::apply_records(&batch.records, store, &mut self.consumer_groups)?;
-                    if let Some(leader) = leader.as_mut().filter(|it| it.term() == entry.term) {
-                        leader.applied(batch.number);
+                ControlItem::State(decided) => {
+                    self.stores.apply(&decided)?;
+                    if self.leaders.has(decided.kind, entry.term) {
+                        event(LogEvent::State { kind: decided.kind, batch: decided.batch.number });
                     }
                 }
                 ControlItem::Members(members) => {

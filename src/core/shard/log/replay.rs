@@ -7,10 +7,11 @@ use crate::partition::Partition;
 use crate::partition::index::RunPlace;
 use crate::partition::producers::Sequence;
 use crate::replica::Members;
+use crate::replicated::Batch;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
 use crate::shard::log::partitions::{Partitions, Replayed};
+use crate::shard::log::states::{Decided, StateKind};
 use crate::shard::log::transactions::Edge;
-use crate::transactions::Batch;
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::PartitionKey;
@@ -85,17 +86,16 @@ fn runs(
                 offset: run.base_offset,
                 request: None,
             }),
-            RunKind::Coordinator => appended
-                .control
-                .push(ControlItem::Coordinator { data: entry.data(data).to_vec(), batch: None }),
-            RunKind::Transactions => {
-                let batch = Batch { records: entry.data(data).to_vec(), ..Batch::default() };
-                appended.control.push(ControlItem::Transactions(batch));
-            }
             RunKind::Members => {
                 let members = Members::decode(&mut entry.data(data));
                 let members = members.map_err(|why| format!("in a list of members, {why}"))?;
                 appended.control.push(ControlItem::Members(members));
+            }
+            other => {
+                let kind = StateKind::ALL.into_iter().find(|kind| kind.run() == other);
+                let kind = kind.expect("each other run is of a replicated state");
+                let batch = Batch { records: entry.data(data).to_vec(), ..Batch::default() };
+                appended.control.push(ControlItem::State(Decided { kind, batch, endings: vec![] }));
             }
         }
     }

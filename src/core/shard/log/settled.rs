@@ -269,7 +269,8 @@ impl<P: Page> Log<P> {
         let Some(cached) = cached else { return };
         let entry = Entry::of_page(cached.page.bytes(), cached.position);
         let memory_bytes = self.journal.cache_bytes_max() / 4;
-        self.settled.outlines.note(&entry, self.journal.locate(cached.position), memory_bytes);
+        let (segment, at) = self.journal.locate(cached.position);
+        self.settled.outlines.note(&entry, segment, at, memory_bytes);
     }
 
     /// The size of one of the group's partitions.

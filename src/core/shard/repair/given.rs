@@ -16,7 +16,7 @@ use crate::journal::page::Page;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{JournalPlace, put_damaged};
-use crate::shard::replication::groups::RaftGroups;
+use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use hutong_protocol::limits::{DAMAGED_PLACES_TOLD_MAX, ENTRY_ALIGN_BYTES, REPAIRS_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
@@ -75,7 +75,7 @@ impl<P: Page> Repair<'_, P> {
 
     /// The damaged place itself doesn't prove that this entry lay there, so the entry behind it is
     /// read.
-    pub(super) fn look_behind(&mut self, index: usize, at: Position, came: Came) {
+    pub(super) fn look_behind(&mut self, index: GroupIndex, at: Position, came: Came) {
         let own = self.groups.at_mut(index);
         let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
@@ -94,7 +94,7 @@ impl<P: Page> Repair<'_, P> {
         self.on_looked_behind(index, at, look, looked);
     }
 
-    fn on_looked_behind(&mut self, index: usize, at: Position, look: Look, looked: Looked<P>) {
+    fn on_looked_behind(&mut self, index: GroupIndex, at: Position, look: Look, looked: Looked<P>) {
         let own = self.groups.at_mut(index);
         let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };

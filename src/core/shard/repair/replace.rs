@@ -13,6 +13,7 @@ use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::GroupIndex;
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, REPAIRS_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ReadId, WriteId};
 use hutong_protocol::model::position::Position;
@@ -338,7 +339,7 @@ impl<P: Page> Repair<'_, P> {
     }
 
     /// Writes the other node's entry over the damaged one.
-    pub(super) fn put_back(&mut self, index: usize, at: Position, came: Came) {
+    pub(super) fn put_back(&mut self, index: GroupIndex, at: Position, came: Came) {
         let own = self.groups.at_mut(index);
         let Some(damage) = self.repairs.places.get_mut(&(own.log.id, at)) else { return };
         if came.position < own.log.journal.start() {

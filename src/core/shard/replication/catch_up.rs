@@ -328,7 +328,7 @@ impl<P: Page> RaftGroup<P> {
 
     /// An append without entries, which makes a member report whether it has the entry `behind`.
     fn append_nothing(&self, node: NodeId, behind: Chain) -> Option<CatchUpWork<P>> {
-        let message = self.log.replica.append_message(node, (behind.index, behind.term), &[])?;
+        let message = self.log.replica.append_message(node, behind, &[])?;
         Some(CatchUpWork::Send { message: Box::new(message), entries: None })
     }
 
@@ -429,8 +429,7 @@ impl<P: Page> RaftGroup<P> {
             Fed::Entries { heads, last, bytes } => {
                 let entries: Vec<_> = heads.iter().map(described).collect();
                 let sent = std::mem::replace(&mut up.sent, last);
-                let previous = (sent.index, sent.term);
-                let message = self.log.replica.append_message(node, previous, &entries)?;
+                let message = self.log.replica.append_message(node, sent, &entries)?;
                 up.in_flight.push_back(last.index);
                 self.catch_ups.bytes += bytes as u64;
                 let entries = Some(ResponseSlice::Page { page, start: 0, end: bytes });

@@ -5,6 +5,11 @@ use crate::shard::log::request_queue::Backlog;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
 
+/// The place of a group among those of its shard. It changes when a group comes or goes, so it must
+/// not outlast a phase of the turn. A `RaftGroupId` does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GroupIndex(usize);
+
 /// The groups that run on this shard.
 pub struct RaftGroups<P> {
     shard: ShardId,
@@ -23,7 +28,7 @@ impl<P> RaftGroups<P> {
         made
     }
 
-    /// Adds a group. Indexes from `index` are invalid afterwards.
+    /// Adds a group.
     pub fn insert(&mut self, group: RaftGroup<P>) {
         assert_eq!(
             shard_of_group(group.log.id, self.shards),
@@ -35,9 +40,9 @@ impl<P> RaftGroups<P> {
         self.find_places();
     }
 
-    /// Removes a group. Indexes from `index` are invalid afterwards.
+    /// Removes a group.
     pub fn remove(&mut self, group: RaftGroupId) -> Option<RaftGroup<P>> {
-        let removed = self.groups.remove(self.index(group)?);
+        let removed = self.groups.remove(self.index(group)?.0);
         self.find_places();
         Some(removed)
     }
@@ -52,31 +57,38 @@ impl<P> RaftGroups<P> {
 
     /// The index of a group among those of this shard. `None` if it doesn't run here.
     #[inline]
-    pub fn index(&self, group: RaftGroupId) -> Option<usize> {
+    pub fn index(&self, group: RaftGroupId) -> Option<GroupIndex> {
         let shards = u32::from(self.shards);
         let place = *self.places.get((group.0 / shards) as usize)?;
-        place.filter(|_| group.0 % shards == u32::from(self.shard.0)).map(|at| at as usize)
+        place
+            .filter(|_| group.0 % shards == u32::from(self.shard.0))
+            .map(|at| GroupIndex(at as usize))
     }
 
-    /// The group at an index that `index` returned.
-    pub fn at(&self, index: usize) -> &RaftGroup<P> {
-        &self.groups[index]
+    /// The indexes of all groups. They borrow nothing, so the shard may change in between.
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = GroupIndex> + use<P> {
+        (0..self.groups.len()).map(GroupIndex)
+    }
+
+    /// The group at an index.
+    pub fn at(&self, index: GroupIndex) -> &RaftGroup<P> {
+        &self.groups[index.0]
     }
 
     /// The same as `at`, but mutable.
-    pub(crate) fn at_mut(&mut self, index: usize) -> &mut RaftGroup<P> {
-        &mut self.groups[index]
+    pub(crate) fn at_mut(&mut self, index: GroupIndex) -> &mut RaftGroup<P> {
+        &mut self.groups[index.0]
     }
 
     /// A group, if it runs here.
     pub fn get(&self, group: RaftGroupId) -> Option<&RaftGroup<P>> {
-        self.groups.get(self.index(group)?)
+        self.groups.get(self.index(group)?.0)
     }
 
     /// The same as `get`, but mutable.
     pub fn get_mut(&mut self, group: RaftGroupId) -> Option<&mut RaftGroup<P>> {
         let index = self.index(group)?;
-        self.groups.get_mut(index)
+        self.groups.get_mut(index.0)
     }
 
     /// How many groups there are.

@@ -10,6 +10,7 @@ use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
+use crate::shard::clients::consumer_groups::coordinators;
 use crate::shard::log::partitions::PartitionSlot;
 use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -68,18 +69,18 @@ impl<P: Page> Shard<P> {
     pub fn committed_offsets(&self, from: &OffsetsFrom) -> OffsetsPart {
         let mut part = OffsetsPart::default();
         let mut room = METRICS_PART_MAX;
-        for (raft_group, coordinator) in self.consumer_groups.coordinators() {
-            let Some(group) = self.groups.get(raft_group).filter(|_| raft_group >= from.raft_group)
-            else {
+        for (group, coordinator) in coordinators(&self.groups) {
+            let raft_group = group.log.id;
+            if raft_group < from.raft_group {
                 continue;
-            };
+            }
             let is_first = raft_group == from.raft_group;
             let first = if is_first { from.consumer_group.as_str() } else { "" };
-            for (id, stored) in group.log.consumer_groups.groups_from(first) {
+            for (id, stored) in group.log.stores.consumer_groups.groups_from(first) {
                 let is_first = is_first && id == from.consumer_group;
                 let key = if is_first { from.key } else { PartitionKey(0) };
                 let members = members_of(coordinator, id, stored);
-                let next = part.add(&self.control.catalog, (id, members), (stored, key), &mut room);
+                let next = part.add(&self.control.catalog, id, members, stored, key, &mut room);
                 if let Some(key) = next {
                     part.next =
                         Some(OffsetsFrom { raft_group, consumer_group: id.to_owned(), key });
@@ -120,8 +121,10 @@ impl OffsetsPart {
     fn add(
         &mut self,
         catalog: &Catalog,
-        (id, members): (&str, usize),
-        (stored, from): (&StoredGroup, PartitionKey),
+        id: &str,
+        members: usize,
+        stored: &StoredGroup,
+        from: PartitionKey,
         room: &mut usize,
     ) -> Option<PartitionKey> {
         if *room == 0 {

@@ -21,7 +21,8 @@ impl Ages {
     /// The age in milliseconds of the record at this offset, if there is one.
     pub fn of(
         &mut self,
-        (partition, offset): (&Partition, Offset),
+        partition: &Partition,
+        offset: Offset,
         manifest: &Manifest,
         now: Wallclock,
     ) -> Option<i64> {

@@ -32,11 +32,11 @@ impl<P: Page> Settle<'_, P> {
             let Some(rules) = rules else { continue };
             let manifest = &self.group.log.settled.manifest;
             let cleaned = manifest.cleaned(partition.key).map_or(Offset(0), Cleaned::until);
-            let first = (partition, cleaned.max(partition.log_start()));
+            let first = cleaned.max(partition.log_start());
             let is_late = rules.max_lag_ms < i64::MAX
-                && self.plan.dirty.of(first, manifest, self.now.wallclock)
+                && self.plan.dirty.of(partition, first, manifest, self.now.wallclock)
                     >= Some(rules.max_lag_ms);
-            awaits_pass |= is_late && first.1 >= partition.journal_from();
+            awaits_pass |= is_late && first >= partition.journal_from();
             let reason = match self.round(partition, &rules, is_late) {
                 Ok(round) => {
                     rounds.push(round);

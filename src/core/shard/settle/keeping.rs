@@ -73,8 +73,8 @@ impl<P: Page> Settle<'_, P> {
         let (compacted, runs) = (compacted.collect(), outline.and_then(|it| it.runs));
         let settled = &mut self.group.log.settled;
         settled.is_keeping = true;
-        let name = (self.group.log.id, settled.manifest.next_file());
-        let task = Keep::new(name, stretch, settlers, runs, compacted);
+        let (group, file) = (self.group.log.id, settled.manifest.next_file());
+        let task = Keep::new(group, file, stretch, settlers, runs, compacted);
         let is_urgent = is_urgent || task.is_brief();
         self.run(Task::Keep(task), is_urgent);
         None

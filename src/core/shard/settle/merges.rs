@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::dense::block::bytes_of;
-use crate::dense::jobs::Task;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::rewrite::{Rewrite, Source};
+use crate::dense::jobs::{NewFile, Task};
 use crate::dense::manifest::File;
 use crate::dense::{Block, Class};
 use crate::journal::page::Page;
@@ -198,7 +198,7 @@ impl<P: Page> Settle<'_, P> {
         frees_space: bool,
     ) -> Option<Rewrite> {
         sources.first()?;
-        let output = (self.group.log.settled.manifest.next_file(), class);
+        let output = NewFile { file: self.group.log.settled.manifest.next_file(), class };
         let keys = KeyMap::new(self.config.seed ^ self.now.time.0, self.config.compaction_keys);
         Some(Rewrite::new(output, sources, keys, frees_space))
     }

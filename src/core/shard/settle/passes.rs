@@ -83,7 +83,7 @@ impl Passes {
         // The newest record of a block must be as old as the shortest lag when the oldest is due.
         let lag_ms = rules.max_lag_ms - rules.min_lag_ms;
         let is_late = rules.max_lag_ms < i64::MAX
-            && (self.unsettled.of((partition, from), manifest, now.wallclock) >= Some(lag_ms)
+            && (self.unsettled.of(partition, from, manifest, now.wallclock) >= Some(lag_ms)
                 || begins_older(lag_ms));
         // Timestamps only stand in for the time before a start, because they may all be old.
         let is_from_before = self.first_look.is_none_or(|first| since <= first);

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::dense::jobs::Task;
 use crate::dense::jobs::copy::{Parcel, Store};
+use crate::dense::jobs::{NewFile, Task};
 use crate::dense::manifest::Flaw;
 use crate::dense::{Cleaned, Lane};
 use crate::journal::page::Page;
@@ -288,7 +288,7 @@ impl<P: Page> Settle<'_, P> {
         let class = class_of(self.catalog, first.key);
         let by_partition = parcels.chunk_by(|a, b| a.key == b.key);
         let cleaned = by_partition.filter_map(|parcels| self.cleaned_with(parcels)).collect();
-        let output = (self.group.log.settled.manifest.next_file(), class);
+        let output = NewFile { file: self.group.log.settled.manifest.next_file(), class };
         let mut store = Store::new(output, parcels, cleaned);
         store.frees_space = refetches.is_some();
         self.plan.pull.storing = Some(store.frees_space);

@@ -34,20 +34,20 @@ pub(super) fn fence(
     };
     // Producers that still run may have ids that no journal here has.
     allocate(PRODUCER_IDS_PER_BLOCK_MAX)?;
-    let stores = groups.iter_mut().map(|(group, it)| (*group, &mut it.transactions));
+    let stores = groups.iter_mut().map(|(group, it)| (*group, &mut it.stores.transactions));
     fence_all(&mut stores.collect(), ends, || allocate(1))
 }
 
 fn producer_ids(group: &Checkpoint) -> impl Iterator<Item = i64> {
-    let of_ids = group.transactions.ids().map(|(_, stored)| stored.state.producer.id);
-    let of_open = group.transactions.all_opened().map(|opened| opened.producer.id);
+    let of_ids = group.stores.transactions.ids().map(|(_, stored)| stored.state.producer.id);
+    let of_open = group.stores.transactions.all_opened().map(|opened| opened.producer.id);
     let of_batches = group.partitions.iter().flat_map(|partition| partition.producers.sorted());
     of_ids.chain(of_open).chain(of_batches.map(|(id, _)| id))
 }
 
 /// A new topic would inherit the offsets that consumer groups have for one of these.
 fn partition_keys(group: &Checkpoint) -> impl Iterator<Item = PartitionKey> {
-    let consumers = group.consumer_groups.groups();
+    let consumers = group.stores.consumer_groups.groups();
     let of_offsets = consumers.flat_map(|(_, it)| it.offsets.keys().chain(it.staged.keys()));
     group.partitions.iter().map(|partition| partition.key).chain(of_offsets.copied())
 }

@@ -19,7 +19,8 @@ use crate::replica::{Members, Vote};
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::marker::is_marker;
-use crate::shard::log::transactions::{apply_edges, apply_group_records, apply_records};
+use crate::shard::log::states::StateKind;
+use crate::shard::log::transactions::apply_edges;
 use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
 use crate::shard::start::open::{Replayed, replay_group};
@@ -164,7 +165,7 @@ impl LastNode<'_> {
                 checkpoint.catalog = Some(catalog.clone());
             }
             let vote = vote_file(files.iter().find(|files| files.group == group), term);
-            let (checkpoint, is_new) = (checkpoint.encode(), new.contains(&group));
+            let (checkpoint, is_new) = (checkpoint.encode(catalog.level()), new.contains(&group));
             alone.groups.push(GroupAlone { group, vote, checkpoint, is_new });
         }
         alone.groups.rotate_left(1);
@@ -258,15 +259,12 @@ fn apply_alone(
     commands: &mut Vec<Command>,
     ends: &mut KnownEnds,
 ) -> Result<Checkpoint, Undecodable> {
-    let Replayed { applied, catalog, partitions, consumer_groups, transactions, .. } = replayed;
-    let members = replayed.members;
-    let mut checkpoint =
-        Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog };
-    ends.note_store(&checkpoint.transactions);
+    let Replayed { applied, catalog, partitions, stores, members, .. } = replayed;
+    let mut checkpoint = Checkpoint { applied, partitions, stores, members, catalog };
+    ends.note_store(&checkpoint.stores.transactions);
     let mut unmarked = Unmarked::after(&checkpoint);
     for entry in replayed.entries {
-        let Checkpoint { applied, partitions, consumer_groups, transactions, members, .. } =
-            &mut checkpoint;
+        let Checkpoint { applied, partitions, stores, members, .. } = &mut checkpoint;
         let undecodable = |why| Undecodable { index: entry.index, why };
         if let Some(why) = entry.undecodable {
             return Err(undecodable(why));
@@ -286,19 +284,11 @@ fn apply_alone(
                         partition.trim(offset);
                     }
                 }
-                ControlItem::Coordinator { data, .. } => {
-                    apply_group_records(&data, transactions, consumer_groups)
-                        .map_err(undecodable)?;
-                }
-                ControlItem::Transactions(batch) => {
-                    for record in transactions::Record::decode_all(&batch.records).flatten() {
-                        ends.note_record(&record, transactions);
-                        if let transactions::Record::Ended { producer_id, .. } = record {
-                            ended.push(producer_id);
-                        }
+                ControlItem::State(decided) => {
+                    if decided.kind == StateKind::Transactions {
+                        ended.extend(note_ends(&decided.batch.records, &stores.transactions, ends));
                     }
-                    apply_records(&batch.records, transactions, consumer_groups)
-                        .map_err(undecodable)?;
+                    stores.apply(&decided).map_err(undecodable)?;
                 }
                 ControlItem::Members(next) if next.version > members.version => *members = next,
                 ControlItem::Members(_) => {}
@@ -311,6 +301,19 @@ fn apply_alone(
     let version = checkpoint.members.version + 1;
     checkpoint.members = Members { version, ..Members::formed(vec![node]) };
     Ok(checkpoint)
+}
+
+/// Notes records about transactions that aren't applied to `store` yet. Returns the producer ids
+/// whose transactions they end.
+fn note_ends(records: &[u8], store: &transactions::Store, ends: &mut KnownEnds) -> Vec<i64> {
+    let mut ended = Vec::new();
+    for record in transactions::Record::decode_all(records).flatten() {
+        ends.note_record(&record, store);
+        if let transactions::Record::Ended { producer_id, .. } = record {
+            ended.push(producer_id);
+        }
+    }
+    ended
 }
 
 /// Applies the remaining commands to the catalog, and removes all other nodes. Returns these nodes.
@@ -343,7 +346,7 @@ fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catal
         catalog.partition(key).map(|_| ends.get(&key).copied().unwrap_or(Offset(0)))
     };
     for group in settled.values_mut() {
-        let store = &mut group.consumer_groups;
+        let store = &mut group.stores.consumer_groups;
         // A commit drops the offsets that were staged before it, so all are staged again.
         let records = [offsets_past(store, end_of), staged_within(store, end_of)];
         records.into_iter().flatten().for_each(|record| store.apply(record));

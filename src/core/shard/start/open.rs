@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use crate::coordinator::Store;
 use crate::dense::Manifest;
 use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use crate::journal::page::Page;
@@ -22,11 +21,11 @@ use crate::shard::log::marker::is_marker;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::replay::replay;
 use crate::shard::log::settled::Settled;
+use crate::shard::log::states::Stores;
 use crate::shard::repair::at_start::{Believed, DamageAtStart};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
-use crate::transactions;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position, Term};
 use hutong_protocol::model::time::Time;
@@ -118,8 +117,7 @@ fn open_journal<P: Page>(
         journal,
         replica,
         partitions: found.partitions,
-        consumer_groups: found.consumer_groups,
-        transactions: found.transactions,
+        stores: found.stores,
         vote_file,
         applied,
         checkpoint: CheckpointState::new(applied.end).every(config.checkpoint_bytes),
@@ -193,7 +191,7 @@ fn start_replica(
         node: config.node,
         members,
         vote: vote_file.vote,
-        applied: (applied.index, applied.term, applied.end),
+        applied,
         entries,
         may_be_lost: config.knows_no_directory(),
         seed: config.seed ^ u64::from(group.0),
@@ -222,8 +220,7 @@ fn open_filling<P: Page>(
         journal: Journal::new(id, config.node, segments, tail, cache_bytes),
         replica: start_replica(config, id, &vote_file, members, nothing, Vec::new()),
         partitions: Partitions::default(),
-        consumer_groups: Store::default(),
-        transactions: transactions::Store::default(),
+        stores: Stores::default(),
         vote_file,
         applied: nothing,
         checkpoint: CheckpointState::new(nothing.end),
@@ -241,13 +238,12 @@ pub fn go_on_from<P: Page>(
     group: &mut RaftGroup<P>,
     checkpoint: Checkpoint,
 ) -> Option<Catalog> {
-    let Checkpoint { applied, partitions, consumer_groups, transactions, members, catalog } =
-        checkpoint;
+    let Checkpoint { applied, partitions, stores, members, catalog } = checkpoint;
     let members = known_members(config, group.log.id, members);
     let vote_file = group.log.vote_file();
     group.log.replica =
         start_replica(config, group.log.id, &vote_file, members, applied, Vec::new());
-    group.log.go_on_from(applied, partitions, consumer_groups, transactions);
+    group.log.go_on_from(applied, partitions, stores);
     catalog
 }
 
@@ -260,10 +256,8 @@ pub struct Replayed {
     /// The partitions with the records of all entries. Their log starts are those of the
     /// checkpoint.
     pub partitions: Partitions,
-    /// The consumer groups in the checkpoint.
-    pub consumer_groups: Store,
-    /// The transactions in the checkpoint.
-    pub transactions: transactions::Store,
+    /// The stores in the checkpoint.
+    pub stores: Stores,
     /// The group's members in the checkpoint. They are empty if there is no checkpoint.
     pub members: Members,
     /// The entries after the checkpoint.
@@ -301,8 +295,7 @@ pub fn replay_group(
         applied: start.applied,
         catalog: start.catalog,
         partitions: replay.partitions,
-        consumer_groups: start.consumer_groups,
-        transactions: start.transactions,
+        stores: start.stores,
         members: start.members,
         entries: replay.entries,
         raft: replay.raft,

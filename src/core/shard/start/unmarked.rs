@@ -24,7 +24,7 @@ impl Unmarked {
         let mut unmarked = Unmarked::default();
         for partition in checkpoint.partitions.iter() {
             for (producer_id, _) in partition.open_transactions() {
-                if checkpoint.transactions.opened(producer_id).is_some() {
+                if checkpoint.stores.transactions.opened(producer_id).is_some() {
                     unmarked.waiting.entry(producer_id).or_default().insert(partition.key);
                 } else {
                     unmarked.deleted.push(partition.key);

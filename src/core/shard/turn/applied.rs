@@ -6,6 +6,7 @@ use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::entry::LogEvent;
+use crate::shard::log::states::StateKind;
 use hutong_protocol::model::time::Now;
 
 impl<P: Page> Shard<P> {
@@ -23,9 +24,12 @@ impl<P: Page> Shard<P> {
                     let (cluster, groups) = (&self.cluster, &mut self.groups);
                     self.control.committed(command, request_id, cluster, groups, &mut self.outputs);
                 }
-                LogEvent::Coordinator { batch } => {
+                LogEvent::State { kind: StateKind::ConsumerGroups, batch } => {
                     let coordinator = self.groups.at(index).log.id;
                     self.coordination(now).applied(coordinator, batch);
+                }
+                LogEvent::State { kind: StateKind::Transactions, batch } => {
+                    self.groups.at_mut(index).log.transactions_applied(batch);
                 }
                 LogEvent::LogStart { partition, request } => {
                     self.fetches.on_log_start(partition);
@@ -56,7 +60,7 @@ impl<P: Page> Shard<P> {
         }
         // This must come last, because a checkpoint's catalog must include all commands up to its
         // position.
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             self.take_checkpoint(index);
         }
     }
@@ -91,7 +95,7 @@ impl<P: Page> Shard<P> {
         for key in self.control.take_deleted() {
             self.fetches.on_deleted(key);
         }
-        let (fetches, mut parts) = self.fetch_parts();
-        fetches.advance(now.time, &mut parts);
+        let (fetches, mut context) = self.fetching();
+        fetches.advance(now.time, &mut context);
     }
 }

@@ -13,16 +13,16 @@ impl<P: Page> Shard<P> {
         let (time, Attempt { request_id, header, frame, .. }) = (now.time, attempt);
         match request {
             Request::Fetch(it) => {
-                let (fetches, mut parts) = self.fetch_parts();
-                fetches.on_fetch(time, request_id, header, &it, &mut parts);
+                let (fetches, mut context) = self.fetching();
+                fetches.on_fetch(time, request_id, header, &it, &mut context);
             }
             Request::ListOffsets(it) => {
-                let (fetches, mut parts) = self.fetch_parts();
-                list_offsets::on_list_offsets(time, request_id, header, &it, fetches, &mut parts);
+                let (fetches, mut context) = self.fetching();
+                list_offsets::on_list_offsets(time, request_id, header, &it, fetches, &mut context);
             }
             Request::OffsetForLeaderEpoch(it) => {
-                let (_, mut parts) = self.fetch_parts();
-                list_offsets::on_leader_epoch(request_id, header, &it, &mut parts);
+                let (_, mut context) = self.fetching();
+                list_offsets::on_leader_epoch(request_id, header, &it, &mut context);
             }
             Request::InitProducerId(it) => match &it.transactional_id {
                 Some(id) => self.transacting(now).init(attempt, id, &it),

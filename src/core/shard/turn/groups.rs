@@ -8,12 +8,13 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::append;
 use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use hutong_protocol::model::time::{Now, Time};
 
 impl<P: Page> Shard<P> {
     /// Takes a group's turn: Raft, the request queue, commits and responses.
-    pub(crate) fn turn_group(&mut self, index: usize, now: Now) {
+    pub(crate) fn turn_group(&mut self, index: GroupIndex, now: Now) {
         self.groups.at_mut(index).retry_space(now.time);
         if self.fill(index, now) {
             return;
@@ -34,7 +35,7 @@ impl<P: Page> Shard<P> {
         }
         let group = self.groups.at_mut(index);
         group.log.evict();
-        self.transactions.is_used |= !group.log.transactions.store.is_empty();
+        self.transactions.is_used |= !group.log.stores.transactions.is_empty();
         self.release(index, now);
         self.follow_leader(index);
         self.resign(index, now.time);
@@ -43,7 +44,7 @@ impl<P: Page> Shard<P> {
 
     /// Takes a group out of service here. If this node skipped the entry, its replica would differ
     /// from those that understand it.
-    fn on_undecodable(&mut self, index: usize, entry: &Undecodable) {
+    fn on_undecodable(&mut self, index: GroupIndex, entry: &Undecodable) {
         let group = self.groups.at_mut(index);
         group.withdraw();
         let (id, replies) = (group.log.id, group.following.abandon());
@@ -59,21 +60,20 @@ impl<P: Page> Shard<P> {
     /// If this node has stopped leading a group, fails everything that waits for it, so that
     /// clients ask the new leader. This must happen before any response is released. The positions
     /// that responses wait for may belong to entries of another leader by now.
-    pub(crate) fn fail_if_deposed(&mut self, index: usize) {
+    pub(crate) fn fail_if_deposed(&mut self, index: GroupIndex) {
         if !self.cluster.has_others() {
             return;
         }
         let group = self.groups.at_mut(index);
         if group.log.has_lost_leadership() {
-            group.log.forget_batches();
-            group.log.transactions.resign();
+            group.log.leaders.resign();
         } else if group.log.replica.is_leader() || group.log.control.is_empty() {
             return;
         }
         self.fail_waiting(index);
     }
 
-    fn fail_waiting(&mut self, index: usize) {
+    fn fail_waiting(&mut self, index: GroupIndex) {
         let group = self.groups.at_mut(index);
         let id = group.log.id;
         // Requests that were queued after that must not wait until this node leads again.
@@ -104,14 +104,14 @@ impl<P: Page> Shard<P> {
                 self.admin_requests.log_start_lost(id, part, connections);
             }
             ControlItem::LogStart { .. } => {}
-            // Whoever waits gets an answer when the coordinator is dropped in the next turn.
-            ControlItem::Coordinator { .. } | ControlItem::Transactions(_) => {}
+            // Whoever waits gets an answer in the next turn, which finds that the leader has gone.
+            ControlItem::State(_) => {}
             // The new leader makes another change if one is still needed.
             ControlItem::Members(_) => {}
         }
     }
 
-    fn append(&mut self, index: usize, now: Now) {
+    fn append(&mut self, index: GroupIndex, now: Now) {
         let group = self.groups.at_mut(index);
         let mut refused = Vec::new();
         append::append(&mut group.log, &mut self.workspace, now, |batch, outcome| {
@@ -124,7 +124,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// Answers every request whose level has been reached.
-    fn release(&mut self, index: usize, now: Now) {
+    fn release(&mut self, index: GroupIndex, now: Now) {
         let mut pending = std::mem::take(&mut self.groups.at_mut(index).log.pending);
         let progress = *self.groups.at(index).log.progress();
         let mut produce = self.produce();
@@ -147,7 +147,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// Finds out who leads a group now, and tells the other shards and nodes.
-    pub(crate) fn follow_leader(&mut self, index: usize) {
+    pub(crate) fn follow_leader(&mut self, index: GroupIndex) {
         let id = self.groups.at(index).log.id;
         let group = self.groups.at(index);
         let (node, term) = (self.cluster.node(), group.log.replica.term());
@@ -165,7 +165,7 @@ impl<P: Page> Shard<P> {
     /// If this node no longer leads a group and doesn't know who does, it tells the other shards.
     /// Without that, clients would be sent back here again and again, and would never ask another
     /// node.
-    fn resign(&mut self, index: usize, now: Time) {
+    fn resign(&mut self, index: GroupIndex, now: Time) {
         let group = self.groups.at(index);
         let id = group.log.id;
         if group.log.replica.is_leader() || !self.cluster.resign(id) {

@@ -11,6 +11,7 @@ use crate::shard::clients::fetch::{FetchContext, Fetches};
 use crate::shard::clients::produce::Produce;
 use crate::shard::clients::transactions::Transacting;
 use crate::shard::repair::Repair;
+use crate::shard::turn::layout::Holding;
 use crate::shard::turn::leaders::Balance;
 use crate::shard::turn::level::Upgrade;
 use hutong_protocol::model::time::Now;
@@ -28,8 +29,8 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn fetch_parts(&mut self) -> (&mut Fetches<P>, FetchContext<'_, P>) {
-        let parts = FetchContext {
+    pub(crate) fn fetching(&mut self) -> (&mut Fetches<P>, FetchContext<'_, P>) {
+        let context = FetchContext {
             memory: &self.config.memory,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
@@ -40,7 +41,7 @@ impl<P: Page> Shard<P> {
             repairs: &mut self.repairs,
             outputs: &mut self.outputs,
         };
-        (&mut self.fetches, parts)
+        (&mut self.fetches, context)
     }
 
     pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_, P> {
@@ -116,6 +117,20 @@ impl<P: Page> Shard<P> {
             peers: &mut self.peers,
             outputs: &mut self.outputs,
             leadership: &mut self.leadership,
+        }
+    }
+
+    pub(super) fn holding(&mut self) -> Holding<'_, P> {
+        Holding {
+            config: &self.config,
+            control: &mut self.control,
+            cluster: &mut self.cluster,
+            groups: &mut self.groups,
+            peers: &mut self.peers,
+            outputs: &mut self.outputs,
+            leadership: &mut self.leadership,
+            again: &mut self.again,
+            holdings: &mut self.holdings,
         }
     }
 

@@ -29,8 +29,8 @@ impl<P: Page> Shard<P> {
             },
             Input::JournalRead { group, read, result } => match read.purpose {
                 ReadFor::Fetch => {
-                    let (fetches, mut parts) = self.fetch_parts();
-                    fetches.on_read(now.time, group, read, result, &mut parts);
+                    let (fetches, mut context) = self.fetching();
+                    fetches.on_read(now.time, group, read, result, &mut context);
                 }
                 ReadFor::CatchUp | ReadFor::Snapshot => {
                     self.on_member_read(group, read, result.ok(), now);
@@ -51,7 +51,9 @@ impl<P: Page> Shard<P> {
             Input::CheckpointWritten { group, position, result } => {
                 self.on_checkpoint_written(group, position, result, now);
             }
-            Input::GroupCreated { group, result } => self.on_group_created(group, result, now.time),
+            Input::GroupCreated { group, result } => {
+                self.holding().on_group_created(group, result, now.time)
+            }
             Input::DirectoryMarked { level, result } => {
                 self.upgrade().on_directory_marked(level, result)
             }

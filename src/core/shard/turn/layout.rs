@@ -8,7 +8,7 @@
 //! whose leader it doesn't hear. It deletes a group only after the leader has confirmed that it is
 //! no member.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,20 +19,24 @@ use crate::metadata::{Command, Layout};
 use crate::replica::Members;
 use crate::replica::members::Step;
 use crate::shard::Shard;
-use crate::shard::boundary::config::NodeAddress;
+use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::marker::marker;
+use crate::shard::peers::Peers;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::peers::visit::BALANCE_FROM;
 use crate::shard::peers::wire::{self, MembersTold};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
+use crate::shard::replication::groups::RaftGroups;
 use crate::shard::start::open;
+use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::nodes::groups_of_shard;
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Position, Term};
@@ -69,6 +73,19 @@ impl Holdings {
     }
 }
 
+/// The parts of the shard that following the layout changes.
+pub(super) struct Holding<'a, P> {
+    pub config: &'a ShardConfig,
+    pub control: &'a mut CatalogControl,
+    pub cluster: &'a mut Cluster,
+    pub groups: &'a mut RaftGroups<P>,
+    pub peers: &'a mut Peers<P>,
+    pub outputs: &'a mut VecDeque<Output<P>>,
+    pub leadership: &'a mut Leadership,
+    pub again: &'a mut bool,
+    pub holdings: &'a mut Holdings,
+}
+
 impl<P: Page> Shard<P> {
     /// Makes the groups that a new layout gives to this shard, and connects to its nodes.
     pub(crate) fn follow_layout(&mut self, now: Now) {
@@ -76,22 +93,81 @@ impl<P: Page> Shard<P> {
         let level = self.control.catalog.level();
         let followed = Some((layout.epoch, self.control.has_catalog(), level));
         if self.holdings.epoch == followed {
-            return self.try_again(now.time);
+            return self.holding().try_again(now.time);
         }
-        let is_news = layout.epoch > 0;
         self.holdings.epoch = followed;
         let layout = layout.clone();
         self.upgrade().follow_level(level);
-        self.cluster.follow(&layout);
+        self.holding().follow(&layout, now.time);
+    }
+
+    /// Makes the members of the groups led here match the layout, and asks about groups that this
+    /// node may no longer belong to. Called with every tick of Raft's clock.
+    pub(crate) fn tend_members(&mut self, now: Time) {
+        self.holding().change_members();
+        self.holding().look_for_leavers();
+        if self.holdings.next_ask <= now {
+            self.holdings.next_ask = now + ASK_INTERVAL;
+            self.note_nodes();
+            self.peers.compare_layouts(now);
+            self.holding().leave_given_up();
+            self.holding().ask_for_members();
+        }
+    }
+
+    /// Deletes the groups that this node no longer belongs to. Called between two turns.
+    pub(crate) fn let_go(&mut self) {
+        let quiet = |group: &RaftGroupId| {
+            self.groups.get(*group).is_none_or(|group| group.log.is_quiet())
+                && self.settling.get(group).is_none_or(|plan| plan.is_quiet())
+        };
+        let done: Vec<RaftGroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
+        for group in done {
+            self.holdings.leaving.remove(&group);
+            let Some(removed) = self.groups.remove(group) else { continue };
+            self.answer_for(removed);
+            self.fetches.on_truncated(group, Position(0));
+            self.consumer_groups.waitlist.on_leader_gone(group);
+            self.transactions.waitlist.on_leader_gone(group);
+            self.repairs.forget(group);
+            self.settling.remove(&group);
+            // If the group ever returns, it must open like one that has lost its journal. Members
+            // that don't know of the removal may still count on what this node had acknowledged.
+            let checkpoint = Bytes::from(marker(group, None));
+            self.outputs.push_back(Output::RemoveGroup { group, checkpoint });
+            let line = format!("group {group} is held by other nodes now, and was deleted here");
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+            // A newer layout may already have given the group back.
+            if let Some(layout) = self.control.layout().cloned() {
+                self.holding().create_if_missing(&layout, group);
+            }
+        }
+    }
+
+    /// Answers the requests that wait for a removed group. A connection on which answers are
+    /// missing could soon send no more requests.
+    fn answer_for(&mut self, mut removed: RaftGroup<P>) {
+        for to in removed.following.abandon() {
+            self.answer_received(ReceivedAnswer::nothing(to));
+        }
+        for to in removed.give_up_filling() {
+            self.answer_standing(to, Standing::Absent);
+        }
+    }
+}
+
+impl<P: Page> Holding<'_, P> {
+    fn follow(&mut self, layout: &Layout, now: Time) {
+        self.cluster.follow(layout);
         self.look_for_leavers();
         let shard = self.cluster.shard();
-        let own = groups_of_shard(&layout, shard, self.config.shards);
-        self.peers.follow(&layout, self.cluster.addresses(), own.clone(), now.time);
+        let own = groups_of_shard(layout, shard, self.config.shards);
+        self.peers.follow(layout, self.cluster.addresses(), own.clone(), now);
         for group in own {
-            self.create_if_missing(&layout, group);
+            self.create_if_missing(layout, group);
         }
         self.leadership.look_now();
-        if shard == CATALOG_SHARD && is_news {
+        if shard == CATALOG_SHARD && layout.epoch > 0 {
             self.remember_layout();
         }
     }
@@ -113,8 +189,8 @@ impl<P: Page> Shard<P> {
             self.control.has_catalog() && layout.holders(group).contains(&self.config.node);
         if is_wanted && self.groups.get(group).is_none() && self.holdings.creating.insert(group) {
             let born = layout.groups[group.0 as usize].born.clone();
-            let checkpoint = Checkpoint::before_all(Members::formed(born)).encode();
-            let checkpoint = Bytes::from(checkpoint);
+            let checkpoint = Checkpoint::before_all(Members::formed(born));
+            let checkpoint = Bytes::from(checkpoint.encode(self.control.catalog.level()));
             self.outputs.push_back(Output::CreateGroup { group, checkpoint });
         }
     }
@@ -130,7 +206,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// A group's directory was made, or couldn't be.
-    pub(crate) fn on_group_created(
+    pub(super) fn on_group_created(
         &mut self,
         group: RaftGroupId,
         result: Result<GroupFiles, IoFailure>,
@@ -138,7 +214,7 @@ impl<P: Page> Shard<P> {
     ) {
         self.holdings.creating.remove(&group);
         let opened = result.and_then(|files| {
-            let opened = open::open_group(&self.config, &files, &mut NothingWritten);
+            let opened = open::open_group(self.config, &files, &mut NothingWritten);
             opened.map_err(IoFailure::Failed)
         });
         match opened {
@@ -151,9 +227,9 @@ impl<P: Page> Shard<P> {
                     self.outputs.push_back(Output::Log { level, line });
                 }
                 self.groups.insert(opened.group);
-                self.control.fill_group(group, &mut self.groups);
+                self.control.fill_group(group, self.groups);
                 // Another turn follows at once, in which the new group begins its work.
-                self.again = true;
+                *self.again = true;
             }
             Err(failure) => {
                 self.holdings.retry_at = Some(now + RETRY_AFTER);
@@ -166,20 +242,6 @@ impl<P: Page> Shard<P> {
                 );
                 self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
             }
-        }
-    }
-
-    /// Makes the members of the groups led here match the layout, and asks about groups that this
-    /// node may no longer belong to. Called with every tick of Raft's clock.
-    pub(crate) fn tend_members(&mut self, now: Time) {
-        self.change_members();
-        self.look_for_leavers();
-        if self.holdings.next_ask <= now {
-            self.holdings.next_ask = now + ASK_INTERVAL;
-            self.note_nodes();
-            self.peers.compare_layouts(now);
-            self.leave_given_up();
-            self.ask_for_members();
         }
     }
 
@@ -211,7 +273,7 @@ impl<P: Page> Shard<P> {
                 }
                 let next = members.after(step);
                 group.log.control.push(ControlItem::Members(next));
-                self.again = true;
+                *self.again = true;
             } else if !wanted.contains(&node) {
                 // Only this node is left to be removed, so it hands over its lead first.
                 self.leadership.look_now();
@@ -222,7 +284,7 @@ impl<P: Page> Shard<P> {
     fn ask_for_members(&mut self) {
         let node = self.config.node;
         let layout = self.control.layout();
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             let held = self.groups.at(index);
             let group = held.log.id;
             let shall_hold = layout.is_some_and(|layout| layout.holders(group).contains(&node));
@@ -252,7 +314,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// Another node has an older layout than this one, and asks for it.
-    pub(crate) fn tell_layout(&mut self, reply: ReplyTo) {
+    pub(super) fn tell_layout(&mut self, reply: ReplyTo) {
         let layout = self.control.layout();
         let is_older_tool = self.peers.is_visitor_before(reply.connection, BALANCE_FROM);
         let plain = layout.filter(|_| is_older_tool).map(Layout::without_shards);
@@ -260,14 +322,14 @@ impl<P: Page> Shard<P> {
     }
 
     /// Another node has sent a newer layout.
-    pub(crate) fn on_layout(&mut self, layout: Layout) {
+    pub(super) fn on_layout(&mut self, layout: Layout) {
         self.control.hear_of_layout(layout);
         // The next turn follows it.
-        self.again = true;
+        *self.again = true;
     }
 
     /// A node asks whether it still belongs to a group that is led here.
-    pub(crate) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
+    pub(super) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let layout = self.control.layout();
         let led = self.groups.get(group).filter(|group| group.log.is_serving());
         let told = led.zip(layout).map(|(group, layout)| MembersTold {
@@ -279,75 +341,36 @@ impl<P: Page> Shard<P> {
     }
 
     /// The leader of a group says who its members are.
-    pub(crate) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
+    pub(super) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
         let node = self.config.node;
         let Some(layout) = self.control.layout() else { return };
         let Some(held) = self.groups.get_mut(group) else { return };
-        let known = (held.log.replica.group_members().version, held.reach().last.term);
-        if is_out(node, group, told, known, layout) && self.holdings.leaving.insert(group) {
+        let (version, term) = (held.log.replica.group_members().version, held.reach().last.term);
+        if is_out(node, group, told, version, term, layout) && self.holdings.leaving.insert(group) {
             held.following.close();
         }
     }
 
-    /// Deletes the groups that this node no longer belongs to. Called between two turns.
-    pub(crate) fn let_go(&mut self) {
-        let quiet = |group: &RaftGroupId| {
-            self.groups.get(*group).is_none_or(|group| group.log.is_quiet())
-                && self.settling.get(group).is_none_or(|plan| plan.is_quiet())
-        };
-        let done: Vec<RaftGroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
-        for group in done {
-            self.holdings.leaving.remove(&group);
-            let Some(removed) = self.groups.remove(group) else { continue };
-            self.answer_for(removed);
-            self.fetches.on_truncated(group, Position(0));
-            self.transactions.on_group_lost(group);
-            self.repairs.forget(group);
-            self.settling.remove(&group);
-            // If the group ever returns, it must open like one that has lost its journal. Members
-            // that don't know of the removal may still count on what this node had acknowledged.
-            let checkpoint = Bytes::from(marker(group, None));
-            self.outputs.push_back(Output::RemoveGroup { group, checkpoint });
-            let line = format!("group {group} is held by other nodes now, and was deleted here");
-            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
-            // A newer layout may already have given the group back.
-            if let Some(layout) = self.control.layout().cloned() {
-                self.create_if_missing(&layout, group);
-            }
-        }
-    }
-
-    /// Answers the requests that wait for a removed group. A connection on which answers are
-    /// missing could soon send no more requests.
-    fn answer_for(&mut self, mut removed: RaftGroup<P>) {
-        for to in removed.following.abandon() {
-            self.answer_received(ReceivedAnswer::nothing(to));
-        }
-        for to in removed.give_up_filling() {
-            self.answer_standing(to, Standing::Absent);
-        }
-    }
-
-    pub(crate) fn propose_layout(&mut self, layout: Layout, waiter: CommandWaiter) {
+    pub(super) fn propose_layout(&mut self, layout: Layout, waiter: CommandWaiter) {
         let command = Command::SetLayout { layout: Box::new(layout) };
-        let (cluster, groups) = (&self.cluster, &mut self.groups);
-        self.control.propose(command, waiter, cluster, groups, &mut self.outputs);
+        let (cluster, groups) = (&*self.cluster, &mut *self.groups);
+        self.control.propose(command, waiter, cluster, groups, self.outputs);
     }
 }
 
 /// Whether this node no longer belongs to a group, judged by what the group's leader has `told`.
-/// `known` has the version of the members applied here and the term of the last entry. `layout` is
-/// this node's layout.
+/// `version` is that of the members applied here, `term` that of the last entry, and `layout` this
+/// node's.
 fn is_out(
     node: NodeId,
     group: RaftGroupId,
     told: &MembersTold,
-    known: (u64, Term),
+    version: u64,
+    term: Term,
     layout: &Layout,
 ) -> bool {
     // A leader that was replaced without knowing it can't tell whether its successor has added this
     // node again. If the successor has sent anything, that is of a later term.
-    let (version, term) = known;
     let is_current = told.members.version >= version && told.term >= term;
     // A leader with a newer layout may be about to add this node. Then this node asks it for that
     // layout, and later asks about the members again.
@@ -390,20 +413,19 @@ mod tests {
 
     #[test]
     fn who_is_no_member_and_shall_be_none_is_out() {
-        let known = (7, Term(4));
-        assert!(is_out(NodeId(2), GROUP, &told(5, 4), known, &layout(5)));
-        assert!(is_out(NodeId(2), GROUP, &told(5, 9), (3, Term(4)), &layout(6)));
-        assert!(!is_out(NodeId(1), GROUP, &told(5, 4), known, &layout(5)), "it is a member");
+        assert!(is_out(NodeId(2), GROUP, &told(5, 4), 7, Term(4), &layout(5)));
+        assert!(is_out(NodeId(2), GROUP, &told(5, 9), 3, Term(4), &layout(6)));
+        assert!(!is_out(NodeId(1), GROUP, &told(5, 4), 7, Term(4), &layout(5)), "it is a member");
     }
 
     #[test]
     fn nobody_is_out_who_may_have_been_taken_in_again() {
         let node = NodeId(2);
-        assert!(!is_out(node, GROUP, &told(5, 4), (8, Term(4)), &layout(5)), "knows of a change");
-        assert!(!is_out(node, GROUP, &told(5, 4), (7, Term(5)), &layout(5)), "of another leader");
-        assert!(!is_out(node, GROUP, &told(6, 4), (7, Term(4)), &layout(5)), "of an older layout");
+        assert!(!is_out(node, GROUP, &told(5, 4), 8, Term(4), &layout(5)), "knows of a change");
+        assert!(!is_out(node, GROUP, &told(5, 4), 7, Term(5), &layout(5)), "of another leader");
+        assert!(!is_out(node, GROUP, &told(6, 4), 7, Term(4), &layout(5)), "of an older layout");
         let mut again = layout(6);
         again.groups[1].nodes.push(node);
-        assert!(!is_out(node, GROUP, &told(5, 4), (7, Term(4)), &again), "shall hold it");
+        assert!(!is_out(node, GROUP, &told(5, 4), 7, Term(4), &again), "shall hold it");
     }
 }

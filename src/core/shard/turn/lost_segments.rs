@@ -7,6 +7,7 @@ use crate::journal::page::Page;
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::GroupIndex;
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::time::Now;
 
@@ -15,7 +16,7 @@ impl<P: Page> Shard<P> {
     /// time it has heard what they know.
     pub(crate) fn look_for_lost_segments(&mut self, now: Now) {
         let looks = if self.cluster.has_others() { 2 } else { 1 };
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
             let Some(segment) = lost_segment(group) else {
                 group.lacked_segments = 0;
@@ -28,7 +29,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn on_segment_lost(&mut self, index: usize, segment: SegmentId, now: Now) {
+    fn on_segment_lost(&mut self, index: GroupIndex, segment: SegmentId, now: Now) {
         let group = self.groups.at_mut(index);
         let (id, can_be_filled) = (group.log.id, group.log.replica.voters().len() > 2);
         let cure = match can_be_filled {

@@ -24,6 +24,7 @@
 
 use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::clients::consumer_groups;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Now;
 
@@ -84,7 +85,7 @@ impl<P: Page> Shard<P> {
         // Requests about transactions are answered, and groups tell each other of them. What they
         // and consumer groups have decided in this turn is appended in the next one.
         self.again |= self.transactions.is_used && self.tend_transactions(now);
-        self.again |= self.consumer_groups.append(&mut self.groups);
+        self.again |= consumer_groups::append(&mut self.groups);
         // The shard may start to serve clients now, or may have stopped.
         self.change_state(now);
         // Responses and messages leave, in one piece for each connection.
@@ -104,8 +105,8 @@ impl<P: Page> Shard<P> {
         if self.transactions.is_used {
             self.tend_transactions(now);
         }
-        self.consumer_groups.append(&mut self.groups);
-        for index in 0..self.groups.len() {
+        consumer_groups::append(&mut self.groups);
+        for index in self.groups.indexes() {
             self.turn_group(index, now);
         }
     }

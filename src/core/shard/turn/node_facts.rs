@@ -29,7 +29,7 @@ impl<P: Page> Shard<P> {
             .chain([own])
             .find_map(|(node, directory)| known.with_directory(node, directory));
         if let Some(next) = next.or(with_shards) {
-            self.propose_layout(Layout { epoch, ..next }, CommandWaiter::Nobody);
+            self.holding().propose_layout(Layout { epoch, ..next }, CommandWaiter::Nobody);
         }
     }
 

@@ -18,6 +18,7 @@ use crate::shard::repair::FoundBy;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::follow::{GroupWork, ReceivedAnswer, Truncated};
+use crate::shard::replication::groups::GroupIndex;
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::{
     CATALOG_GROUP, NodeId, RaftGroupId, ReadFor, ReadId, ShardId, shard_of_group,
@@ -50,9 +51,9 @@ impl<P: Page> Shard<P> {
             // Only one tick, however late it is. A process that was paused must read its leader's
             // messages before it can become a candidate.
             self.next_tick = now.time + RAFT_TICK;
-            (0..self.groups.len()).for_each(|index| self.end_listening(index));
+            self.groups.indexes().for_each(|index| self.end_listening(index));
             self.groups.iter_mut().for_each(RaftGroup::tick);
-            for index in 0..self.groups.len() {
+            for index in self.groups.indexes() {
                 let work = self.groups.at_mut(index).catch_up(now.time);
                 self.do_catch_up(index, work);
             }
@@ -76,7 +77,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn do_catch_up(&mut self, index: usize, work: Vec<CatchUpWork<P>>) {
+    pub(crate) fn do_catch_up(&mut self, index: GroupIndex, work: Vec<CatchUpWork<P>>) {
         let group = self.groups.at(index).log.id;
         for work in work {
             match work {
@@ -157,10 +158,10 @@ impl<P: Page> Shard<P> {
             PeerEvent::Part { group, head, bytes, reply } => {
                 self.on_part(group, head, bytes, reply, now);
             }
-            PeerEvent::AsksMembers { group, reply } => self.tell_members(group, reply),
-            PeerEvent::Members { group, told } => self.on_members(group, &told),
-            PeerEvent::AsksLayout { reply } => self.tell_layout(reply),
-            PeerEvent::Layout(layout) => self.on_layout(*layout),
+            PeerEvent::AsksMembers { group, reply } => self.holding().tell_members(group, reply),
+            PeerEvent::Members { group, told } => self.holding().on_members(group, &told),
+            PeerEvent::AsksLayout { reply } => self.holding().tell_layout(reply),
+            PeerEvent::Layout(layout) => self.holding().on_layout(*layout),
             PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now),
             PeerEvent::Denied { connection, action, why } => {
                 self.report_denial(connection, &action, &why, now)
@@ -253,7 +254,7 @@ impl<P: Page> Shard<P> {
 
     /// A node with a new data directory first only listens. Its groups take part once none of the
     /// other nodes knows the node by another data directory.
-    fn end_listening(&mut self, index: usize) {
+    fn end_listening(&mut self, index: GroupIndex) {
         let replica = &mut self.groups.at_mut(index).log.replica;
         if replica.is_listening() && self.peers.has_heard_all() {
             replica.has_heard_all();
@@ -313,7 +314,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// Does what a group's Raft asks for.
-    pub(crate) fn drive_raft(&mut self, index: usize, now: Now) {
+    pub(crate) fn drive_raft(&mut self, index: GroupIndex, now: Now) {
         loop {
             let catalog = &self.control.catalog;
             let group = self.groups.at_mut(index);
@@ -352,7 +353,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// This node, or the leader of the group, lacks entries that it should have.
-    fn on_trouble(&mut self, index: usize, trouble: Trouble) {
+    fn on_trouble(&mut self, index: GroupIndex, trouble: Trouble) {
         let group = self.groups.at_mut(index);
         let id = group.log.id;
         let replies = group.following.abandon();
@@ -389,7 +390,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    fn send_raft(&mut self, index: usize, message: &Outgoing) {
+    fn send_raft(&mut self, index: GroupIndex, message: &Outgoing) {
         let group = self.groups.at(index);
         let mut pages = Vec::with_capacity(message.places.len());
         for place in &message.places {

@@ -22,8 +22,8 @@ impl<P: Page> Shard<P> {
             self.settle(outcome.group, now, |it| {
                 it.on_journal_repair(outcome.at, outcome.repaired)
             });
-            let (fetches, mut parts) = self.fetch_parts();
-            fetches.on_repair(now.time, outcome.group, outcome.at, outcome.repaired, &mut parts);
+            let (fetches, mut context) = self.fetching();
+            fetches.on_repair(now.time, outcome.group, outcome.at, outcome.repaired, &mut context);
         }
         self.repairs.plan();
     }

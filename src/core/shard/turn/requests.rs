@@ -143,13 +143,8 @@ impl<P: Page> Shard<P> {
     ///
     /// The request is the range `frame` of `read`. That way, requests that were read together need
     /// no references of their own.
-    pub(crate) fn on_request(
-        &mut self,
-        now: Now,
-        request_id: RequestId,
-        read: &Bytes,
-        frame: Range<usize>,
-    ) {
+    #[inline(always)]
+    fn on_request(&mut self, now: Now, request_id: RequestId, read: &Bytes, frame: Range<usize>) {
         let header = match RequestHeader::decode(&read[frame.clone()]) {
             Ok(header) => header,
             Err(_) if wire::is_hello(&read[frame.clone()]) => {

@@ -16,7 +16,7 @@ const SETTLING_FROM: FeatureLevel = FeatureLevel(2);
 impl<P: Page> Shard<P> {
     /// Plans the work on the files of each group for which that is due.
     pub(crate) fn plan_settling(&mut self, now: Now) {
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             let group = self.groups.at(index);
             if group.log.settled.due.is_some_and(|due| due <= now.time) {
                 self.settle(group.log.id, now, |settle| settle.plan());
@@ -81,8 +81,8 @@ impl<P: Page> Shard<P> {
 
     /// A block was read for consumers.
     pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<P, IoFailure>, now: Now) {
-        let (fetches, mut parts) = self.fetch_parts();
-        for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut parts) {
+        let (fetches, mut context) = self.fetching();
+        for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut context) {
             self.settle(rotten.group, now, |settle| settle.on_rotten(rotten.key, &rotten.block));
         }
     }

@@ -9,6 +9,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::replication::follow::ReceivedAnswer;
+use crate::shard::replication::groups::GroupIndex;
 use crate::shard::replication::snapshot_transfer::fill::FillWork;
 use crate::shard::start::open;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
@@ -75,7 +76,7 @@ impl<P: Page> Shard<P> {
 
     /// Takes the turn of a group that is being filled, instead of its usual turn. Returns whether
     /// the group is being filled.
-    pub(in crate::shard) fn fill(&mut self, index: usize, now: Now) -> bool {
+    pub(in crate::shard) fn fill(&mut self, index: GroupIndex, now: Now) -> bool {
         if !self.groups.at(index).is_filling() {
             return false;
         }
@@ -106,7 +107,7 @@ impl<P: Page> Shard<P> {
     /// being filled, so that the write was part of that.
     pub(in crate::shard) fn on_fill_checkpoint(
         &mut self,
-        index: usize,
+        index: GroupIndex,
         result: &Result<(), IoFailure>,
         now: Now,
     ) -> bool {
@@ -118,7 +119,7 @@ impl<P: Page> Shard<P> {
         true
     }
 
-    fn do_fill(&mut self, index: usize, work: Vec<FillWork<P>>, now: Now) {
+    fn do_fill(&mut self, index: GroupIndex, work: Vec<FillWork<P>>, now: Now) {
         let group = self.groups.at(index).log.id;
         for work in work {
             match work {
@@ -151,7 +152,7 @@ impl<P: Page> Shard<P> {
     }
 
     /// The whole snapshot is on disk. The group continues like one that was opened from it.
-    fn filled(&mut self, index: usize, now: Now) {
+    fn filled(&mut self, index: GroupIndex, now: Now) {
         let group = self.groups.at_mut(index);
         let Some((checkpoint, replies, line)) = group.take_filled(now.time) else { return };
         let id = group.log.id;

@@ -2,6 +2,7 @@
 //! on them. A deadline that is missing here is only noticed when an event causes a turn.
 
 use crate::journal::page::Page;
+use crate::shard::clients::consumer_groups;
 use crate::shard::log::Log;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Time;
@@ -28,7 +29,7 @@ impl<P: Page> Shard<P> {
             self.fetches.next_deadline(),
             self.admin_requests.next_deadline(),
             self.producer_ids.next_deadline(),
-            self.consumer_groups.next_deadline(),
+            consumer_groups::next_deadline(&self.groups),
             match self.transactions.is_used {
                 true => self.transactions.next_deadline(&self.groups, self.state == State::Serving),
                 false => None,

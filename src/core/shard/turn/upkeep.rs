@@ -9,6 +9,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::{checkpoint, retention};
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::GroupIndex;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
@@ -30,7 +31,7 @@ impl<P: Page> Shard<P> {
             let is_astray = self.upkeep.clocks.astray(now).is_some();
             self.coordination(now).apply_offset_retention(is_astray);
         }
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
             let mut expired = Vec::new();
             group.log.pending.expire(now.time, |response| expired.push(response.answer));
@@ -73,7 +74,7 @@ impl<P: Page> Shard<P> {
         // Segments can also become useless after a shutdown or when a topic is deleted. Then no log
         // start moves that would free them, and the next checkpoint may be far away.
         let is_full = self.groups.iter().any(|group| group.log.space_deadline().is_some());
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
             // A quiet group doesn't notice that its neighbours lack space.
             if (is_full || group.log.space.has_lost_partitions) && !group.is_filling() {
@@ -86,7 +87,7 @@ impl<P: Page> Shard<P> {
         }
     }
 
-    pub(crate) fn take_checkpoint(&mut self, index: usize) {
+    pub(crate) fn take_checkpoint(&mut self, index: GroupIndex) {
         let stopping = self.state == State::Stopping;
         let group = self.groups.at_mut(index);
         if group.is_filling() || group.log.is_stuck() {
@@ -101,7 +102,8 @@ impl<P: Page> Shard<P> {
             && applied.end > group.log.checkpoint.position;
         if is_last || group.log.checkpoint.is_due(applied.end) {
             let catalog = (group.log.id == CATALOG_GROUP).then_some(&self.control.catalog);
-            let bytes = Bytes::from(checkpoint::encode(&group.log, catalog));
+            let level = self.control.catalog.level();
+            let bytes = Bytes::from(checkpoint::encode(&group.log, catalog, level));
             group.log.checkpoint.take(applied, bytes);
             group.log.settled.on_checkpoint_taken();
         }

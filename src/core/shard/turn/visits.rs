@@ -64,7 +64,7 @@ impl<P: Page> Shard<P> {
                 let made = allowed.and_then(|()| change.made_to(layout, is_up, topics_in));
                 match made.and_then(|next| self.all_led(layout, next)) {
                     Ok(layout) => {
-                        self.propose_layout(layout, CommandWaiter::Visitor(reply));
+                        self.holding().propose_layout(layout, CommandWaiter::Visitor(reply));
                         None
                     }
                     Err(why) => Some(Err(why)),

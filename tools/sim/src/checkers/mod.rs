@@ -90,7 +90,7 @@ impl Checks {
             let (id, consensus) = (group.log.id.0, &self.consensus);
             if consensus.is_newest(id, group.log.replica.term().0) {
                 let is_kept = |name: &str| consensus.coordinator_for(name) == Some(id);
-                self.groups.kept(&group.log.consumer_groups, is_kept, now)?;
+                self.groups.kept(&group.log.stores.consumer_groups, is_kept, now)?;
             }
         }
         Ok(elected)

@@ -93,10 +93,12 @@ impl Restored {
             let is_open = |it: &&Partition| it.open_transactions().next().is_some();
             let what = match group.log.partitions.iter().find(is_open) {
                 Some(it) => format!("{:?} in {}", it.open_transactions().next(), it.key),
-                None if group.log.consumer_groups.staged_bytes() > 0 => "staged offsets".to_owned(),
+                None if group.log.stores.consumer_groups.staged_bytes() > 0 => {
+                    "staged offsets".to_owned()
+                }
                 None => return None,
             };
-            let opened = Vec::from_iter(group.log.transactions.store.all_opened());
+            let opened = Vec::from_iter(group.log.stores.transactions.all_opened());
             Some(format!("group {} has {what}, and has opened {opened:?}", group.log.id))
         })
     }

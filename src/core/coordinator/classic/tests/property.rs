@@ -11,6 +11,7 @@ use proptest::prelude::*;
 use super::super::*;
 use crate::coordinator::live::Coordinator;
 use crate::coordinator::record::CommittedOffset;
+use crate::replicated::Batch;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::{Time, Wallclock};
@@ -247,7 +248,8 @@ impl World {
     }
 
     fn converge(&mut self) {
-        while let Some(batch) = self.coordinator.take_batch() {
+        while let Some(Batch { number, records, .. }) = self.coordinator.take_batch() {
+            let batch = (number, records);
             self.unapplied.push(batch);
         }
         for (caller, answer) in self.coordinator.take_answers() {

@@ -9,6 +9,7 @@ use super::super::*;
 use super::script::NoTopics;
 use crate::coordinator::live::Coordinator;
 use crate::coordinator::modern::{Env, ErrorKind, Heartbeat, Partitions, Settings};
+use crate::replicated::Batch;
 use hutong_protocol::limits::{
     CONSUMER_GROUPS_BYTES_MAX, CONSUMER_GROUPS_MAX, GIVEN_MEMBER_IDS_MAX, MemorySizes,
 };
@@ -55,7 +56,7 @@ impl Rig {
     /// Sends a request, applies the resulting records, and returns the answer.
     fn ask(&mut self, ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>)) -> Answer {
         self.with(ask);
-        while let Some((batch, data)) = self.coordinator.take_batch() {
+        while let Some(Batch { number: batch, records: data, .. }) = self.coordinator.take_batch() {
             for record in Record::decode_all(&data) {
                 self.store.apply(record.expect("we have just encoded it"));
             }

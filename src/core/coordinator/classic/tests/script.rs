@@ -24,6 +24,7 @@ use super::super::*;
 use crate::coordinator::live::Coordinator;
 use crate::coordinator::modern::{Env, Settings, Topics};
 use crate::coordinator::record::CommittedOffset;
+use crate::replicated::Batch;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
 use hutong_protocol::model::time::{Time, Wallclock};
@@ -323,7 +324,10 @@ impl Rig {
                 let line = self.told(&name, answer);
                 self.lines.push(format!("{name}: {line}"));
             }
-            let Some((batch, data)) = self.coordinator.take_batch() else { return };
+            let Some(Batch { number: batch, records: data, .. }) = self.coordinator.take_batch()
+            else {
+                return;
+            };
             match &mut self.held {
                 Some(held) => held.push((batch, data)),
                 None => self.apply(batch, &data),

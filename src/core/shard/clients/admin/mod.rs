@@ -33,6 +33,7 @@ use crate::shard::clients::access::rights::{Allowed, Rights};
 use crate::shard::clients::admin::quorum::QuorumRequests;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
+use crate::shard::clients::text;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::peers::Peers;
@@ -439,10 +440,6 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
             AccessFault::Full => ErrorCode::POLICY_VIOLATION,
         },
     }
-}
-
-fn text(message: &impl ToString) -> StrBytes {
-    StrBytes::from_string(message.to_string())
 }
 
 fn deadline_after(now: Time, timeout_ms: i32) -> Time {

@@ -61,7 +61,7 @@ impl<P: Page> Coordination<'_, P> {
             member_id = &drawn;
         }
         let host = self.connections.host(request_id.connection);
-        let beat = word_heartbeat(member_id, (client_id, &host), request);
+        let beat = word_heartbeat(member_id, client_id, &host, request);
         self.connections.hold(request_id);
         let caller = self.wait(request_id, header, Reply::Heartbeat, vec![raft_group]);
         self.with_env(raft_group, |coordinator, context, env| {
@@ -97,8 +97,8 @@ impl<P: Page> Coordination<'_, P> {
         described: DescribedGroup,
     ) -> DescribedGroup {
         let id = described.group_id.as_str();
-        let stored = group_of(self.groups, raft_group).log.consumer_groups.group(id);
-        let live = self.state.coordinator(raft_group).and_then(|coordinator| coordinator.group(id));
+        let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id);
+        let live = self.coordinator(raft_group).and_then(|coordinator| coordinator.group(id));
         let is_classic = matches!(live, Some(LiveGroup::Classic(_)));
         let state = stored.and_then(|stored| stored.modern()).filter(|_| !is_classic);
         let Some(state) = state else {
@@ -164,7 +164,8 @@ impl<P: Page> Coordination<'_, P> {
 
 fn word_heartbeat<'a>(
     member_id: &'a str,
-    (client_id, client_host): (&'a str, &'a str),
+    client_id: &'a str,
+    client_host: &'a str,
     request: &'a ConsumerGroupHeartbeatRequest,
 ) -> Heartbeat<'a> {
     let names = request.subscribed_topic_names.as_ref();

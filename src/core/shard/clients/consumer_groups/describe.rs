@@ -62,11 +62,11 @@ impl<P: Page> Coordination<'_, P> {
         described: DescribedGroup,
     ) -> DescribedGroup {
         let id = described.group_id.to_string();
-        let coordinator = self.state.coordinator(raft_group).expect("route has found it");
+        let coordinator = self.coordinator(raft_group).expect("route has found it");
         if let Some(LiveGroup::Classic(group)) = coordinator.group(&id) {
             return describe_members(group, described);
         }
-        let stored = group_of(self.groups, raft_group).log.consumer_groups.group(&id);
+        let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(&id);
         let modern = stored.is_some_and(|stored| stored.modern().is_some());
         if let Some(stored) = stored.filter(|_| !modern) {
             return described
@@ -128,8 +128,8 @@ impl<P: Page> Coordination<'_, P> {
 
     /// The consumer groups of one coordinator.
     fn listed(&self, raft_group: RaftGroupId) -> BTreeMap<&str, Listed<'_>> {
-        let Some(coordinator) = self.state.coordinator(raft_group) else { return BTreeMap::new() };
-        let stored = group_of(self.groups, raft_group).log.consumer_groups.groups();
+        let Some(coordinator) = self.coordinator(raft_group) else { return BTreeMap::new() };
+        let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.groups();
         let mut listed: BTreeMap<&str, Listed<'_>> = stored
             .map(|(id, stored)| {
                 let modern = stored.modern();
@@ -177,9 +177,9 @@ impl<P: Page> Coordination<'_, P> {
             );
         }
         let response = DeleteGroupsResponse::default().with_results(results);
-        let Some(waiting) = self.state.waiting.get_mut(&caller) else { return };
+        let Some(waiting) = self.state.waitlist.requests.get_mut(&caller) else { return };
         if missing.is_empty() {
-            self.state.waiting.remove(&caller);
+            self.state.waitlist.requests.remove(&caller);
             return self.connections.respond(request_id, &header, &response);
         }
         waiting.missing = missing;

@@ -27,8 +27,6 @@ use hutong_protocol::model::ids::PartitionKey;
 pub(super) const MANY_GROUPS_FROM: i16 = 8;
 /// The first version that has one error for a whole group.
 const GROUP_ERROR_FROM: i16 = 2;
-/// The member id and epoch of a client that isn't a member.
-const NOBODY: (Option<&str>, i32) = (None, -1);
 
 impl<P: Page> Coordination<'_, P> {
     /// Answers an OffsetFetch request from the recorded state.
@@ -46,8 +44,8 @@ impl<P: Page> Coordination<'_, P> {
             let groups = request.groups.iter().map(|group| {
                 let answer =
                     OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
-                let member = (group.member_id.as_deref(), group.member_epoch);
-                match self.stored(&group.group_id, member) {
+                let (member, epoch) = (group.member_id.as_deref(), group.member_epoch);
+                match self.stored(&group.group_id, member, epoch) {
                     Ok(stored) => {
                         let asked = group.topics.as_deref();
                         answer.with_topics(self.topics(
@@ -70,7 +68,7 @@ impl<P: Page> Coordination<'_, P> {
 
     /// The response to older versions. They use other types for the same content.
     fn fetch_of_one(&self, version: i16, request: &OffsetFetchRequest) -> OffsetFetchResponse {
-        let (stored, code) = match self.stored(&request.group_id, NOBODY) {
+        let (stored, code) = match self.stored(&request.group_id, None, -1) {
             Ok(stored) => (stored, ErrorCode::NONE),
             Err(code) => (None, code),
         };
@@ -105,10 +103,11 @@ impl<P: Page> Coordination<'_, P> {
     fn stored(
         &self,
         id: &str,
-        (member, epoch): (Option<&str>, i32),
+        member: Option<&str>,
+        epoch: i32,
     ) -> Result<Option<&StoredGroup>, ErrorCode> {
         let raft_group = self.route(id)?;
-        let stored = group_of(self.groups, raft_group).log.consumer_groups.group(id);
+        let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id);
         if let Some(state) = stored.and_then(StoredGroup::modern) {
             state.check_fetch(member, epoch).map_err(|error| code_of(error.into()))?;
         }

@@ -2,14 +2,11 @@
 //!
 //! The id of a consumer group decides which Raft group stores it. The shard that leads that Raft
 //! group coordinates the consumer group. `find` tells clients which shard that is, and all other
-//! shards refuse their requests. This module holds a coordinator for each Raft group that this
-//! shard leads. The coordinator is created when the shard becomes the leader, and dropped when it
-//! no longer is. The module also knows which requests wait for which coordinator.
+//! shards refuse their requests. The coordinator of each Raft group is in its log.
 //!
 //! If a response depends on a record, it waits until that record is applied. The record is Durable
 //! then.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::{
@@ -27,8 +24,9 @@ use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
+use crate::shard::clients::text;
+use crate::shard::clients::waitlist::{Waiting, Waitlist};
 use crate::shard::cluster::Cluster;
-use crate::shard::log::entry::ControlItem;
 use crate::shard::log::retention::RETENTION_INTERVAL;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -39,7 +37,6 @@ use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes,
 };
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::acl::ResourceKind;
 use topics::Known;
@@ -54,37 +51,17 @@ mod retention;
 mod staging;
 mod topics;
 
-/// The coordinators of a shard, and the requests that wait for them.
+/// The requests that wait for a shard's coordinators.
 #[derive(Debug, Default)]
 pub struct ConsumerGroups {
-    /// The coordinator of each Raft group. The key is the group's id and not its index in the
-    /// shard, because that changes when groups come or go.
-    leading: BTreeMap<RaftGroupId, Leading>,
-    waiting: BTreeMap<Caller, Waiting>,
-    next_caller: u64,
+    pub(crate) waitlist: Waitlist<Reply>,
     /// When committed offsets are next checked for whether they are too old.
     next_retention: Time,
 }
 
-#[derive(Debug)]
-struct Leading {
-    term: Term,
-    coordinator: Coordinator,
-}
-
-/// A request that waits for one or more coordinators.
-#[derive(Debug)]
-struct Waiting {
-    request_id: RequestId,
-    header: RequestHeader,
-    reply: Reply,
-    /// The Raft groups that it waits for. A group is listed once for each missing answer.
-    missing: Vec<RaftGroupId>,
-}
-
 /// The response that is sent once nothing is missing.
 #[derive(Debug)]
-enum Reply {
+pub(crate) enum Reply {
     Join,
     Sync,
     Heartbeat,
@@ -113,91 +90,55 @@ pub(crate) struct Coordination<'a, P> {
     pub state: &'a mut ConsumerGroups,
 }
 
-impl ConsumerGroups {
-    /// When a coordinator next has something to do without a request.
-    pub fn next_deadline(&self) -> Option<Time> {
-        let leading = self.leading.values();
-        leading.filter_map(|leading| leading.coordinator.next_deadline()).min()
-    }
+/// The coordinators of a shard, each with its Raft group.
+pub(crate) fn coordinators<P>(
+    groups: &RaftGroups<P>,
+) -> impl Iterator<Item = (&RaftGroup<P>, &Coordinator)> {
+    groups.iter().filter_map(|it| Some((it, it.log.leaders.consumer_groups.leader.as_deref()?)))
+}
 
-    /// Passes the coordinators' decisions to the journals. Returns whether there were any.
-    pub fn append<P: Page>(&mut self, groups: &mut RaftGroups<P>) -> bool {
-        let mut any = false;
+/// When a coordinator next has something to do without a request.
+pub(crate) fn next_deadline<P>(groups: &RaftGroups<P>) -> Option<Time> {
+    coordinators(groups).filter_map(|(_, coordinator)| coordinator.next_deadline()).min()
+}
+
+/// Passes the coordinators' decisions to the journals. Returns whether there were any.
+pub(crate) fn append<P: Page>(groups: &mut RaftGroups<P>) -> bool {
+    let mut any = false;
+    for log in groups.iter_mut().map(|group| &mut group.log) {
         // Most turns have no decisions, so that is asked first.
-        let decided = self.leading.iter_mut().filter(|(_, it)| it.coordinator.has_decided());
-        for (raft_group, leading) in decided {
-            let Some(group) = groups.get_mut(*raft_group) else { continue };
-            if group.log.refuses_decisions() {
-                continue;
-            }
-            while let Some((batch, data)) = leading.coordinator.take_batch() {
-                let item = ControlItem::Coordinator { data, batch: Some(batch) };
-                group.log.control.push(item);
-                any = true;
-            }
-        }
-        any
+        let is_drained =
+            log.leaders.consumer_groups.leader.as_ref().is_none_or(|it| it.is_drained());
+        any |= !is_drained && !log.refuses_decisions() && log.take_decisions::<Coordinator>();
     }
-
-    /// The coordinators of this shard, each with the id of its Raft group.
-    pub fn coordinators(&self) -> impl Iterator<Item = (RaftGroupId, &Coordinator)> {
-        self.leading.iter().map(|(raft_group, leading)| (*raft_group, &leading.coordinator))
-    }
-
-    fn coordinator(&self, raft_group: RaftGroupId) -> Option<&Coordinator> {
-        self.leading.get(&raft_group).map(|leading| &leading.coordinator)
-    }
+    any
 }
 
 impl<P: Page> Coordination<'_, P> {
     /// Creates coordinators for groups that this shard leads now, and drops those of groups that it
     /// no longer leads.
     pub(crate) fn follow_leadership(&mut self) {
-        let groups = &*self.groups;
-        let led = |group: &RaftGroup<P>| group.log.is_serving().then(|| group.log.replica.term());
-        let known = self.state.leading.iter();
-        let over = known.filter(|(raft_group, known)| {
-            groups.get(**raft_group).and_then(led) != Some(known.term)
-        });
-        for raft_group in over.map(|(raft_group, _)| *raft_group).collect::<Vec<RaftGroupId>>() {
-            self.state.leading.remove(&raft_group);
-            self.resign(raft_group);
+        for log in self.groups.iter_mut().map(|group| &mut group.log) {
+            let has_gone = log.lead(|log, _| {
+                // Otherwise offsets would never expire while leaders change between the checks.
+                let soon = self.now.time + RETENTION_INTERVAL;
+                self.state.next_retention = self.state.next_retention.min(soon);
+                let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
+                let topics = &Known(self.catalog, self.rights);
+                let env = Env { now: self.now.time, topics, settings: &settings };
+                Coordinator::recover(&log.stores.consumer_groups, &env)
+            });
+            if has_gone {
+                self.state.waitlist.on_leader_gone(log.id);
+            }
         }
-        for group in self.groups.iter() {
-            let Some(term) = led(group).filter(|_| !self.state.leading.contains_key(&group.log.id))
-            else {
-                continue;
-            };
-            let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
-            let topics = &Known(self.catalog, self.rights);
-            let env = Env { now: self.now.time, topics, settings: &settings };
-            let coordinator = Coordinator::recover(&group.log.consumer_groups, &env);
-            self.state.leading.insert(group.log.id, Leading { term, coordinator });
-            // Otherwise offsets would never expire while leaders change between the checks.
-            let soon = self.now.time + RETENTION_INTERVAL;
-            self.state.next_retention = self.state.next_retention.min(soon);
+        for waiting in self.state.waitlist.take_orphans() {
+            self.refuse(waiting, ErrorCode::NOT_COORDINATOR);
         }
     }
 
-    /// Cleans up after this shard has stopped leading a group. Nobody here knows what will become
-    /// of the pending requests, so their clients must ask the new leader. Decisions that aren't in
-    /// the journal yet are dropped, because only the new leader decides now.
-    fn resign(&mut self, raft_group: RaftGroupId) {
-        if let Some(group) = self.groups.get_mut(raft_group) {
-            group.log.control.retain(|item| !matches!(item, ControlItem::Coordinator { .. }));
-        }
-        let waits = |waiting: &Waiting| waiting.missing.contains(&raft_group);
-        let callers: Vec<Caller> = self
-            .state
-            .waiting
-            .iter()
-            .filter(|(_, w)| waits(w))
-            .map(|(caller, _)| *caller)
-            .collect();
-        for caller in callers {
-            let Some(waiting) = self.state.waiting.remove(&caller) else { continue };
-            self.refuse(waiting, ErrorCode::NOT_COORDINATOR);
-        }
+    fn coordinator(&self, raft_group: RaftGroupId) -> Option<&Coordinator> {
+        self.groups.get(raft_group)?.log.leaders.consumer_groups.leader.as_deref()
     }
 
     /// The Raft group that stores a consumer group, if this shard coordinates it. Every request
@@ -208,7 +149,7 @@ impl<P: Page> Coordination<'_, P> {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         let raft_group = self.catalog.coordinator_of(id);
-        match self.state.coordinator(raft_group) {
+        match self.coordinator(raft_group) {
             Some(_) => Ok(raft_group),
             None if self.groups.get(raft_group).is_some_and(|group| self.is_loading(group)) => {
                 Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
@@ -231,7 +172,7 @@ impl<P: Page> Coordination<'_, P> {
 
     /// Whether this shard leads the group but hasn't created its coordinator yet.
     fn is_loading(&self, group: &RaftGroup<P>) -> bool {
-        self.state.coordinator(group.log.id).is_none() && group.log.replica.is_leader()
+        self.coordinator(group.log.id).is_none() && group.log.replica.is_leader()
     }
 
     /// Like `route`, for requests that need a group id. All requests of members do.
@@ -264,13 +205,12 @@ impl<P: Page> Coordination<'_, P> {
         let modern = modern_settings(config);
         let topics = &Known(self.catalog, self.rights);
         let env = Env { now: self.now.time, topics, settings: &modern };
-        let store = &group_of(self.groups, raft_group).log.consumer_groups;
-        let leading = self.state.leading.get_mut(&raft_group).expect("route has found it");
-        let held_bytes = leading.coordinator.held_bytes();
+        let log = &mut self.groups.get_mut(raft_group).expect("route has found it").log;
+        let coordinator = log.leaders.consumer_groups.leader.as_mut().expect("route has found it");
+        let (store, held_bytes) = (&log.stores.consumer_groups, coordinator.held_bytes());
         let context = Context { now: self.now, settings: &settings, store, held_bytes };
-        let decided = decide(&mut leading.coordinator, context, &env);
-        let answers = leading.coordinator.take_answers();
-        for (caller, answer) in answers {
+        let decided = decide(coordinator, context, &env);
+        for (caller, answer) in coordinator.take_answers() {
             self.answered(raft_group, caller, answer);
         }
         decided
@@ -284,15 +224,12 @@ impl<P: Page> Coordination<'_, P> {
         reply: Reply,
         missing: Vec<RaftGroupId>,
     ) -> Caller {
-        let caller = Caller(self.state.next_caller);
-        self.state.next_caller += 1;
-        self.state.waiting.insert(caller, Waiting { request_id, header, reply, missing });
-        caller
+        self.state.waitlist.add(Waiting { request_id, header, reply, missing, until: Time::NEVER })
     }
 
     /// Notes that a batch of a coordinator's records has been applied.
     pub fn applied(&mut self, raft_group: RaftGroupId, batch: u64) {
-        if self.state.coordinator(raft_group).is_some() {
+        if self.coordinator(raft_group).is_some() {
             self.with(raft_group, |coordinator, context| coordinator.applied(context, batch));
         }
     }
@@ -300,21 +237,18 @@ impl<P: Page> Coordination<'_, P> {
     /// Lets the coordinators do what is due.
     pub fn expire(&mut self) {
         let is_due = |at: Option<Time>| at.is_some_and(|at| at <= self.now.time);
-        let due = self.state.coordinators().filter(|(_, known)| is_due(known.next_deadline()));
-        for raft_group in due.map(|(raft_group, _)| raft_group).collect::<Vec<RaftGroupId>>() {
+        let due = coordinators(self.groups).filter(|(_, known)| is_due(known.next_deadline()));
+        for raft_group in due.map(|(group, _)| group.log.id).collect::<Vec<RaftGroupId>>() {
             self.with_env(raft_group, Coordinator::expire);
         }
     }
 
     fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: Answer) {
-        let Some(waiting) = self.state.waiting.get_mut(&caller) else { return };
-        if let Some(at) = waiting.missing.iter().position(|missing| *missing == raft_group) {
-            waiting.missing.swap_remove(at);
-        }
-        if !waiting.missing.is_empty() {
+        if self.state.waitlist.answered(raft_group, caller).is_none_or(|it| !it.missing.is_empty())
+        {
             return;
         }
-        let Some(waiting) = self.state.waiting.remove(&caller) else { return };
+        let Some(waiting) = self.state.waitlist.requests.remove(&caller) else { return };
         let Waiting { request_id, header, reply, .. } = waiting;
         match (reply, answer) {
             (Reply::Join, Answer::Join(joined)) => {
@@ -351,7 +285,7 @@ impl<P: Page> Coordination<'_, P> {
     }
 
     /// Answers a request whose coordinator no longer exists.
-    fn refuse(&mut self, waiting: Waiting, code: ErrorCode) {
+    fn refuse(&mut self, waiting: Waiting<Reply>, code: ErrorCode) {
         let Waiting { request_id, header, reply, .. } = waiting;
         match reply {
             Reply::Join => {
@@ -462,8 +396,4 @@ fn code_of(fault: Fault) -> ErrorCode {
 
 fn code_of_result(result: Result<(), Fault>) -> ErrorCode {
     result.err().map_or(ErrorCode::NONE, code_of)
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

@@ -144,7 +144,7 @@ impl<P: Page> Coordination<'_, P> {
             }
             Ok(()) => {}
             Err(fault) => {
-                if let Some(waiting) = self.state.waiting.remove(&caller) {
+                if let Some(waiting) = self.state.waitlist.requests.remove(&caller) {
                     self.refuse(waiting, code_of(fault));
                 }
             }
@@ -195,7 +195,7 @@ impl<P: Page> Coordination<'_, P> {
         let raft_groups: BTreeSet<RaftGroupId> =
             groups.into_iter().filter_map(|group| self.route(group).ok()).collect();
         let drained = |raft_group: &RaftGroupId| {
-            let is_drained = self.state.coordinator(*raft_group).is_none_or(|it| it.is_drained());
+            let is_drained = self.coordinator(*raft_group).is_none_or(|it| it.is_drained());
             // Decisions that wait for room on a full disk haven't been acknowledged to anybody, so
             // they can be ignored.
             is_drained || group_of(self.groups, *raft_group).log.refuses_decisions()
@@ -265,7 +265,7 @@ impl<P: Page> Coordination<'_, P> {
 
     /// The topics that a group's members subscribe to.
     fn subscribed(&self, raft_group: RaftGroupId, id: &str) -> Result<Subscribed<'_>, ErrorCode> {
-        let coordinator = self.state.coordinator(raft_group).ok_or(ErrorCode::NOT_COORDINATOR)?;
+        let coordinator = self.coordinator(raft_group).ok_or(ErrorCode::NOT_COORDINATOR)?;
         match coordinator.group(id) {
             Some(LiveGroup::Modern(group)) => Ok(Subscribed::As(group.state())),
             Some(LiveGroup::Classic(group)) if group.state != State::Empty => {
@@ -276,7 +276,13 @@ impl<P: Page> Coordination<'_, P> {
                 }
             }
             Some(_) => Ok(Subscribed::To(BTreeSet::new())),
-            None if group_of(self.groups, raft_group).log.consumer_groups.group(id).is_some() => {
+            None if group_of(self.groups, raft_group)
+                .log
+                .stores
+                .consumer_groups
+                .group(id)
+                .is_some() =>
+            {
                 Ok(Subscribed::To(BTreeSet::new()))
             }
             None => Err(ErrorCode::GROUP_ID_NOT_FOUND),

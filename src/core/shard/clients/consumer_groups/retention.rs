@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::offsets::Subscribed;
-use super::{ConsumerGroups, Coordination, group_of};
+use super::{ConsumerGroups, Coordination, coordinators};
 use crate::coordinator::classic::State;
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
@@ -38,13 +38,11 @@ impl<P: Page> Coordination<'_, P> {
             return;
         }
         // If the disk is full, the next check will do it.
-        let has_room =
-            |raft_group: &RaftGroupId| !group_of(self.groups, *raft_group).log.refuses_records(0);
-        let coordinators = self.state.coordinators().filter(|(raft_group, _)| has_room(raft_group));
-        let records = coordinators.map(|(raft_group, coordinator)| {
-            let stored = group_of(self.groups, raft_group).log.consumer_groups.groups();
+        let with_room = coordinators(self.groups).filter(|(it, _)| !it.log.refuses_records(0));
+        let records = with_room.map(|(group, coordinator)| {
+            let stored = group.log.stores.consumer_groups.groups();
             let expired = |(id, stored)| self.expired_of_group(coordinator, id, stored);
-            (raft_group, stored.filter_map(expired).collect())
+            (group.log.id, stored.filter_map(expired).collect())
         });
         for (raft_group, records) in records.collect::<Vec<(RaftGroupId, Vec<Record>)>>() {
             self.with(raft_group, |coordinator, _| {

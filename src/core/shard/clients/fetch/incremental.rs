@@ -38,7 +38,8 @@ impl<P: Page> Fetches<P> {
     pub(super) fn route(
         &mut self,
         now: Time,
-        (request_id, header): (RequestId, &RequestHeader),
+        request_id: RequestId,
+        header: &RequestHeader,
         request: &FetchRequest,
         is_throttled: bool,
         context: &FetchContext<'_, P>,

@@ -131,7 +131,7 @@ impl<P: Page> Fetches<P> {
             let key = QuotaKey::FetchedBytes;
             context.quotas.throttle(request_id.connection, key, now, context.connections);
         }
-        let route = self.route(now, (request_id, &header), request, is_throttled, context);
+        let route = self.route(now, request_id, &header, request, is_throttled, context);
         self.end_detached(now);
         let session_id = match route {
             Route::Alone => NO_SESSION,

@@ -23,7 +23,7 @@ use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
-use crate::shard::replication::groups::RaftGroups;
+use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use crate::transactions::Pass;
 use hutong_protocol::kafka::api::PRODUCE_INDEX;
 use hutong_protocol::kafka::decode_error::DecodeError;
@@ -98,7 +98,7 @@ struct Wanted {
 
 /// A valid batch, and where it belongs.
 struct Checked {
-    group: usize,
+    group: GroupIndex,
     partition: PartitionSlot,
     key: PartitionKey,
     ack_level: AckLevel,
@@ -382,9 +382,7 @@ impl<'a, P: Page> Produce<'a, P> {
         let (key, append_time) = (placement.key, config.append_time);
         let (ack_level, pass) = match TRANSACTIONAL {
             // A commit must never stand for records that can still be lost.
-            true => {
-                (AckLevel::Durable, Some(self.pass_for(header, request, &batch, (group, key))?))
-            }
+            true => (AckLevel::Durable, Some(self.pass_for(header, request, &batch, group, key)?)),
             false if batch.is_transactional() => return Err(transactional::MISMATCH),
             false => (ack_level, None),
         };

@@ -9,6 +9,7 @@ use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::transactions::admitted;
 use crate::shard::clients::transactions::codes::{code_of, protocol_of, sentence_of};
 use crate::shard::log::outcome::ProduceOutcome::{self, NoSpace, Refused};
+use crate::shard::replication::groups::GroupIndex;
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
 use hutong_protocol::kafka::decode_error::DecodeError;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -53,7 +54,8 @@ impl<P: Page> Produce<'_, P> {
         header: &RequestHeader,
         request: &ProduceRequest<'_>,
         batch: &BatchHeader,
-        (group, key): (usize, PartitionKey),
+        group: GroupIndex,
+        key: PartitionKey,
     ) -> Result<Pass, ProduceOutcome> {
         if !self.catalog.offers_transactions() {
             return Err(Refused(ErrorCode::INVALID_REQUEST, NO_TRANSACTIONS));
@@ -71,7 +73,7 @@ impl<P: Page> Produce<'_, P> {
         let admitted = admitted(log, &enrolment, self.refusals, self.connections.now());
         if admitted == Err(Fault::Busy)
             && batch.base_sequence == 0
-            && let Some(leader) = &mut log.transactions.leader
+            && let Some(leader) = &mut log.leaders.transactions.leader
         {
             leader.expect_first_batch(producer.id, key);
         }

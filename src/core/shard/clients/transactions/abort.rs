@@ -23,7 +23,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 
 /// A response that waits for aborts.
 #[derive(Debug, Default)]
-pub(super) struct Aborting {
+pub(crate) struct Aborting {
     response: WriteTxnMarkersResponse,
     /// For each partition of the response: its group and the producer id, or why it is refused.
     asked: Vec<Result<(RaftGroupId, i64), ErrorCode>>,
@@ -66,8 +66,8 @@ impl<P: Page> Transacting<'_, P> {
             let allowed = allowed.and(is_abort.ok_or(ErrorCode::INVALID_REQUEST));
             let topics = marker.topics.iter().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|number| {
-                    let place = (topic.name.as_str(), *number);
-                    let asked = allowed.and_then(|()| self.abort_in(place, producer, &header));
+                    let asked = allowed
+                        .and_then(|()| self.abort_in(&topic.name, *number, producer, &header));
                     aborting.asked.push(asked.map(|group| (group, producer.id)));
                     WritableTxnMarkerPartitionResult::default().with_partition_index(*number)
                 });
@@ -86,12 +86,13 @@ impl<P: Page> Transacting<'_, P> {
 
     fn abort_in(
         &mut self,
-        (topic, number): (&str, i32),
+        topic: &str,
+        number: i32,
         producer: Producer,
         header: &RequestHeader,
     ) -> Result<RaftGroupId, ErrorCode> {
         let (group, _) = self.placement(topic, number)?;
-        let (caller, now) = (self.state.next_caller(), self.now.time);
+        let (caller, now) = (self.state.waitlist.next_caller(), self.now.time);
         let leader = self.leader(group).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         leader.abort(caller, producer, now).map_err(|fault| code_of(fault, header))?;
         Ok(group)

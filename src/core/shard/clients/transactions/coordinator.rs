@@ -17,7 +17,7 @@ use super::waiting::{Attempt, Reply, Waiting};
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
-use crate::transactions::{Caller, Enrolment, Part, Producer, Protocol};
+use crate::transactions::{Caller, EndRequest, Enrolment, Part, Producer, Protocol};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
@@ -28,6 +28,13 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 const REPEATS_END_FROM: i16 = 2;
 /// How long a connection's close may take behind its last request. TCP sends it again in that time.
 const CLOSE_WAIT_MS: u32 = 500;
+
+/// The parts that a producer adds to its transaction, each with its group.
+struct Added<'a> {
+    id: &'a str,
+    producer: Producer,
+    parts: BTreeSet<(RaftGroupId, Part)>,
+}
 
 impl<P: Page> Transacting<'_, P> {
     /// Handles an InitProducerId request that names a transactional id.
@@ -75,16 +82,16 @@ impl<P: Page> Transacting<'_, P> {
         if protocol == Protocol::V1 && self.shuts_out(request_id, coordinator, id, producer) {
             return;
         }
-        if header.api_version < REPEATS_END_FROM
-            && self.watches(attempt, coordinator, (id, producer))
+        if header.api_version < REPEATS_END_FROM && self.watches(attempt, coordinator, id, producer)
         {
             return;
         }
         let Some(caller) = self.wait_with_id(attempt, Reply::End, coordinator, id) else {
             return;
         };
-        let (from, how) = ((caller, request_id.connection), (request.committed, protocol));
-        self.with(coordinator, |leader, context| leader.end(from, (id, producer), how, context));
+        let (connection, commit) = (request_id.connection, request.committed);
+        let end = EndRequest { id, producer, connection, commit, protocol };
+        self.with(coordinator, |leader, context| leader.end(caller, end, context));
     }
 
     /// Handles an AddPartitionsToTxn request. If one partition is refused, none is added.
@@ -116,12 +123,8 @@ impl<P: Page> Transacting<'_, P> {
         response.results_by_topic_v3_and_below = topics.collect();
         let epoch = request.v3_and_below_producer_epoch;
         let producer = Producer { id: request.v3_and_below_producer_id.0, epoch };
-        self.add(
-            (request_id, header, Reply::AddPartitions(response)),
-            coordinator,
-            (id, producer),
-            parts,
-        );
+        let (reply, added) = (Reply::AddPartitions(response), Added { id, producer, parts });
+        self.add(request_id, header, reply, coordinator, added);
     }
 
     /// Handles an AddOffsetsToTxn request.
@@ -138,15 +141,16 @@ impl<P: Page> Transacting<'_, P> {
             .and_then(|coordinator| self.rights.group(&request.group_id).map(|()| coordinator));
         let group = self.catalog.coordinator_of(&request.group_id);
         let parts = BTreeSet::from([(group, Part::Offsets(group))]);
-        self.add((request_id, header, Reply::AddOffsets), coordinator, (id, producer), parts);
+        self.add(request_id, header, Reply::AddOffsets, coordinator, Added { id, producer, parts });
     }
 
     fn add(
         &mut self,
-        (request_id, header, reply): (RequestId, RequestHeader, Reply),
+        request_id: RequestId,
+        header: RequestHeader,
+        reply: Reply,
         coordinator: Result<RaftGroupId, ErrorCode>,
-        (id, producer): (&str, Producer),
-        parts: BTreeSet<(RaftGroupId, Part)>,
+        Added { id, producer, parts }: Added<'_>,
     ) {
         let coordinator = match coordinator {
             Ok(coordinator) if self.shuts_out(request_id, coordinator, id, producer) => return,
@@ -155,9 +159,11 @@ impl<P: Page> Transacting<'_, P> {
         };
         let (mut groups, parts): (Vec<RaftGroupId>, Vec<Part>) = parts.into_iter().unzip();
         groups.dedup();
-        let from = (self.wait_for(coordinator, request_id, header, reply), request_id.connection);
+        let caller = self.wait_for(coordinator, request_id, header, reply);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
-        self.with(coordinator, |leader, context| leader.add(from, &enrolment, groups, context.now));
+        self.with(coordinator, |leader, context| {
+            leader.add(caller, request_id.connection, &enrolment, groups, context.now)
+        });
     }
 
     /// The group and the key of a partition.
@@ -212,7 +218,8 @@ impl<P: Page> Transacting<'_, P> {
         &mut self,
         Attempt { request_id, header, frame, resumed }: Attempt<'_>,
         coordinator: RaftGroupId,
-        (id, producer): (&str, Producer),
+        id: &str,
+        producer: Producer,
     ) -> bool {
         let (connection, has_waited) = (request_id.connection, resumed.is_some());
         let Some(leader) =

@@ -42,7 +42,7 @@ const STATES: [&str; 8] = [
 
 /// A description that waits for its partitions.
 #[derive(Debug, Default)]
-pub(super) struct Describing {
+pub(crate) struct Describing {
     states: Vec<TransactionState>,
     /// By producer id.
     partitions: BTreeMap<i64, Vec<PartitionKey>>,
@@ -121,7 +121,7 @@ impl<P: Page> Transacting<'_, P> {
         let states: BTreeSet<&str> = request.state_filters.iter().map(|it| it.as_str()).collect();
         let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
         let led = self.groups.iter().filter(|group| group.log.is_serving());
-        let ids = led.flat_map(|group| group.log.transactions.store.ids());
+        let ids = led.flat_map(|group| group.log.stores.transactions.ids());
         let wanted = ids.filter(|(id, StoredId { state, .. })| {
             let is_old = self.now.wallclock.0 - state.since.0 > request.duration_filter;
             (states.is_empty() || states.contains(STATES[state.phase as usize]))
@@ -147,15 +147,16 @@ impl<P: Page> Transacting<'_, P> {
         request: &DescribeTransactionsRequest,
     ) {
         let (mut describing, mut missing) = (Describing::default(), Vec::new());
-        let (caller, mut seen) = (self.state.next_caller(), BTreeSet::new());
+        let (caller, mut seen) = (self.state.waitlist.next_caller(), BTreeSet::new());
         for id in request.transactional_ids.iter().filter(|id| seen.insert(id.as_str())) {
             let described = self.route(id).and_then(|coordinator| {
                 let group = self.groups.get_mut(coordinator).expect("it has a leader here");
-                let transactions = &mut group.log.transactions;
-                let stored = transactions.store.id(id);
+                let stored = group.log.stores.transactions.id(id);
                 let stored = stored.ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)?;
                 let is_open = stored.state.phase == Phase::Ongoing;
-                if let Some(leader) = transactions.leader.as_mut().filter(|_| is_open) {
+                if let Some(leader) =
+                    group.log.leaders.transactions.leader.as_mut().filter(|_| is_open)
+                {
                     missing.extend(std::iter::repeat_n(coordinator, leader.describe(caller, id)));
                 }
                 Ok(describing.describe(stored))
@@ -216,7 +217,7 @@ impl<P: Page> Transacting<'_, P> {
         for (id, first) in partition.open_transactions() {
             let state = states.entry(id).or_insert_with(|| unknown(id));
             state.current_txn_start_offset = first.0;
-            if let Some(opened) = group.log.transactions.store.opened(id) {
+            if let Some(opened) = group.log.stores.transactions.opened(id) {
                 // Kafka's tool finds hanging transactions by this time.
                 state.last_timestamp = opened.since.0;
                 state.producer_epoch = opened.producer.epoch.into();

@@ -36,7 +36,7 @@ pub(crate) fn admitted<P: Page>(
     refusals: &Refusals,
     now: Time,
 ) -> Result<(u64, Pass), Fault> {
-    let leader = log.transactions.leader.as_mut();
+    let leader = log.leaders.transactions.leader.as_mut();
     leader.and_then(|leader| leader.admitted(enrolment)).ok_or_else(|| {
         match refusals.iter().find(|(group, _)| *group == log.id) {
             Some((_, fault)) => *fault,
@@ -72,7 +72,7 @@ impl<P: Page> Transacting<'_, P> {
             parts.entry(placement.group).or_default().push(Part::Partition(placement.key));
         }
         let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
-        producer.is_none_or(|it| self.enrol(attempt, (id, it), &parts, wait_ms))
+        producer.is_none_or(|it| self.enrol(attempt, id, it, &parts, wait_ms))
     }
 
     /// Enrols the group that stores the offsets of a TxnOffsetCommit request. Returns the number
@@ -86,7 +86,7 @@ impl<P: Page> Transacting<'_, P> {
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let (id, parts) = (request.transactional_id.as_str(), &[Part::Offsets(group)]);
         let all = Parts::from([(group, parts.to_vec())]);
-        if !self.enrol(attempt, (id, producer), &all, TRANSACTION_WAIT_MS) {
+        if !self.enrol(attempt, id, producer, &all, TRANSACTION_WAIT_MS) {
             return None;
         }
         let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
@@ -98,7 +98,8 @@ impl<P: Page> Transacting<'_, P> {
     fn enrol(
         &mut self,
         Attempt { request_id, header, frame, resumed }: Attempt<'_>,
-        (id, producer): (&str, Producer),
+        id: &str,
+        producer: Producer,
         parts: &Parts,
         wait_ms: u32,
     ) -> bool {
@@ -107,7 +108,7 @@ impl<P: Page> Transacting<'_, P> {
             return true;
         }
         let (now, coordinator) = (self.now, self.catalog.coordinator_of(id));
-        let (caller, until) = (self.state.next_caller(), now.time.after_ms(wait_ms));
+        let (caller, until) = (self.state.waitlist.next_caller(), now.time.after_ms(wait_ms));
         let mut missing = Vec::new();
         for (group, parts) in parts {
             let enrolment = Enrolment { id, producer, protocol: protocol_of(&header), parts };
@@ -116,7 +117,7 @@ impl<P: Page> Transacting<'_, P> {
             });
             if let Some(leader) = self.leader(*group).filter(|_| has_room)
                 && leader.admitted(&enrolment).is_none()
-                && !leader.enrol((caller, until), coordinator, &enrolment, now)
+                && !leader.enrol(caller, until, coordinator, &enrolment, now)
             {
                 missing.push(*group);
             }

@@ -3,8 +3,6 @@
 
 use std::collections::VecDeque;
 
-use kafka_protocol::protocol::StrBytes;
-
 use crate::journal::page::Page;
 use crate::metadata::Catalog;
 use crate::shard::boundary::config::ShardConfig;
@@ -12,8 +10,8 @@ use crate::shard::boundary::output::Output;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::producer_ids::ProducerIds;
+use crate::shard::clients::text;
 use crate::shard::cluster::Cluster;
-use crate::shard::log::entry::ControlItem;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
 use crate::transactions::{Context, Leader};
@@ -96,23 +94,23 @@ impl<P: Page> Transacting<'_, P> {
             is_disk_full: group.log.refuses_records(0),
             is_given_up: &|group| self.catalog.layout().is_given_up(group),
         };
-        if let Some(leader) = &mut group.log.transactions.leader {
+        if let Some(leader) = &mut group.log.leaders.transactions.leader {
             decide(leader, &mut context);
         }
     }
 
     /// Lets the leaders do what is due, and passes on their answers and messages.
     pub fn advance(&mut self, is_serving: bool) {
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             let group = self.groups.at(index).log.id;
             if self.leader(group).is_some() && is_serving {
                 self.with(group, Leader::expire);
             }
         }
         self.exchange(is_serving);
-        for index in 0..self.groups.len() {
+        for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
-            let (id, leader) = (group.log.id, group.log.transactions.leader.as_mut());
+            let (id, leader) = (group.log.id, group.log.leaders.transactions.leader.as_mut());
             for (caller, answer) in leader.map(|it| it.take_answers()).unwrap_or_default() {
                 self.answered(id, caller, answer);
             }
@@ -122,17 +120,6 @@ impl<P: Page> Transacting<'_, P> {
 
     /// Passes the leaders' decisions to the journals. Returns whether there were any.
     pub fn append(&mut self) -> bool {
-        let mut any = false;
-        for log in self.groups.iter_mut().map(|group| &mut group.log) {
-            let Some(leader) = &mut log.transactions.leader else { continue };
-            let before = log.control.len();
-            log.control.extend(leader.take_batches().map(ControlItem::Transactions));
-            any |= log.control.len() > before;
-        }
-        any
+        self.groups.iter_mut().fold(false, |any, group| group.log.take_decisions::<Leader>() | any)
     }
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

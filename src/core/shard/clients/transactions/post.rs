@@ -56,8 +56,8 @@ impl<P: Page> Transacting<'_, P> {
     /// Sends the leaders' messages, in one piece for each group unless they are large.
     fn collect(&mut self) {
         let mut by_group: BTreeMap<RaftGroupId, Vec<u8>> = BTreeMap::new();
-        for index in 0..self.groups.len() {
-            let leader = self.groups.at_mut(index).log.transactions.leader.as_mut();
+        for index in self.groups.indexes() {
+            let leader = self.groups.at_mut(index).log.leaders.transactions.leader.as_mut();
             for (to, envelope) in leader.map(|it| it.take_messages()).unwrap_or_default() {
                 let messages = by_group.entry(to).or_default();
                 if messages.len() >= SMALL_FRAME_BYTES_MAX {

@@ -1,7 +1,5 @@
 //! The requests that wait for leaders of transactions, and their responses.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse,
@@ -15,6 +13,7 @@ use super::describe::Describing;
 use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::connections::Connections;
+use crate::shard::clients::waitlist::{self, Waitlist};
 use crate::shard::cluster::Cluster;
 use crate::shard::log::Log;
 use crate::shard::replication::groups::RaftGroups;
@@ -23,7 +22,6 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_REQUESTS_UNHELD_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time};
 
 /// A shard's waiting requests and messages about transactions. The leaders are in its logs.
@@ -33,14 +31,7 @@ pub struct Transactions {
     pub is_used: bool,
     /// Encoded messages for groups that run on this shard, here or on another node.
     pub(super) inbox: Vec<(RaftGroupId, Bytes, Hop)>,
-    waiting: BTreeMap<Caller, Waiting>,
-    next_caller: u64,
-    /// No request has an earlier deadline.
-    next_look: Option<Time>,
-    /// The term of each leader for which requests may wait.
-    terms: BTreeMap<RaftGroupId, Term>,
-    /// The groups whose leaders have gone since the last look.
-    deposed: Vec<(RaftGroupId, Caller)>,
+    pub(crate) waitlist: Waitlist<Reply>,
     /// The requests that wait for a block of producer ids.
     pub(super) without_id: Vec<Caller>,
     /// The parked requests that may go on.
@@ -76,18 +67,10 @@ pub(crate) struct Attempt<'a> {
     pub resumed: Option<&'a Refusals>,
 }
 
-#[derive(Debug)]
-pub(super) struct Waiting {
-    pub request_id: RequestId,
-    pub header: RequestHeader,
-    pub reply: Reply,
-    /// The groups that it waits for. A group is listed once for each missing answer.
-    pub missing: Vec<RaftGroupId>,
-    pub until: Time,
-}
+pub(super) type Waiting = waitlist::Waiting<Reply>;
 
 #[derive(Debug)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     Init,
     AddPartitions(AddPartitionsToTxnResponse),
     AddOffsets,
@@ -109,26 +92,10 @@ impl Transactions {
         now: Now,
     ) -> Option<&'a mut Leader> {
         self.is_used = true;
-        log.lead_transactions(now, || connections.newest().filter(|_| cluster.has_others()));
-        let leader = log.transactions.leader.as_deref_mut();
-        let term = leader.as_ref().map(|leader| leader.term());
-        if self.terms.get(&log.id).copied() != term {
-            self.on_group_lost(log.id);
-            self.terms.extend(term.map(|term| (log.id, term)));
+        if log.lead_transactions(now, || connections.newest().filter(|_| cluster.has_others())) {
+            self.waitlist.on_leader_gone(log.id);
         }
-        leader
-    }
-
-    /// The requests that wait for a group now will get no answer from it.
-    pub(crate) fn on_group_lost(&mut self, group: RaftGroupId) {
-        if self.terms.remove(&group).is_some() {
-            self.deposed.push((group, Caller(self.next_caller)));
-        }
-    }
-
-    /// The caller that the next call of `wait` is for.
-    pub(super) fn next_caller(&self) -> Caller {
-        Caller(self.next_caller)
+        log.leaders.transactions.leader.as_deref_mut()
     }
 
     /// Lets a request wait. Producers may share a connection, so small requests don't hold it up.
@@ -141,30 +108,27 @@ impl Transactions {
             }
             Reply::Abort(_) | Reply::Describe(_) | Reply::Resume(..) => false,
         };
-        if !is_small || self.waiting.len() >= TRANSACTION_REQUESTS_UNHELD_MAX {
+        if !is_small || self.waitlist.requests.len() >= TRANSACTION_REQUESTS_UNHELD_MAX {
             connections.hold(waiting.request_id);
         }
-        self.next_look = Some(self.next_look.map_or(waiting.until, |at| at.min(waiting.until)));
-        let caller = self.next_caller();
-        self.next_caller += 1;
-        self.waiting.insert(caller, waiting);
-        caller
+        self.waitlist.add(waiting)
     }
 
     /// When a request's time is up, or a leader has something to do.
     pub fn next_deadline<P: Page>(&self, groups: &RaftGroups<P>, is_serving: bool) -> Option<Time> {
         let deciding = groups.iter().filter(|group| is_serving && !group.log.refuses_decisions());
-        let leaders = deciding.filter_map(|group| group.log.transactions.leader.as_ref());
-        leaders.filter_map(|leader| leader.next_deadline()).chain(self.next_look).min()
+        let leaders = deciding.filter_map(|group| group.log.leaders.transactions.leader.as_ref());
+        leaders
+            .filter_map(|leader| leader.next_deadline())
+            .chain(self.waitlist.next_deadline())
+            .min()
     }
 }
 
 impl<P: Page> Transacting<'_, P> {
     /// Takes the answer of a group's leader, and responds if it was the last one.
     pub(super) fn answered(&mut self, group: RaftGroupId, caller: Caller, answer: Answer) {
-        let Some(waiting) = self.state.waiting.get_mut(&caller) else { return };
-        let Some(at) = waiting.missing.iter().position(|it| *it == group) else { return };
-        waiting.missing.swap_remove(at);
+        let Some(waiting) = self.state.waitlist.answered(group, caller) else { return };
         let mut result = Err(code_of(Fault::Busy, &waiting.header));
         match (&mut waiting.reply, answer) {
             (Reply::Resume(_, refusals), Answer::Refused(fault)) => refusals.push((group, fault)),
@@ -182,32 +146,27 @@ impl<P: Page> Transacting<'_, P> {
     /// Answers the requests whose time is up or whose leader has gone, and resumes those that have
     /// waited for producer ids.
     pub(super) fn end_waits(&mut self) {
-        for (group, before) in std::mem::take(&mut self.state.deposed) {
-            let all = self.state.waiting.range(..before);
-            let lost = all.filter(|(_, it)| it.missing.contains(&group)).map(|(caller, _)| *caller);
-            for caller in lost.collect::<Vec<_>>() {
-                self.finish(caller, Err(ErrorCode::NOT_COORDINATOR));
-            }
+        for Waiting { request_id, header, reply, .. } in self.state.waitlist.take_orphans() {
+            self.respond(request_id, header, reply, Err(ErrorCode::NOT_COORDINATOR));
         }
         if !self.state.without_id.is_empty() && self.producer_ids.has_one() {
             for caller in std::mem::take(&mut self.state.without_id) {
                 self.finish(caller, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
             }
         }
-        if self.state.next_look.is_some_and(|at| at <= self.now.time) {
-            let late = self.state.waiting.iter().filter(|(_, it)| it.until <= self.now.time);
-            let late = late.map(|(caller, it)| (*caller, code_of(Fault::Busy, &it.header)));
-            for (caller, code) in late.collect::<Vec<_>>() {
-                self.finish(caller, Err(code));
-            }
-            let Transactions { waiting, without_id, next_look, .. } = self.state;
-            without_id.retain(|caller| waiting.contains_key(caller));
-            *next_look = waiting.values().map(|it| it.until).min();
+        let late = self.state.waitlist.take_late(self.now.time);
+        if !late.is_empty() {
+            let Transactions { waitlist, without_id, .. } = self.state;
+            without_id.retain(|caller| waitlist.requests.contains_key(caller));
+        }
+        for Waiting { request_id, header, reply, .. } in late {
+            self.respond(request_id, header, reply, Err(code_of(Fault::Busy, &header)));
         }
     }
 
     fn finish(&mut self, caller: Caller, result: Result<Producer, ErrorCode>) {
-        if let Some(Waiting { request_id, header, reply, .. }) = self.state.waiting.remove(&caller)
+        if let Some(Waiting { request_id, header, reply, .. }) =
+            self.state.waitlist.requests.remove(&caller)
         {
             self.respond(request_id, header, reply, result);
         }

@@ -28,8 +28,7 @@ fn encode_control(item: &ControlItem) -> Vec<u8> {
     match item {
         ControlItem::Command { command, .. } => command.encode(&mut data),
         ControlItem::LogStart { .. } => {}
-        ControlItem::Coordinator { data: records, .. } => data.extend_from_slice(records),
-        ControlItem::Transactions(batch) => data.extend_from_slice(&batch.records),
+        ControlItem::State(decided) => data.extend_from_slice(&decided.batch.records),
         ControlItem::Members(members) => members.encode(&mut data),
     }
     data
@@ -39,8 +38,7 @@ fn encode_control(item: &ControlItem) -> Vec<u8> {
 pub(super) fn control_bytes(item: &ControlItem) -> usize {
     match item {
         // These can be large, and they are already encoded.
-        ControlItem::Coordinator { data, .. } => data.len(),
-        ControlItem::Transactions(batch) => batch.records.len() + batch.marker_bytes,
+        ControlItem::State(decided) => decided.batch.bytes(),
         item => encode_control(item).len(),
     }
 }
@@ -49,8 +47,7 @@ pub(super) fn control_run(item: &ControlItem, data: &[u8]) -> Run {
     let (kind, partition, offset) = match item {
         ControlItem::Command { .. } => (RunKind::Command, PartitionKey(0), Offset(0)),
         ControlItem::LogStart { partition, offset, .. } => (RunKind::LogStart, *partition, *offset),
-        ControlItem::Coordinator { .. } => (RunKind::Coordinator, PartitionKey(0), Offset(0)),
-        ControlItem::Transactions(_) => (RunKind::Transactions, PartitionKey(0), Offset(0)),
+        ControlItem::State(decided) => (decided.kind.run(), PartitionKey(0), Offset(0)),
         ControlItem::Members(_) => (RunKind::Members, PartitionKey(0), Offset(0)),
     };
     Run {

@@ -177,9 +177,9 @@ fn decide<P: Page>(log: &mut Log<P>, workspace: &mut Workspace, count: usize, no
         let batch = log.queue.get(number);
         let fate = match log.partitions.get_live(batch.partition, batch.key) {
             Some(partition) if batch.pass.is_some() => {
-                let leader = log.transactions.leader.as_deref_mut();
-                let batch = (batch, log.queue.bytes_of(batch));
-                transactions::place_batch(leader, partition, workspace, batch, number as u32, now)
+                let leader = log.leaders.transactions.leader.as_deref_mut();
+                let (bytes, number) = (log.queue.bytes_of(batch), number as u32);
+                transactions::place_batch(leader, partition, workspace, batch, bytes, number, now)
             }
             Some(partition) => {
                 let header = BatchHeader::read(log.queue.bytes_of(batch));

@@ -39,8 +39,8 @@ pub(super) fn place_markers(
     now: Now,
 ) {
     for item in control {
-        let ControlItem::Transactions(batch) = item else { continue };
-        batch.endings.iter().for_each(|it| place_ending(it, partitions, workspace, term, now));
+        let ControlItem::State(decided) = item else { continue };
+        decided.endings.iter().for_each(|it| place_ending(it, partitions, workspace, term, now));
     }
     workspace.markers.sort_by_key(|(run, _)| *run);
 }
@@ -91,7 +91,8 @@ pub(super) fn place_batch(
     leader: Option<&mut Leader>,
     partition: &mut Partition,
     workspace: &mut Workspace,
-    (batch, bytes): (&QueuedBatch, &[u8]),
+    batch: &QueuedBatch,
+    bytes: &[u8],
     number: u32,
     now: Now,
 ) -> Fate {

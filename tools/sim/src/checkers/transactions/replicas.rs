@@ -50,8 +50,8 @@ impl World {
             let wrong =
                 |why| Err(format!("replicas: node {node}, group {id}, entry {index}: {why}"));
             let mut parts = vec![
-                (Part::Transactions, sum(|out| group.log.transactions.store.encode(out))),
-                (Part::ConsumerGroups, sum(|out| group.log.consumer_groups.encode(out))),
+                (Part::Transactions, sum(|out| group.log.stores.transactions.encode(out))),
+                (Part::ConsumerGroups, sum(|out| group.log.stores.consumer_groups.encode(out))),
             ];
             for it in group.log.partitions.iter() {
                 let Some((topic, history)) = self.history(it.key) else { continue };

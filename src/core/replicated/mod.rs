@@ -1,0 +1,37 @@
+//! The shape of all state that a Raft group keeps beside its records, such as consumer groups and
+//! transactions.
+//!
+//! Every replica has a [`Store`], which only applied records change. The group's leader begins with
+//! what the store has, and works ahead of it. Its decisions go into an [`Outbox`], which hands out
+//! numbered batches for the journal. An answer that depends on a record waits there until the
+//! record is applied. The leader and its outbox live for one term.
+//!
+//! - `outbox`: the batches of a leader, and what waits for them
+//!
+//! `shard/log/states` lists the kinds of state, and `shard/clients/waitlist` keeps the requests
+//! that wait for a leader.
+
+use hutong_protocol::model::codec::DecodeError;
+
+mod outbox;
+
+pub use outbox::{Batch, Outbox, Then};
+
+/// A request that waits for an answer. The shard chooses the number, and never uses one twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Caller(pub u64);
+
+/// The result of all applied records of one kind. Equal journals produce equal bytes.
+pub trait Store {
+    /// Whether it is as if there never was a record.
+    fn is_empty(&self) -> bool;
+
+    /// Appends the store to a checkpoint.
+    fn encode(&self, out: &mut Vec<u8>);
+
+    /// Replaces the store by the one in `bytes`, which must contain nothing else.
+    ///
+    /// # Errors
+    /// What is wrong with the bytes.
+    fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError>;
+}

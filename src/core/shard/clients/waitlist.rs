@@ -1,0 +1,102 @@
+//! The requests that wait for the leaders of one kind of replicated state.
+
+use std::collections::BTreeMap;
+
+use crate::replicated::Caller;
+use crate::shard::boundary::request_ids::RequestId;
+use hutong_protocol::kafka::header::RequestHeader;
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::time::Time;
+
+/// A request that waits for the leaders of one or more groups.
+#[derive(Debug)]
+pub(crate) struct Waiting<Reply> {
+    pub request_id: RequestId,
+    pub header: RequestHeader,
+    /// The response that is sent once nothing is missing.
+    pub reply: Reply,
+    /// The groups that it waits for. A group is listed once for each missing answer.
+    pub missing: Vec<RaftGroupId>,
+    /// Its deadline, or `Time::NEVER` if the leaders answer in time by themselves.
+    pub until: Time,
+}
+
+/// The waiting requests, in the order in which they came.
+#[derive(Debug)]
+pub(crate) struct Waitlist<Reply> {
+    pub requests: BTreeMap<Caller, Waiting<Reply>>,
+    next_caller: u64,
+    /// No request has an earlier deadline.
+    next_look: Time,
+    /// The groups whose leaders have gone, each with the first caller that came after that.
+    deposed: Vec<(RaftGroupId, Caller)>,
+}
+
+impl<Reply> Default for Waitlist<Reply> {
+    fn default() -> Self {
+        let (requests, deposed) = (BTreeMap::new(), Vec::new());
+        Waitlist { requests, next_caller: 0, next_look: Time::NEVER, deposed }
+    }
+}
+
+impl<Reply> Waitlist<Reply> {
+    /// The caller that the next call of `add` is for.
+    pub(super) fn next_caller(&self) -> Caller {
+        Caller(self.next_caller)
+    }
+
+    pub(super) fn add(&mut self, waiting: Waiting<Reply>) -> Caller {
+        let caller = self.next_caller();
+        self.next_caller += 1;
+        self.next_look = self.next_look.min(waiting.until);
+        self.requests.insert(caller, waiting);
+        caller
+    }
+
+    /// A group's leader has answered. Returns the request, if it waited for that.
+    pub(super) fn answered(
+        &mut self,
+        group: RaftGroupId,
+        caller: Caller,
+    ) -> Option<&mut Waiting<Reply>> {
+        let waiting = self.requests.get_mut(&caller)?;
+        let at = waiting.missing.iter().position(|missing| *missing == group)?;
+        waiting.missing.swap_remove(at);
+        Some(waiting)
+    }
+
+    /// The requests that wait for a group now will get no answer from it.
+    pub(crate) fn on_leader_gone(&mut self, group: RaftGroupId) {
+        if !self.requests.is_empty() {
+            self.deposed.push((group, self.next_caller()));
+        }
+    }
+
+    /// Removes the requests whose leader has gone. Nobody here knows what becomes of them, so their
+    /// clients must ask the new leader.
+    #[inline]
+    pub(super) fn take_orphans(&mut self) -> Vec<Waiting<Reply>> {
+        let mut orphans = Vec::new();
+        for (group, before) in self.deposed.drain(..) {
+            let lost = self.requests.extract_if(..before, |_, it| it.missing.contains(&group));
+            orphans.extend(lost.map(|(_, waiting)| waiting));
+        }
+        orphans
+    }
+
+    /// Removes the requests whose time is up.
+    pub(super) fn take_late(&mut self, now: Time) -> Vec<Waiting<Reply>> {
+        if self.next_look > now {
+            return Vec::new();
+        }
+        let late = self.requests.extract_if(.., |_, waiting| waiting.until <= now);
+        let late = late.map(|(_, waiting)| waiting).collect();
+        self.next_look = self.requests.values().map(|it| it.until).fold(Time::NEVER, Time::min);
+        late
+    }
+
+    /// When to call `take_late`.
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        Some(self.next_look).filter(|at| *at != Time::NEVER)
+    }
+}

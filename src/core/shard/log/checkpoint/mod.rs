@@ -1,0 +1,201 @@
+//! Checkpoints, which save a restart from reading the whole journal.
+//!
+//! A checkpoint holds the state of a group after one entry: its partitions (offsets, index,
+//! producers), consumer groups, transactions and members. Group 0 adds the catalog. The
+//! entry is the last one that was applied, so it is committed. A checkpoint is taken each time the
+//! journal has grown by a certain size (by default `CHECKPOINT_JOURNAL_BYTES`). Meanwhile, later
+//! entries are still appended, so partitions are encoded as if these didn't exist. The checkpoint
+//! is written once its entry is on this node's disk, too. The journal is only deleted up to the
+//! last checkpoint.
+//!
+//! - `schedule`: when the next checkpoint is taken and written
+//! - `sections`: the body of a checkpoint, in tagged sections
+//! - `untagged`: the body in clusters below level 3
+
+use std::collections::BTreeMap;
+
+use crate::journal::format::{SEGMENT_HEADER_BYTES, checksum};
+use crate::journal::page::Page;
+use crate::metadata::Catalog;
+use crate::partition::Partition;
+use crate::replica::Members;
+use crate::shard::log::Log;
+use crate::shard::log::marker::is_marker;
+use crate::shard::log::partitions::Partitions;
+use crate::shard::log::states::Stores;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::release::FeatureLevel;
+
+mod schedule;
+mod sections;
+mod untagged;
+
+pub use schedule::CheckpointState;
+
+const MAGIC: [u8; 4] = *b"HTCP";
+const HEADER_BYTES: usize = 40;
+const SECTIONS_FROM: FeatureLevel = FeatureLevel(3);
+
+/// A checkpoint that has been read.
+#[derive(Debug)]
+pub struct Checkpoint {
+    pub applied: Chain,
+    pub partitions: Partitions,
+    pub stores: Stores,
+    pub members: Members,
+    pub catalog: Option<Catalog>,
+}
+
+/// The state that is written, borrowed from a log or from a [`Checkpoint`].
+struct Content<'a> {
+    applied: Chain,
+    partitions: &'a Partitions,
+    /// How many bytes of each partition lie behind `applied`.
+    unapplied: BTreeMap<PartitionKey, u64>,
+    stores: &'a Stores,
+    members: &'a Members,
+    catalog: Option<&'a Catalog>,
+}
+
+impl Checkpoint {
+    /// The state of a new group, which has no entries yet.
+    pub fn before_all(members: Members) -> Checkpoint {
+        Checkpoint {
+            applied: Chain { end: Position(SEGMENT_HEADER_BYTES), ..Chain::default() },
+            partitions: Partitions::default(),
+            stores: Stores::default(),
+            members,
+            catalog: None,
+        }
+    }
+
+    /// Encodes the checkpoint for a cluster of this level.
+    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+        let Checkpoint { applied, partitions, stores, members, catalog } = self;
+        let (unapplied, catalog) = (BTreeMap::new(), catalog.as_ref());
+        Content { applied: *applied, partitions, unapplied, stores, members, catalog }.encode(level)
+    }
+
+    fn decode_partitions(&mut self, reader: &mut Reader<'_>) -> Result<(), String> {
+        for _ in 0..reader.u64().map_err(|_| "it ends too early")? {
+            let partition = Partition::decode(&mut reader.rest);
+            let partition = partition.map_err(|why| format!("a partition can't be read: {why}"))?;
+            self.partitions.insert(partition);
+        }
+        Ok(())
+    }
+
+    /// Reads the open and aborted transactions of partitions that were read before.
+    fn decode_partition_transactions(
+        &mut self,
+        reader: &mut Reader<'_>,
+    ) -> Result<(), DecodeError> {
+        for _ in 0..reader.u32()? {
+            let partition = self.partitions.by_key_mut(PartitionKey(reader.u32()?));
+            let unknown = || DecodeError::Inconsistent("they name an unknown partition".into());
+            partition.ok_or_else(unknown)?.decode_transactions(reader)?;
+        }
+        Ok(())
+    }
+}
+
+/// Encodes a checkpoint of a group's state after the last applied entry.
+pub fn encode<P: Page>(log: &Log<P>, catalog: Option<&Catalog>, level: FeatureLevel) -> Vec<u8> {
+    let (applied, unapplied) = (log.applied(), log.unapplied_bytes());
+    let (partitions, members) = (&log.partitions, log.replica.group_members());
+    Content { applied, partitions, unapplied, stores: &log.stores, members, catalog }.encode(level)
+}
+
+impl Content<'_> {
+    fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+        let mut out = MAGIC.to_vec();
+        out.extend([0; 8]);
+        out.extend(self.applied.crc.to_le_bytes());
+        out.extend(self.applied.index.0.to_le_bytes());
+        out.extend(self.applied.term.0.to_le_bytes());
+        out.extend(self.applied.end.0.to_le_bytes());
+        let version = match level >= SECTIONS_FROM {
+            true => sections::encode(self, &mut out),
+            false => untagged::encode(self, &mut out),
+        };
+        out[8..12].copy_from_slice(&version.to_le_bytes());
+        let crc = checksum(&out[8..]);
+        out[4..8].copy_from_slice(&crc.to_le_bytes());
+        out
+    }
+
+    fn encode_partitions(&self, out: &mut Vec<u8>) {
+        out.extend((self.partitions.iter().count() as u64).to_le_bytes());
+        for partition in self.partitions.iter() {
+            partition.encode(self.unapplied.get(&partition.key).copied().unwrap_or(0), out);
+        }
+    }
+
+    fn with_transactions(&self) -> impl Iterator<Item = &Partition> {
+        self.partitions.iter().filter(|it| it.has_transactions_to_encode())
+    }
+
+    fn encode_partition_transactions(&self, out: &mut Vec<u8>) {
+        put_count(out, self.with_transactions().count());
+        for partition in self.with_transactions() {
+            out.extend(partition.key.0.to_le_bytes());
+            partition.encode_transactions(out);
+        }
+    }
+}
+
+/// Appends what `write` appends, with its length as u64 in front.
+fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    let at = out.len() + 8;
+    out.extend([0; 8]);
+    write(out);
+    let length = (out.len() - at) as u64;
+    out[at - 8..at].copy_from_slice(&length.to_le_bytes());
+}
+
+fn read_sized<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], &'static str> {
+    let length = reader.u64().ok().and_then(|length| usize::try_from(length).ok());
+    length.and_then(|length| reader.take(length).ok()).ok_or("it ends too early")
+}
+
+/// Decodes a checkpoint.
+///
+/// # Errors
+/// What is wrong with it, as the end of a sentence.
+pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
+    if is_marker(bytes) {
+        return Err("the group is being brought up by a snapshot of another node, which begins \
+                    again when this one is started"
+            .into());
+    }
+    if bytes.len() < HEADER_BYTES + 8 || bytes[0..4] != MAGIC {
+        return Err("it is not a checkpoint".into());
+    }
+    let word = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
+    let long = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+    if word(4) != checksum(&bytes[8..]) {
+        return Err("its checksum is wrong".into());
+    }
+    let applied = Chain {
+        crc: word(12),
+        index: LogIndex(long(16)),
+        term: Term(long(24)),
+        end: Position(long(32)),
+    };
+    let mut checkpoint = Checkpoint { applied, ..Checkpoint::before_all(Members::default()) };
+    let body = Reader::new(&bytes[HEADER_BYTES..]);
+    match word(8) {
+        sections::VERSION => sections::decode(body, &mut checkpoint)?,
+        untagged::VERSION => untagged::decode(body, false, &mut checkpoint)?,
+        untagged::VERSION_WITH_TRANSACTIONS => untagged::decode(body, true, &mut checkpoint)?,
+        version => {
+            let (oldest, newest) = (untagged::VERSION, sections::VERSION);
+            return Err(format!(
+                "it has version {version}, and this program reads {oldest} to {newest}"
+            ));
+        }
+    }
+    Ok(checkpoint)
+}

@@ -1,0 +1,109 @@
+//! When the next checkpoint of a group is taken and written.
+
+use bytes::Bytes;
+
+use hutong_protocol::limits::CHECKPOINT_JOURNAL_BYTES;
+use hutong_protocol::model::position::{Chain, Position};
+
+/// If a checkpoint couldn't be written, the next one is taken after this part of the usual
+/// distance.
+const PUT_OFF_PART: u64 = 8;
+
+/// The state of a group's checkpoints.
+#[derive(Clone, Debug)]
+pub struct CheckpointState {
+    /// Up to where the last checkpoint covers the journal.
+    pub position: Position,
+    /// The next checkpoint is due when the journal has been applied up to here.
+    due: Position,
+    /// A checkpoint that covers this position is needed soon.
+    hurried: Position,
+    /// How many bytes of the journal lie between two checkpoints.
+    distance: u64,
+    /// A checkpoint that isn't written yet, and the entry that must be on disk first.
+    taken: Option<(Chain, Bytes)>,
+    writing: bool,
+    failed: bool,
+}
+
+impl CheckpointState {
+    /// The state after a checkpoint that covers everything before `position`.
+    pub fn new(position: Position) -> CheckpointState {
+        CheckpointState {
+            position,
+            due: Position(position.0 + CHECKPOINT_JOURNAL_BYTES),
+            hurried: Position(0),
+            distance: CHECKPOINT_JOURNAL_BYTES,
+            taken: None,
+            writing: false,
+            failed: false,
+        }
+    }
+
+    /// Sets how many bytes of the journal lie between two checkpoints.
+    pub fn every(self, distance: u64) -> CheckpointState {
+        CheckpointState { due: Position(self.position.0 + distance), distance, ..self }
+    }
+
+    /// Whether a checkpoint must be taken now.
+    pub fn is_due(&self, applied: Position) -> bool {
+        !self.is_writing() && applied >= self.due
+    }
+
+    /// Keeps a checkpoint that was taken after this entry.
+    pub fn take(&mut self, until: Chain, bytes: Bytes) {
+        self.taken = Some((until, bytes));
+    }
+
+    /// The checkpoint to write now. `None` if there is none, or if an entry that it covers isn't on
+    /// disk yet.
+    pub fn poll(&mut self, flushed: Position) -> Option<(Chain, Bytes)> {
+        let polled = self.taken.take_if(|(until, _)| until.end <= flushed);
+        self.writing |= polled.is_some();
+        polled
+    }
+
+    /// Drops a checkpoint that isn't written yet, because the group's journal is given up.
+    pub(crate) fn drop_taken(&mut self) {
+        self.taken = None;
+    }
+
+    /// Makes a checkpoint due as soon as this position has been applied, however little the journal
+    /// has grown.
+    pub fn hurry(&mut self, position: Position) {
+        self.due = position;
+        self.hurried = position;
+    }
+
+    /// Notes that a checkpoint is being written.
+    pub fn begin(&mut self) {
+        self.writing = true;
+    }
+
+    /// Whether a checkpoint is being written or will be.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.writing || self.taken.is_some()
+    }
+
+    /// Whether the last checkpoint couldn't be written. A shutdown doesn't wait for another one
+    /// then. Without it, the next start only has to read more of the journal.
+    pub fn has_failed(&self) -> bool {
+        self.failed
+    }
+
+    /// Notes that a checkpoint has been written, or that it couldn't be.
+    pub fn done(&mut self, position: Position, written: bool) {
+        self.writing = false;
+        self.failed = !written;
+        if written {
+            self.position = position;
+            // If a checkpoint was requested meanwhile, this one may not cover that position.
+            self.due = match self.hurried > position {
+                true => self.hurried,
+                false => Position(position.0 + self.distance),
+            };
+        } else {
+            self.due = Position(position.0 + self.distance / PUT_OFF_PART);
+        }
+    }
+}

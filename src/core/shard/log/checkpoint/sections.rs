@@ -1,0 +1,151 @@
+//! The body of a checkpoint from level 3 on. Each section is its tag as u32, its length as u64, and
+//! its bytes. Tags rise. A new kind of state adds a tag, and changes no other section.
+
+use super::{Checkpoint, Content, put_sized, read_sized};
+use crate::metadata::Catalog;
+use crate::replica::Members;
+use crate::shard::log::states::StateKind;
+use hutong_protocol::model::codec::Reader;
+
+pub(super) const VERSION: u32 = 5;
+
+// Each checkpoint has the first two. The tags of replicated states are those of `StateKind`.
+const PARTITIONS: u32 = 1;
+const MEMBERS: u32 = 2;
+const CATALOG: u32 = 3;
+const PARTITION_TRANSACTIONS: u32 = 4;
+
+/// Appends the body, and returns its version. An empty store has no section.
+pub(super) fn encode(content: &Content<'_>, out: &mut Vec<u8>) -> u32 {
+    put(out, PARTITIONS, |out| content.encode_partitions(out));
+    put(out, MEMBERS, |out| content.members.encode(out));
+    if let Some(catalog) = content.catalog {
+        put(out, CATALOG, |out| catalog.encode(out));
+    }
+    if content.with_transactions().next().is_some() {
+        put(out, PARTITION_TRANSACTIONS, |out| content.encode_partition_transactions(out));
+    }
+    for kind in StateKind::ALL.into_iter().filter(|kind| !content.stores.of(*kind).is_empty()) {
+        put(out, kind as u32, |out| content.stores.of(kind).encode(out));
+    }
+    VERSION
+}
+
+fn put(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
+    out.extend(tag.to_le_bytes());
+    put_sized(out, write);
+}
+
+pub(super) fn decode(mut body: Reader<'_>, into: &mut Checkpoint) -> Result<(), String> {
+    let mut last = 0;
+    while !body.rest.is_empty() || last < MEMBERS {
+        let tag = body.u32().map_err(|_| "it ends too early")?;
+        if tag <= last || (last < MEMBERS && tag != last + 1) {
+            return Err(format!("its section {tag} is out of order"));
+        }
+        decode_section(tag, Reader::new(read_sized(&mut body)?), into)?;
+        last = tag;
+    }
+    Ok(())
+}
+
+fn decode_section(tag: u32, mut section: Reader<'_>, into: &mut Checkpoint) -> Result<(), String> {
+    match tag {
+        PARTITIONS => into.decode_partitions(&mut section)?,
+        MEMBERS => {
+            into.members = Members::decode(&mut section.rest).map_err(|why| why.to_string())?;
+        }
+        CATALOG => {
+            let catalog = Catalog::decode(std::mem::take(&mut section.rest));
+            into.catalog = Some(catalog.map_err(|why| why.to_string())?);
+        }
+        PARTITION_TRANSACTIONS => into
+            .decode_partition_transactions(&mut section)
+            .map_err(|why| format!("its transactions can't be read: {why}"))?,
+        _ => {
+            // A replica that skipped a section would differ from the others.
+            let kind = StateKind::ALL.into_iter().find(|kind| *kind as u32 == tag);
+            let kind =
+                kind.ok_or_else(|| format!("only a later release knows its section {tag}"))?;
+            let loaded = into.stores.of_mut(kind).load(std::mem::take(&mut section.rest));
+            loaded.map_err(|why| format!("its {} can't be read: {why}", kind.name()))?;
+        }
+    }
+    section.end().map_err(|why| format!("in its section {tag}, {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{HEADER_BYTES, decode};
+    use super::*;
+    use crate::journal::format::checksum;
+    use crate::partition::Partition;
+    use crate::{coordinator, transactions};
+    use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
+    use hutong_protocol::model::position::Offset;
+    use hutong_protocol::model::release::FeatureLevel;
+    use hutong_protocol::model::time::Wallclock;
+
+    const LEVEL: FeatureLevel = FeatureLevel(3);
+
+    /// A checkpoint that needs each section.
+    fn whole() -> Checkpoint {
+        let mut checkpoint = Checkpoint::before_all(Members::formed(vec![NodeId(1)]));
+        checkpoint.catalog = Some(Catalog::new(1, &[NodeId(1)], LEVEL));
+        let mut partition = Partition::new(PartitionKey(4));
+        partition.begin_transaction(7, Offset(0));
+        checkpoint.partitions.insert(partition);
+        let state = coordinator::Record::Modern { group: "g".into(), records: Vec::new() };
+        checkpoint.stores.consumer_groups.apply(state);
+        checkpoint.stores.transactions.apply(transactions::Record::Opened(transactions::Opened {
+            id: "a".into(),
+            coordinator: RaftGroupId(0),
+            producer: transactions::Producer { id: 7, epoch: 0 },
+            number: 1,
+            since: Wallclock(0),
+            timeout_ms: 1,
+        }));
+        checkpoint
+    }
+
+    fn sections_of(file: &[u8]) -> Vec<(u32, Vec<u8>)> {
+        let mut body = Reader::new(&file[HEADER_BYTES..]);
+        std::iter::from_fn(|| Some((body.u32().ok()?, read_sized(&mut body).ok()?.to_vec())))
+            .collect()
+    }
+
+    /// Why a file with a right checksum is refused after this change of its sections.
+    fn refusal(change: impl FnOnce(&mut Vec<(u32, Vec<u8>)>)) -> String {
+        let mut file = whole().encode(LEVEL);
+        let mut sections = sections_of(&file);
+        change(&mut sections);
+        file.truncate(HEADER_BYTES);
+        sections.iter().for_each(|(tag, bytes)| put(&mut file, *tag, |out| out.extend(bytes)));
+        let crc = checksum(&file[8..]);
+        file[4..8].copy_from_slice(&crc.to_le_bytes());
+        decode(&file).expect_err("it is refused")
+    }
+
+    #[test]
+    fn both_bodies_hold_the_same_state_and_the_level_chooses() {
+        let (tagged, untagged) = (whole().encode(LEVEL), whole().encode(FeatureLevel(2)));
+        assert_eq!((tagged[8], untagged[8]), (5, 4));
+        let tags = |file: &[u8]| Vec::from_iter(sections_of(file).into_iter().map(|(tag, _)| tag));
+        assert_eq!(tags(&tagged), [1, 2, 3, 4, 16, 17]);
+        assert_eq!(tags(&Checkpoint::before_all(Members::default()).encode(LEVEL)), [1, 2]);
+        assert_eq!(decode(&tagged).unwrap().encode(FeatureLevel(2)), untagged);
+        assert_eq!(decode(&untagged).unwrap().encode(LEVEL), tagged);
+    }
+
+    #[test]
+    fn a_section_that_is_unknown_missing_doubled_or_too_long_is_refused() {
+        let later = refusal(|all| all.push((18, Vec::new())));
+        assert_eq!(later, "only a later release knows its section 18");
+        assert_eq!(refusal(|all| drop(all.remove(1))), "its section 3 is out of order");
+        assert_eq!(refusal(|all| all.truncate(1)), "it ends too early");
+        assert_eq!(refusal(|all| all.push(all[5].clone())), "its section 17 is out of order");
+        for section in 0..6 {
+            refusal(|all| all[section].1.push(0));
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! The kinds of state that a Raft group keeps beside its records. Each has the shape of
+//! [`crate::replicated`].
+//!
+//! A new kind gets a run in `journal/format`, its lines in this file, a handler in `clients`, and
+//! an arm in `turn/applied`. Appending, replaying, checkpoints and snapshots need no change.
+
+use crate::coordinator::{self, Coordinator};
+use crate::journal::format::RunKind;
+use crate::journal::page::Page;
+use crate::replicated::{Batch, Store};
+use crate::shard::log::Log;
+use crate::shard::log::entry::ControlItem;
+use crate::transactions::{self, Ending, Leader};
+use hutong_protocol::model::codec::DecodeError;
+use hutong_protocol::model::position::Term;
+
+/// A kind of replicated state. The number is the tag of its section in a checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateKind {
+    ConsumerGroups = 16,
+    Transactions = 17,
+}
+
+/// The committed state of each kind.
+#[derive(Clone, Debug, Default)]
+pub struct Stores {
+    pub consumer_groups: coordinator::Store,
+    pub transactions: transactions::Store,
+}
+
+/// The leader of each kind, while this node leads the group.
+#[derive(Debug, Default)]
+pub struct Leaders {
+    pub consumer_groups: Seat<Coordinator>,
+    /// It is only there once the shard has had to do with transactions.
+    pub transactions: Seat<Leader>,
+}
+
+/// A batch of one kind of state in an entry.
+#[derive(Clone, Debug)]
+pub struct Decided {
+    pub kind: StateKind,
+    pub batch: Batch,
+    /// On the leader, the markers that go into the same entry.
+    pub endings: Vec<Ending>,
+}
+
+/// The leader of one kind of state, as a log sees it.
+pub(crate) trait Lead: Sized {
+    const KIND: StateKind;
+
+    fn seat(leaders: &mut Leaders) -> &mut Seat<Self>;
+
+    /// The next batch to append, with its markers.
+    fn take_batch(&mut self) -> Option<(Batch, Vec<Ending>)>;
+}
+
+impl Lead for Coordinator {
+    const KIND: StateKind = StateKind::ConsumerGroups;
+
+    fn seat(leaders: &mut Leaders) -> &mut Seat<Self> {
+        &mut leaders.consumer_groups
+    }
+
+    #[inline]
+    fn take_batch(&mut self) -> Option<(Batch, Vec<Ending>)> {
+        self.take_batch().map(|batch| (batch, Vec::new()))
+    }
+}
+
+impl Lead for Leader {
+    const KIND: StateKind = StateKind::Transactions;
+
+    fn seat(leaders: &mut Leaders) -> &mut Seat<Self> {
+        &mut leaders.transactions
+    }
+
+    fn take_batch(&mut self) -> Option<(Batch, Vec<Ending>)> {
+        self.take_batch()
+    }
+}
+
+impl StateKind {
+    pub(crate) const ALL: [StateKind; 2] = [StateKind::ConsumerGroups, StateKind::Transactions];
+
+    /// The kind of the runs that hold its records.
+    pub(crate) fn run(self) -> RunKind {
+        match self {
+            StateKind::ConsumerGroups => RunKind::Coordinator,
+            StateKind::Transactions => RunKind::Transactions,
+        }
+    }
+
+    /// Its name in messages.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            StateKind::ConsumerGroups => "consumer groups",
+            StateKind::Transactions => "transactions",
+        }
+    }
+}
+
+impl Stores {
+    pub(crate) fn of(&self, kind: StateKind) -> &dyn Store {
+        match kind {
+            StateKind::ConsumerGroups => &self.consumer_groups,
+            StateKind::Transactions => &self.transactions,
+        }
+    }
+
+    pub(crate) fn of_mut(&mut self, kind: StateKind) -> &mut dyn Store {
+        match kind {
+            StateKind::ConsumerGroups => &mut self.consumer_groups,
+            StateKind::Transactions => &mut self.transactions,
+        }
+    }
+
+    /// Applies the records of a batch.
+    ///
+    /// # Errors
+    /// Why a record can't be decoded. Those before it are applied.
+    pub(crate) fn apply(&mut self, decided: &Decided) -> Result<(), String> {
+        let Decided { kind, batch, .. } = decided;
+        let applied = match kind {
+            StateKind::ConsumerGroups => self.apply_consumer_groups(&batch.records),
+            StateKind::Transactions => self.apply_transactions(&batch.records),
+        };
+        applied.map_err(|why| format!("in a record about {}, {why}", kind.name()))
+    }
+
+    /// Leaves out offsets whose transaction has ended while they waited for the journal. Nothing
+    /// would ever commit or drop those.
+    fn apply_consumer_groups(&mut self, records: &[u8]) -> Result<(), DecodeError> {
+        for record in coordinator::Record::decode_all(records) {
+            let record = record?;
+            if let coordinator::Record::OffsetsStaged { producer_id, number, .. } = record
+                && self.transactions.opened(producer_id).is_none_or(|it| it.number != number)
+            {
+                continue;
+            }
+            self.consumer_groups.apply(record);
+        }
+        Ok(())
+    }
+
+    fn apply_transactions(&mut self, records: &[u8]) -> Result<(), DecodeError> {
+        for record in transactions::Record::decode_all(records) {
+            let record = record?;
+            if let transactions::Record::Ended { producer_id, commit } = record {
+                self.consumer_groups.end_transaction(producer_id, commit);
+            }
+            self.transactions.apply(record);
+        }
+        Ok(())
+    }
+}
+
+impl Leaders {
+    /// Drops all leaders, with the decisions that they still hold.
+    pub(crate) fn resign(&mut self) {
+        self.consumer_groups.leader = None;
+        self.transactions.leader = None;
+    }
+
+    /// Whether the leader that has put a batch into an entry of this term is still here.
+    pub(super) fn has(&self, kind: StateKind, term: Term) -> bool {
+        match kind {
+            StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
+            StateKind::Transactions => self.transactions.is_held_in(term),
+        }
+    }
+}
+
+/// The place of one kind's leader in a log.
+#[derive(Debug)]
+pub struct Seat<L> {
+    pub leader: Option<Box<L>>,
+    /// The leader's term. It outlasts a leader that has resigned, until `Log::lead` reports that.
+    term: Option<Term>,
+}
+
+impl<L> Default for Seat<L> {
+    fn default() -> Self {
+        Seat { leader: None, term: None }
+    }
+}
+
+impl<L> Seat<L> {
+    fn is_held_in(&self, term: Term) -> bool {
+        self.leader.is_some() && self.term == Some(term)
+    }
+}
+
+impl<P: Page> Log<P> {
+    /// Creates or drops a leader, so that there is one just while this node leads. Returns whether
+    /// an earlier one has gone. The requests that wait for that one get no answer from it.
+    #[inline]
+    pub(crate) fn lead<L: Lead>(&mut self, recover: impl FnOnce(&Log<P>, Term) -> L) -> bool {
+        let led = (self.is_serving() && self.replica.is_leader()).then(|| self.replica.term());
+        let led = led.filter(|term| *term == self.applied.term);
+        let seat = L::seat(&mut self.leaders);
+        if seat.term == led && seat.leader.is_some() == led.is_some() {
+            return false;
+        }
+        // Only the new leader decides now.
+        self.control.retain(|item| !matches!(item, ControlItem::State(it) if it.kind == L::KIND));
+        let leader = led.map(|term| Box::new(recover(self, term)));
+        std::mem::replace(L::seat(&mut self.leaders), Seat { leader, term: led }).term.is_some()
+    }
+
+    /// Queues a leader's batches for the journal. Returns whether there were any.
+    #[inline]
+    pub(crate) fn take_decisions<L: Lead>(&mut self) -> bool {
+        let Some(leader) = &mut L::seat(&mut self.leaders).leader else { return false };
+        let before = self.control.len();
+        while let Some((batch, endings)) = leader.take_batch() {
+            self.control.push(ControlItem::State(Decided { kind: L::KIND, batch, endings }));
+        }
+        self.control.len() > before
+    }
+}
