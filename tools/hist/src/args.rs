@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use clap::builder::PossibleValue;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::units::Unit;
@@ -112,16 +111,6 @@ pub enum Theme {
     Dark,
     #[default]
     Auto,
-}
-
-impl ValueEnum for Unit {
-    fn value_variants<'a>() -> &'a [Unit] {
-        &Unit::ALL
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        Some(PossibleValue::new(self.sign()))
-    }
 }
 
 /// Whether a path ends with `.png`. A picture's path from the command line otherwise ends with

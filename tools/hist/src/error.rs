@@ -4,6 +4,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use crate::log::write::reason;
 use crate::log::{ReadError, WriteError};
 
 #[derive(Debug, thiserror::Error)]
@@ -24,10 +25,16 @@ pub enum Error {
     TooManyRuns { runs: usize, max: usize },
     #[error("{labels} labels for {files} files; give one --label for each file, or none")]
     Labels { labels: usize, files: usize },
-    #[error("can't write {path}: {source}")]
+    #[error("can't write {path}: {}", reason(.source))]
     Picture { path: PathBuf, source: io::Error },
     #[error("can't draw the picture: {0}")]
     Drawing(String),
+}
+
+impl Error {
+    pub(crate) fn drawing(why: impl ToString) -> Error {
+        Error::Drawing(why.to_string())
+    }
 }
 
 fn of(tag: &Option<String>) -> String {

@@ -4,9 +4,6 @@
 //! Read the modules in this order: `units` (numbers as text), `summary` (a histogram in numbers),
 //! and `log` (the file). Then come `totals`, which adds up all intervals of a log, and the
 //! commands. The tools that measure use only the first three. Nothing here knows the broker.
-//!
-//! `plot/` draws a picture once, as SVG. `data` has the data, `scale` the positions on the axes,
-//! `picture` the layout, and `svg` writes the file. `png` turns the SVG into pixels.
 
 pub mod args;
 pub mod diff;

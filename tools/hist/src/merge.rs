@@ -37,7 +37,7 @@ impl Log {
             }
             earliest = earliest.min(interval.offset);
             if args.by_tag {
-                add(&mut totals, &Total::of(&interval, histogram));
+                Total::of(&interval, histogram).add_to(&mut totals);
             } else {
                 intervals.push(interval);
             }
@@ -48,14 +48,6 @@ impl Log {
 
     fn is_empty(&self) -> bool {
         self.earliest.is_infinite()
-    }
-}
-
-/// Adds `one` to the total of its tag.
-fn add(totals: &mut Vec<Total>, one: &Total) {
-    match totals.iter_mut().find(|total| total.tag == one.tag) {
-        Some(total) => total.join(one),
-        None => totals.push(one.clone()),
     }
 }
 
@@ -85,16 +77,9 @@ pub fn run(args: &Merge) -> Result<(String, Vec<String>), Error> {
         warnings.push("not every log has a clock: all are taken to begin at once".to_string());
     }
     let start = align(&mut logs);
-    let written = write(&args.output, start, logs)?;
-    let out = format!(
-        "{}: {} interval{} of {} log{}\n",
-        args.output.display(),
-        units::count(written),
-        if written == 1 { "" } else { "s" },
-        args.files.len(),
-        if args.files.len() == 1 { "" } else { "s" },
-    );
-    Ok((out, warnings))
+    let intervals = units::several(write(&args.output, start, logs)?, "interval");
+    let logs = units::several(args.files.len() as u64, "log");
+    Ok((format!("{}: {intervals} of {logs}\n", args.output.display()), warnings))
 }
 
 fn same_file(a: &Path, b: &Path) -> bool {
@@ -130,17 +115,15 @@ fn write(path: &Path, start: f64, logs: Vec<Log>) -> Result<u64, Error> {
     let mut totals = Vec::new();
     for log in logs {
         intervals.extend(log.intervals);
-        log.totals.iter().for_each(|total| add(&mut totals, total));
+        log.totals.into_iter().for_each(|total| total.add_to(&mut totals));
     }
     // Intervals that begin at the same time stay in the order of the logs.
     intervals.sort_by(|a, b| a.offset.total_cmp(&b.offset));
-    totals.sort_by(|a, b| a.tag.cmp(&b.tag));
     for interval in &intervals {
         writer.copy(interval)?;
     }
     for total in &totals {
-        let times = (total.from, total.until - total.from);
-        writer.write_at(total.tag(), times, &total.histogram)?;
+        writer.write_at(total.tag(), total.from, total.until - total.from, &total.histogram)?;
     }
     Ok((intervals.len() + totals.len()) as u64)
 }

@@ -88,11 +88,10 @@ fn text(log: &Totals, unit: Unit) -> String {
 /// The name of the log and the tag, and how many intervals there are.
 pub(crate) fn headline(path: &std::path::Path, total: &Total) -> String {
     let tag = total.tag().map(|tag| format!(", {tag}")).unwrap_or_default();
-    let s = if total.intervals == 1 { "" } else { "s" };
     format!(
-        "{}{tag}: {} interval{s} in {}",
+        "{}{tag}: {} in {}",
         path.display(),
-        units::count(total.intervals),
+        units::several(total.intervals, "interval"),
         units::duration((total.until - total.from) * 1e9)
     )
 }

@@ -1,6 +1,5 @@
 //! Adds up all intervals of a log, to one histogram for each tag.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use hdrhistogram::Histogram;
@@ -38,18 +37,11 @@ impl Totals {
     /// The log can't be read, or has no such tag.
     pub fn read(path: &Path, tag: Option<&str>) -> Result<Totals, Error> {
         let mut log = LogReader::open(path)?;
-        let mut tags = BTreeMap::<Option<String>, Total>::new();
+        let mut tags = Vec::new();
         for interval in &mut log {
             let (interval, histogram) = interval?;
-            match tags.get_mut(&interval.tag) {
-                Some(total) => total.add(&interval, &histogram),
-                None => {
-                    let total = Total::of(&interval, histogram);
-                    tags.insert(interval.tag, total);
-                }
-            }
+            Total::of(&interval, histogram).add_to(&mut tags);
         }
-        let mut tags: Vec<Total> = tags.into_values().collect();
         let there = names(&tags);
         if let Some(tag) = tag {
             tags.retain(|total| total.tag.as_deref() == Some(tag));
@@ -109,21 +101,18 @@ impl Total {
         }
     }
 
-    pub fn add(&mut self, interval: &Interval, histogram: &Histogram<u64>) {
-        add(&mut self.histogram, histogram);
-        self.intervals += 1;
-        self.from = self.from.min(interval.offset);
-        self.until = self.until.max(interval.offset + interval.length);
-        self.length += interval.length;
-    }
-
-    /// Adds another total of the same tag. The times of both must count from the same start.
-    pub fn join(&mut self, other: &Total) {
-        add(&mut self.histogram, &other.histogram);
-        self.intervals += other.intervals;
-        self.from = self.from.min(other.from);
-        self.until = self.until.max(other.until);
-        self.length += other.length;
+    /// Adds this to the total of its tag. The times of both must count from the same start.
+    /// `totals` stays in the order of the tags.
+    pub fn add_to(self, totals: &mut Vec<Total>) {
+        let total = match totals.binary_search_by(|total| total.tag.cmp(&self.tag)) {
+            Ok(at) => &mut totals[at],
+            Err(at) => return totals.insert(at, self),
+        };
+        add(&mut total.histogram, &self.histogram);
+        total.intervals += self.intervals;
+        total.from = total.from.min(self.from);
+        total.until = total.until.max(self.until);
+        total.length += self.length;
     }
 }
 

@@ -1,8 +1,6 @@
 //! Numbers as text for people: durations, counts and names of percentiles. Also the unit of a
 //! histogram's values.
 
-use std::fmt;
-
 /// A duration with three significant digits and a unit that fits: `850 ns`, `12.3 us`, `4.56 ms`.
 ///
 /// From 1,000 s on, the seconds are whole. A dash stands for anything that isn't a number or is
@@ -63,6 +61,11 @@ pub fn count(n: u64) -> String {
     text
 }
 
+/// A count with its noun: `1 run`, `2 runs`.
+pub(crate) fn several(n: u64, noun: &str) -> String {
+    format!("{} {noun}{}", count(n), if n == 1 { "" } else { "s" })
+}
+
 /// `b` divided by `a`, such as `1.25x`, or a dash if there is nothing to compare with.
 pub fn ratio(a: f64, b: f64) -> String {
     let ratio = b / a;
@@ -80,21 +83,21 @@ pub fn ratio(a: f64, b: f64) -> String {
     }
 }
 
-/// The unit of a histogram's values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The unit of a histogram's values. Hutong's own tools write nanoseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Unit {
-    /// The unit that Hutong's own tools write.
     #[default]
+    #[value(name = "ns")]
     Nanoseconds,
+    #[value(name = "us")]
     Microseconds,
+    #[value(name = "ms")]
     Milliseconds,
+    #[value(name = "s")]
     Seconds,
 }
 
 impl Unit {
-    pub const ALL: [Unit; 4] =
-        [Unit::Nanoseconds, Unit::Microseconds, Unit::Milliseconds, Unit::Seconds];
-
     /// How many nanoseconds it has.
     pub fn ns(self) -> f64 {
         match self {
@@ -103,22 +106,6 @@ impl Unit {
             Unit::Milliseconds => 1e6,
             Unit::Seconds => 1e9,
         }
-    }
-
-    /// Its symbol: `ns`, `us`, `ms` or `s`.
-    pub fn sign(self) -> &'static str {
-        match self {
-            Unit::Nanoseconds => "ns",
-            Unit::Microseconds => "us",
-            Unit::Milliseconds => "ms",
-            Unit::Seconds => "s",
-        }
-    }
-}
-
-impl fmt::Display for Unit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.sign())
     }
 }
 

@@ -6,9 +6,10 @@ use std::process::{Command, Output};
 use std::time::{Duration, UNIX_EPOCH};
 
 use hdrhistogram::Histogram;
-use hutong_hist::log::{LogReader, LogWriter};
 use serde_json::Value;
 use tempfile::TempDir;
+
+use hutong_hist::log::{LogReader, LogWriter};
 
 fn hist(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_hutong-hist")).args(args).output().unwrap()
@@ -255,9 +256,9 @@ fn a_picture_is_xml_with_each_runs_name() {
     let words: Vec<&str> = picture
         .descendants()
         .filter(|node| node.has_tag_name("text"))
-        .filter_map(|node| node.text())
+        .filter_map(|node| Some(node.text()?.trim()))
         .collect();
-    for word in ["A \"t\"", "老张 <&> produce", "老张 <&> e2e", "li", "99.9 %", "1.0 s", "3,000"]
+    for word in ["A \"t\"", "老张 <&> produce", "老张 <&> e2e", "li", "99.9 %", "1 s", "3,000"]
     {
         assert!(words.contains(&word), "{word} is not among {words:?}");
     }
@@ -265,6 +266,20 @@ fn a_picture_is_xml_with_each_runs_name() {
     for theme in ["light", "dark"] {
         prints(&["plot", &a, "-o", &svg, "--theme", theme]);
         assert!(!fs::read_to_string(&svg).unwrap().contains("prefers-color-scheme"), "{theme}");
+    }
+}
+
+#[test]
+fn markup_and_control_characters_in_names_stay_text() {
+    let folder = Folder::new();
+    let (log, svg) = (folder.log("<b>]]>&\u{1}.hlog", 0, &[None], 1), folder.name("p.svg"));
+    prints(&["plot", &log, "-o", &svg, "--title", "</title><script/>"]);
+    let text = fs::read_to_string(&svg).unwrap();
+    let picture = roxmltree::Document::parse(&text).unwrap();
+    // Each is in the picture, and in the words for people who can't see it.
+    for name in ["<b>]]>&\u{fffd}", "</title><script/>"] {
+        let texts = picture.descendants().filter(|node| node.is_text());
+        assert_eq!(texts.filter(|node| node.text().unwrap().contains(name)).count(), 2, "{name}");
     }
 }
 

@@ -35,7 +35,7 @@ pub enum WriteError {
 }
 
 /// The system's error, in words that say what to do where that is known.
-fn reason(error: &io::Error) -> String {
+pub(crate) fn reason(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::NotFound => "there is no such folder".to_string(),
         io::ErrorKind::StorageFull => "the disk is full".to_string(),
@@ -56,8 +56,6 @@ pub struct LogWriter<W: Write = File> {
     path: PathBuf,
     out: W,
     serializer: V2DeflateSerializer,
-    encoded: Vec<u8>,
-    line: String,
 }
 
 impl LogWriter<File> {
@@ -88,13 +86,8 @@ impl<W: Write> LogWriter<W> {
     }
 
     fn with_start(path: &Path, out: W, start: f64) -> Result<LogWriter<W>, WriteError> {
-        let mut writer = LogWriter {
-            path: path.to_path_buf(),
-            out,
-            serializer: V2DeflateSerializer::new(),
-            encoded: Vec::new(),
-            line: String::new(),
-        };
+        let mut writer =
+            LogWriter { path: path.to_path_buf(), out, serializer: V2DeflateSerializer::new() };
         let header = format!(
             "{VERSION}\n#[StartTime: {start:.3} (seconds since epoch)]\n\
              #[BaseTime: {start:.3} (seconds since epoch)]\n{LEGEND}\n"
@@ -131,56 +124,40 @@ impl<W: Write> LogWriter<W> {
         length: Duration,
         histogram: &Histogram<u64>,
     ) -> Result<(), WriteError> {
-        let times = (since_start.as_secs_f64(), length.as_secs_f64());
-        self.write_at(tag, times, histogram)
+        self.write_at(tag, since_start.as_secs_f64(), length.as_secs_f64(), histogram)
     }
 
     /// Like [`LogWriter::write`], with the start and the length in seconds.
     pub(crate) fn write_at(
         &mut self,
         tag: Option<&str>,
-        times: (f64, f64),
+        offset: f64,
+        length: f64,
         histogram: &Histogram<u64>,
     ) -> Result<(), WriteError> {
-        let max = histogram.max() as f64 / MAX_COLUMN_DIVISOR;
-        self.encoded.clear();
+        let mut bytes = Vec::new();
         self.serializer
-            .serialize(histogram, &mut self.encoded)
+            .serialize(histogram, &mut bytes)
             .map_err(|why| WriteError::Encode { path: self.path.clone(), why: why.to_string() })?;
-        let encoded = STANDARD.encode(&self.encoded);
-        self.put_interval(tag, times, max, &encoded)
+        let max_column = histogram.max() as f64 / MAX_COLUMN_DIVISOR;
+        let (tag, encoded) = (tag.map(str::to_string), STANDARD.encode(bytes));
+        // `line` and `start` are not written.
+        self.copy(&Interval { line: 0, tag, start: 0.0, offset, length, max_column, encoded })
     }
 
-    /// Writes an interval of another log as it is. Its offset now counts from the start of this
-    /// log.
+    /// Writes an interval as it is. Its offset counts from the start of this log.
     pub(crate) fn copy(&mut self, interval: &Interval) -> Result<(), WriteError> {
-        let times = (interval.offset, interval.length);
-        self.put_interval(interval.tag.as_deref(), times, interval.max_column, &interval.encoded)
-    }
-
-    fn put_interval(
-        &mut self,
-        tag: Option<&str>,
-        (offset, length): (f64, f64),
-        max: f64,
-        encoded: &str,
-    ) -> Result<(), WriteError> {
-        let mut line = std::mem::take(&mut self.line);
-        line.clear();
-        if let Some(tag) = tag {
-            if tag.is_empty() || tag.contains(|c: char| c == ',' || c.is_whitespace()) {
-                return Err(WriteError::Tag { path: self.path.clone(), tag: tag.to_string() });
+        let Interval { tag, offset, length, max_column, encoded, .. } = interval;
+        let tag = match tag {
+            Some(tag)
+                if tag.is_empty() || tag.contains(|c: char| c == ',' || c.is_whitespace()) =>
+            {
+                return Err(WriteError::Tag { path: self.path.clone(), tag: tag.clone() });
             }
-            line.push_str("Tag=");
-            line.push_str(tag);
-            line.push(',');
-        }
-        line.push_str(&format!("{offset:.3},{length:.3},{max:.3},"));
-        line.push_str(encoded);
-        line.push('\n');
-        let put = self.put(line.as_bytes());
-        self.line = line;
-        put
+            Some(tag) => format!("Tag={tag},"),
+            None => String::new(),
+        };
+        self.put(format!("{tag}{offset:.3},{length:.3},{max_column:.3},{encoded}\n").as_bytes())
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), WriteError> {

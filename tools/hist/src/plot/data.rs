@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::log::LogReader;
 use crate::summary::{Summary, quantile};
 use crate::totals::{self, Total, Totals};
+use crate::units;
 
 /// How many points over time a run has at most. Intervals that fall on the same point are added up.
 const MOMENTS_MAX: f64 = 240.0;
@@ -24,6 +25,15 @@ pub struct Run {
     pub curve: Vec<(f64, f64)>,
     /// In the order of time.
     pub moments: Vec<Moment>,
+}
+
+impl Run {
+    /// The run in words, for people who can't see the picture.
+    pub fn describe(&self) -> String {
+        let Summary { p50, p99, max_ns, .. } = self.summary;
+        let [p50, p99, max] = [p50, p99, max_ns].map(units::duration);
+        format!("{}: p50 {p50}, p99 {p99}, maximum {max}", self.name)
+    }
 }
 
 /// The latencies at one point in time.

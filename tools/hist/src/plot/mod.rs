@@ -1,24 +1,23 @@
 //! The `hutong-hist plot` command: draws the latency of several runs in one picture, by percentile
 //! and over time.
 //!
-//! `data` reads what is drawn, `scale` computes the places, `picture` draws, `svg` writes SVG, and
-//! `png` turns it into pixels. The picture is always drawn as SVG first, and a PNG is made from
-//! that.
+//! `data` reads what is drawn, `ticks` divides the axes, `picture` draws an SVG with `plotters`,
+//! `theme` has its colours, and `png` turns it into pixels.
 
 mod data;
 mod picture;
 mod png;
-mod scale;
-mod svg;
+mod theme;
+mod ticks;
 
 use std::fs;
-use std::io;
 
 use crate::args::{Plot, Theme, is_png};
 use crate::error::Error;
+use crate::units;
 
 /// How many runs a picture can have: as many as there are colours that can be told apart.
-pub const RUNS_MAX: usize = svg::COLOURS;
+pub const RUNS_MAX: usize = theme::RUNS.len();
 
 /// Returns the text for standard output, and the warnings for standard error.
 ///
@@ -35,16 +34,11 @@ pub fn run(args: &Plot) -> Result<(String, Vec<String>), Error> {
         Theme::Auto if is_png(&args.output) => Theme::Light,
         theme => theme,
     };
-    let svg = picture::draw(&runs, &args.title, theme);
+    let svg = picture::draw(&runs, &args.title).map_err(Error::drawing)?;
+    let description: Vec<String> = runs.iter().map(data::Run::describe).collect();
+    let svg = theme::apply(&svg, theme, &args.title, &description.join("; "));
     let bytes = if is_png(&args.output) { png::render(&svg)? } else { svg.into_bytes() };
-    fs::write(&args.output, bytes).map_err(|source| {
-        let source = match source.kind() {
-            io::ErrorKind::StorageFull => io::Error::other("the disk is full"),
-            io::ErrorKind::NotFound => io::Error::other("there is no such folder"),
-            _ => source,
-        };
-        Error::Picture { path: args.output.clone(), source }
-    })?;
-    let s = if runs.len() == 1 { "" } else { "s" };
-    Ok((format!("{}: {} run{s}\n", args.output.display(), runs.len()), warnings))
+    let path = &args.output;
+    fs::write(path, bytes).map_err(|source| Error::Picture { path: path.clone(), source })?;
+    Ok((format!("{}: {}\n", path.display(), units::several(runs.len() as u64, "run")), warnings))
 }

@@ -22,19 +22,15 @@ pub fn render(svg: &str) -> Result<Vec<u8>, Error> {
     fonts.load_font_data(UBUNTU_LIGHT.to_vec());
     let ours = fonts.faces().next().and_then(|face| face.families.first());
     let family = ours.map(|(name, _)| name.clone()).unwrap_or_default();
-    fonts.set_sans_serif_family(&family);
-    options.font_family = family.clone();
-    // The picture names fonts of the reader's system. Here only our own font exists.
-    let svg = svg.replace("system-ui, 'Segoe UI', Helvetica, Arial, sans-serif", &family);
     if !svg.is_ascii() {
         fonts.load_system_fonts();
     }
-    let drawing = |error: String| Error::Drawing(error);
-    let tree = Tree::from_str(&svg, &options).map_err(|error| drawing(error.to_string()))?;
+    fonts.set_sans_serif_family(family);
+    let tree = Tree::from_str(svg, &options).map_err(Error::drawing)?;
     let size = tree.size().to_int_size().scale_by(PIXELS);
-    let size = size.ok_or_else(|| drawing("it has no size".to_string()))?;
+    let size = size.ok_or_else(|| Error::drawing("it has no size"))?;
     let pixels = Pixmap::new(size.width(), size.height());
-    let mut pixels = pixels.ok_or_else(|| drawing("it is too large".to_string()))?;
+    let mut pixels = pixels.ok_or_else(|| Error::drawing("it is too large"))?;
     resvg::render(&tree, Transform::from_scale(PIXELS, PIXELS), &mut pixels.as_mut());
-    pixels.encode_png().map_err(|error| drawing(error.to_string()))
+    pixels.encode_png().map_err(Error::drawing)
 }
