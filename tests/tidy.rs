@@ -176,10 +176,6 @@ const TEST_CODE: &[(&str, &str)] = &[
 /// The headings of a kernel note, in order.
 const NOTE_HEADINGS: &[&str] = &["## Question", "## Command", "## Result", "## Decision"];
 
-/// Numbers of notes that were removed because their question doesn't matter any more. They aren't
-/// used again.
-const NOTES_GONE: &[usize] = &[2];
-
 #[test]
 fn imports_go_only_where_the_table_allows() {
     let mut broken = Vec::new();
@@ -403,7 +399,7 @@ fn kernel_notes_are_whole() {
     let mut notes: Vec<_> =
         markdown().into_iter().filter(|p| p.starts_with("kernel-notes/")).collect();
     notes.sort();
-    for (number, path) in (1..).filter(|number| !NOTES_GONE.contains(number)).zip(&notes) {
+    for (number, path) in (1..).zip(&notes) {
         if !path.starts_with(&format!("kernel-notes/{number:03}-")) {
             broken.push(format!("{path}: number {number:03} comes next"));
         }

@@ -62,7 +62,7 @@ pub struct Stream {
 
 impl Stream {
     /// Wraps a connected, non-blocking socket.
-    fn new(socket: OwnedFd) -> Stream {
+    pub fn new(socket: OwnedFd) -> Stream {
         let socket = TcpStream::from(socket);
         Stream { socket, reading: Direction::default(), writing: Direction::default() }
     }
@@ -103,7 +103,7 @@ impl Stream {
     }
 
     /// Reads the available bytes. Zero bytes mean the end of the stream.
-    pub(crate) fn poll_read(
+    pub fn poll_read(
         &mut self,
         context: &mut Context<'_>,
         into: &mut [u8],
@@ -132,7 +132,7 @@ impl Stream {
     }
 
     /// Writes as much as the socket accepts.
-    pub(crate) fn poll_write(
+    pub fn poll_write(
         &mut self,
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],

@@ -1,10 +1,11 @@
 //! The sentences, who says them, and the errors if anything else is said.
 
 use std::fmt;
+use std::time::Duration;
 
 use thiserror::Error;
 
-use hutong_protocol::duplex::{Frame, Kind, Serial, SerialError};
+use hutong_protocol::duplex::{Frame, FrameError, Kind, Serial, SerialError};
 
 /// Zhang's question, which begins a meeting.
 pub const EATEN: &str = "吃了没，您吶?";
@@ -71,6 +72,15 @@ pub enum Wrong {
     /// Li refused to meet.
     #[error("refused to meet: {0}")]
     Refused(String),
+    /// He sent bytes that aren't frames.
+    #[error("doesn't speak hutong-meet: {0}")]
+    NoFrames(#[from] FrameError),
+    /// He closed the connection.
+    #[error("went away in the middle of the talk")]
+    Gone,
+    /// He sent nothing for this long.
+    #[error("has said nothing for {} s", .0.as_secs_f32())]
+    Silent(Duration),
 }
 
 /// Checks that a sentence is exactly the expected one.
@@ -108,18 +118,33 @@ impl fmt::Display for Spoken {
     }
 }
 
+/// All sentences in the order in which a man said and heard them, or `None` if he keeps none.
+#[derive(Debug)]
+pub(crate) struct Transcript(pub Option<Vec<Spoken>>);
+
+impl Transcript {
+    pub fn note(&mut self, who: Who, kind: Kind, serial: Serial, sentence: &'static str) {
+        if let Some(transcript) = &mut self.0 {
+            transcript.push(Spoken { who, kind, serial, sentence });
+        }
+    }
+}
+
 /// One of the two men. The line calls him whenever he may speak, and for each frame that arrived.
-pub trait Side {
+pub(crate) trait Side: Send + 'static {
     /// The other one.
     const OTHER: Who;
 
     /// Adds what he says on his own initiative, if there is room for it.
     fn speak(&mut self, out: &mut Vec<u8>);
 
-    /// Handles one received frame, and adds what he says in response.
+    /// Handles a request of the other one, and adds what he says in response.
     ///
     /// He can't refuse to listen, so he must limit himself how much this adds to `out`.
-    fn hear(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<(), Wrong>;
+    fn hear_question(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<(), Wrong>;
+
+    /// Handles the answer to a request of his own.
+    fn hear_answer(&mut self, frame: Frame<'_>) -> Result<(), Wrong>;
 
     /// Whether he will neither say nor hear anything more. `out` may still have unsent bytes.
     fn is_done(&self) -> bool;

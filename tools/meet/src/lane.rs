@@ -1,23 +1,30 @@
 //! The lane where they meet. Both are in one process with a thread for each, or each has a process
 //! of his own.
 
-use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use thiserror::Error;
 
+use hutong_node::os::executor::start_executor;
+use hutong_node::os::socket::Stream;
+
 use crate::cpu::{self, Place};
-use crate::dialogue::{Spoken, Who};
+use crate::dialogue::{Side, Spoken, Who, Wrong};
+use crate::executor::{Executor, Socket};
+#[cfg(feature = "glommio")]
+use crate::glommio;
 use crate::hello::Plan;
 use crate::li::Li;
-use crate::line::{Effort, Line, SILENCE, TalkError};
+use crate::line::{self, Effort, SILENCE, TalkError};
 use crate::zhang::Zhang;
 
 /// The settings for one of the two.
 #[derive(Clone, Copy, Debug)]
 pub struct Manner {
+    /// The executor to run on.
+    pub executor: Executor,
     /// The CPU to run on. `None` means any.
     pub cpu: Option<usize>,
     /// Whether he keeps a transcript of every sentence.
@@ -28,7 +35,7 @@ pub struct Manner {
 
 impl Default for Manner {
     fn default() -> Manner {
-        Manner { cpu: None, transcript: false, silence: SILENCE }
+        Manner { executor: Executor::default(), cpu: None, transcript: false, silence: SILENCE }
     }
 }
 
@@ -67,11 +74,20 @@ pub enum MeetError {
     /// A system call failed.
     #[error("{0}: {1}")]
     System(&'static str, io::Error),
+    /// The executor didn't start.
+    #[error("can't start the executor: {0:#}")]
+    Executor(anyhow::Error),
+}
+
+impl MeetError {
+    pub(crate) fn is_gone(&self) -> bool {
+        matches!(self, MeetError::Talk(TalkError::Wrong { wrong: Wrong::Gone, .. }))
+    }
 }
 
 /// Runs both in this process over loopback, each on a thread of his own.
 pub fn both(plan: Plan, zhang: Manner, li: Manner) -> Result<[Account; 2], MeetError> {
-    let (zhangs, lis) = connect()?;
+    let [zhangs, lis] = connect()?;
     thread::scope(|scope| {
         let zhang = scope.spawn(move || be_zhang(zhangs, plan, zhang));
         let li = scope.spawn(move || be_li(lis, Some(plan.meets), li));
@@ -81,14 +97,14 @@ pub fn both(plan: Plan, zhang: Manner, li: Manner) -> Result<[Account; 2], MeetE
             (Ok(zhang), Ok(li)) => Ok([zhang, li]),
             // Whoever finds an error closes the connection, so the other one only sees that it is
             // gone. The error itself says more.
-            (Err(MeetError::Talk(TalkError::Gone { .. })), Err(error)) => Err(error),
+            (Err(gone), Err(error)) if gone.is_gone() => Err(error),
             (Err(error), _) | (_, Err(error)) => Err(error),
         }
     })
 }
 
 /// Both ends of a connection over loopback.
-fn connect() -> Result<(TcpStream, TcpStream), MeetError> {
+pub(crate) fn connect() -> Result<[TcpStream; 2], MeetError> {
     let (listener, address) = listen(SocketAddr::from(([127, 0, 0, 1], 0)))?;
     let failed = |error| MeetError::Visit(address, error);
     let zhangs = TcpStream::connect(address).map_err(failed)?;
@@ -96,7 +112,7 @@ fn connect() -> Result<(TcpStream, TcpStream), MeetError> {
         let (lis, from) = listener.accept().map_err(failed)?;
         // Another program may have connected to the port first.
         if from == zhangs.local_addr().map_err(failed)? {
-            return Ok((zhangs, lis));
+            return Ok([zhangs, lis]);
         }
     }
 }
@@ -121,21 +137,13 @@ pub fn wait(
 }
 
 fn be_li(stream: TcpStream, meets: Option<u64>, manner: Manner) -> Result<Account, MeetError> {
-    pin(manner)?;
-    let mut line = Line::new(stream, manner.silence).map_err(TalkError::Io)?;
-    let mut li = Li::new(meets, manner.transcript);
-    line.talk(&mut li)?;
-    if let Some(why) = li.refused() {
-        return Err(MeetError::TurnedAway(why.to_owned()));
+    let Ended { side: li, effort, place } = run(stream, Li::new(meets, manner.transcript), manner)?;
+    if let Some(why) = li.refused {
+        return Err(MeetError::TurnedAway(why));
     }
-    Ok(Account {
-        who: Who::Li,
-        plan: li.plan().expect("who has met has agreed to"),
-        elapsed: li.elapsed(),
-        place: place(manner)?,
-        effort: line.effort(),
-        transcript: li.transcript().to_vec(),
-    })
+    let plan = li.plan.expect("who has met has agreed to");
+    let transcript = li.transcript.0.unwrap_or_default();
+    Ok(Account { who: Who::Li, plan, elapsed: li.elapsed, place, effort, transcript })
 }
 
 /// Runs Zhang. He connects to Li and meets him as planned.
@@ -146,24 +154,46 @@ pub fn visit(address: SocketAddr, plan: Plan, manner: Manner) -> Result<Account,
 }
 
 fn be_zhang(stream: TcpStream, plan: Plan, manner: Manner) -> Result<Account, MeetError> {
-    pin(manner)?;
-    let mut line = Line::new(stream, manner.silence).map_err(TalkError::Io)?;
-    let mut zhang = Zhang::new(plan, manner.transcript);
-    line.talk(&mut zhang)?;
-    Ok(Account {
-        who: Who::Zhang,
-        plan,
-        elapsed: zhang.elapsed(),
-        place: place(manner)?,
-        effort: line.effort(),
-        transcript: zhang.transcript().to_vec(),
-    })
+    let Ended { side, effort, place } = run(stream, Zhang::new(plan, manner.transcript), manner)?;
+    let transcript = side.transcript.0.unwrap_or_default();
+    Ok(Account { who: Who::Zhang, plan, elapsed: side.elapsed, place, effort, transcript })
 }
 
-fn pin(manner: Manner) -> Result<(), MeetError> {
-    cpu::pin(manner.cpu).map_err(|error| MeetError::System("can't pin to the CPU", error))
+/// One of the two after the talk.
+pub(crate) struct Ended<S> {
+    pub side: S,
+    effort: Effort,
+    place: Place,
 }
 
-fn place(manner: Manner) -> Result<Place, MeetError> {
-    cpu::place(manner.cpu).map_err(|error| MeetError::System("can't ask for the CPU", error))
+/// Runs one of the two on a new executor, until he is done.
+pub(crate) fn run<S: Side>(
+    stream: TcpStream,
+    side: S,
+    manner: Manner,
+) -> Result<Ended<S>, MeetError> {
+    // The executor's threads inherit the CPU.
+    cpu::pin(manner.cpu).map_err(|error| MeetError::System("can't pin to the CPU", error))?;
+    let ended = match manner.executor {
+        Executor::Hutong => {
+            start_executor("old-man", None, move || task::<Stream, S>(stream, side, manner))
+                .map(|thread| thread.join().expect("a thread that panics ends the process"))
+        }
+        #[cfg(feature = "glommio")]
+        Executor::Glommio => {
+            glommio::run(manner.cpu, task::<glommio::TcpStream, S>(stream, side, manner))
+        }
+    };
+    ended.map_err(MeetError::Executor)?
+}
+
+async fn task<T: Socket, S: Side>(
+    stream: TcpStream,
+    mut side: S,
+    manner: Manner,
+) -> Result<Ended<S>, MeetError> {
+    let effort = line::talk::<T>(stream, &mut side, manner.silence).await?;
+    let place = cpu::place(manner.cpu)
+        .map_err(|error| MeetError::System("can't ask for the CPU", error))?;
+    Ok(Ended { side, effort, place })
 }

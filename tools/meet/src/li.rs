@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use hutong_protocol::duplex::{Frame, Incoming, Kind, Outstanding, Serial, put};
+use hutong_protocol::duplex::{Frame, Incoming, Kind, Outstanding, put};
 
 use crate::dialogue::{
-    A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, RESPECTS, Side, Spoken, WHERE_TO, Who, Wrong,
+    A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, RESPECTS, Side, Transcript, WHERE_TO, Who, Wrong,
     check, progress,
 };
 use crate::hello::{Plan, encode_answer};
@@ -22,21 +22,23 @@ enum Asked {
 
 /// Li's side of the talk.
 #[derive(Debug)]
-pub struct Li {
+pub(crate) struct Li {
     /// How many meetings he wants. `None` means as many as Zhang proposes.
     meets: Option<u64>,
-    plan: Option<Plan>,
+    /// The plan, once both have agreed.
+    pub plan: Option<Plan>,
     asked: Outstanding<Asked>,
     incoming: Incoming,
     /// How many meetings Zhang has begun, and how many answers he has given.
     begun: u64,
     answers: u64,
     /// Why he refused to meet, if he did.
-    refused: Option<String>,
+    pub refused: Option<String>,
     done: bool,
     clock: Instant,
-    elapsed: Duration,
-    transcript: Option<Vec<Spoken>>,
+    /// The time from his agreement to his farewell.
+    pub elapsed: Duration,
+    pub transcript: Transcript,
 }
 
 impl Li {
@@ -56,33 +58,7 @@ impl Li {
             done: false,
             clock: Instant::now(),
             elapsed: Duration::ZERO,
-            transcript: transcript.then(Vec::new),
-        }
-    }
-
-    /// The plan, once both have agreed.
-    pub fn plan(&self) -> Option<Plan> {
-        self.plan
-    }
-
-    /// Why he refused to meet, if he did.
-    pub fn refused(&self) -> Option<&str> {
-        self.refused.as_deref()
-    }
-
-    /// The time from his agreement to his farewell.
-    pub fn elapsed(&self) -> Duration {
-        self.elapsed
-    }
-
-    /// All sentences, in the order in which he said and heard them.
-    pub fn transcript(&self) -> &[Spoken] {
-        self.transcript.as_deref().unwrap_or_default()
-    }
-
-    fn note(&mut self, who: Who, kind: Kind, serial: Serial, sentence: &'static str) {
-        if let Some(transcript) = &mut self.transcript {
-            transcript.push(Spoken { who, kind, serial, sentence });
+            transcript: Transcript(transcript.then(Vec::new)),
         }
     }
 
@@ -92,7 +68,7 @@ impl Li {
             Some(meets) if meets != plan.meets => {
                 Err(format!("Zhang wants {} meetings, and Li waits for {meets}", plan.meets))
             }
-            _ if self.transcript.is_some() && plan.meets > TRANSCRIPT_MEETS_MAX => Err(format!(
+            _ if self.transcript.0.is_some() && plan.meets > TRANSCRIPT_MEETS_MAX => Err(format!(
                 "Zhang wants {} meetings, and Li prints, which he does for up to \
                  {TRANSCRIPT_MEETS_MAX}",
                 plan.meets
@@ -112,6 +88,13 @@ impl Li {
         self.clock = Instant::now();
         Ok(())
     }
+}
+
+impl Side for Li {
+    const OTHER: Who = Who::Zhang;
+
+    /// He only speaks in response to Zhang.
+    fn speak(&mut self, _: &mut Vec<u8>) {}
 
     fn hear_question(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<(), Wrong> {
         self.incoming.check(frame.serial)?;
@@ -134,10 +117,10 @@ impl Li {
         put(out, Kind::Request, where_to, WHERE_TO.as_bytes());
         put(out, Kind::Request, come_by, COME_BY.as_bytes());
         self.begun += 1;
-        self.note(Who::Zhang, Kind::Request, frame.serial, EATEN);
-        self.note(Who::Li, Kind::Answer, frame.serial, JUST_NOW);
-        self.note(Who::Li, Kind::Request, where_to, WHERE_TO);
-        self.note(Who::Li, Kind::Request, come_by, COME_BY);
+        self.transcript.note(Who::Zhang, Kind::Request, frame.serial, EATEN);
+        self.transcript.note(Who::Li, Kind::Answer, frame.serial, JUST_NOW);
+        self.transcript.note(Who::Li, Kind::Request, where_to, WHERE_TO);
+        self.transcript.note(Who::Li, Kind::Request, come_by, COME_BY);
         Ok(())
     }
 
@@ -148,23 +131,8 @@ impl Li {
         };
         check(frame.payload, due)?;
         self.answers += 1;
-        self.note(Who::Zhang, Kind::Answer, frame.serial, due);
+        self.transcript.note(Who::Zhang, Kind::Answer, frame.serial, due);
         Ok(())
-    }
-}
-
-impl Side for Li {
-    const OTHER: Who = Who::Zhang;
-
-    /// He only speaks in response to Zhang.
-    fn speak(&mut self, _: &mut Vec<u8>) {}
-
-    #[inline]
-    fn hear(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<(), Wrong> {
-        match frame.kind {
-            Kind::Request => self.hear_question(frame, out),
-            Kind::Answer => self.hear_answer(frame),
-        }
     }
 
     fn is_done(&self) -> bool {

@@ -27,11 +27,14 @@
 //! farewell.
 //!
 //! Read the modules in this order: `dialogue` (the words), `hello` (how they agree to meet),
-//! `zhang` and `li` (who says what and when, without I/O), `line` (the connection), `lane` (one
-//! process or two).
+//! `zhang` and `li` (who says what and when, without I/O), `line` (the connection),
+//! `executor` and `glommio` (its sockets and timers), `lane` (one process or two).
 
 pub mod cpu;
 pub mod dialogue;
+pub mod executor;
+#[cfg(feature = "glommio")]
+mod glommio;
 pub mod hello;
 pub mod lane;
 pub mod li;

@@ -7,19 +7,20 @@
 //! much that is. Only what he says on his own initiative must wait for room. So both sockets are
 //! emptied again and again, the other side can send, and the talk always continues.
 //!
-//! Neither socket blocks. If nothing could be sent or received, the thread sleeps in `poll`.
+//! Neither socket blocks. If nothing could be sent or received, the task waits for its executor.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
 use std::net::TcpStream;
-use std::os::fd::AsFd;
-use std::time::Duration;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use futures_lite::future::or;
 use thiserror::Error;
 
 use crate::dialogue::{Side, Who, Wrong};
-use hutong_protocol::duplex::{FrameError, Frames};
+use crate::executor::Socket;
+use hutong_protocol::duplex::{Frames, HEAD_BYTES, Kind};
 
 /// The longest payload. No sentence and no reason for a refusal is longer.
 pub const PAYLOAD_BYTES_MAX: usize = 256;
@@ -43,34 +44,6 @@ pub enum TalkError {
         /// How many meetings were complete.
         progress: String,
     },
-    /// The other one sent bytes that aren't frames.
-    #[error("{who} doesn't speak hutong-meet: {error}; {progress}")]
-    NoFrames {
-        /// Who sent them.
-        who: Who,
-        /// What is wrong with the bytes.
-        error: FrameError,
-        /// How many meetings were complete.
-        progress: String,
-    },
-    /// The connection was closed.
-    #[error("{who} went away in the middle of the talk; {progress}")]
-    Gone {
-        /// Who closed it.
-        who: Who,
-        /// How many meetings were complete.
-        progress: String,
-    },
-    /// Nothing was received for too long.
-    #[error("{who} has said nothing for {} s; {progress}", silence.as_secs_f32())]
-    Silent {
-        /// Who is silent.
-        who: Who,
-        /// How long he was silent.
-        silence: Duration,
-        /// How many meetings were complete.
-        progress: String,
-    },
     /// A system call failed.
     #[error("the connection failed: {0}")]
     Io(#[from] io::Error),
@@ -83,20 +56,21 @@ pub struct Effort {
     pub writes: u64,
     /// How many reads returned something.
     pub reads: u64,
-    /// How often the thread had to sleep because nothing could be sent or received.
+    /// How often he had to wait because nothing could be sent or received.
     pub waits: u64,
+    /// The longest time from one read to the next.
+    pub wait_max: Duration,
     /// The largest number of bytes that waited to be sent.
     pub unsent_bytes_max: usize,
 }
 
 /// One end of the connection.
-#[derive(Debug)]
-pub struct Line {
-    stream: TcpStream,
-    silence: Duration,
+struct Line<T> {
+    socket: T,
     /// Received bytes that aren't handled yet are the first `heard_bytes` of this buffer.
     heard: Box<[u8]>,
     heard_bytes: usize,
+    heard_at: Option<Instant>,
     /// Bytes that aren't sent yet are those from `sent_bytes` on.
     out: Vec<u8>,
     sent_bytes: usize,
@@ -105,59 +79,71 @@ pub struct Line {
     effort: Effort,
 }
 
-impl Line {
-    /// A line over a connected stream. `silence` is how long to wait for the other side.
-    pub fn new(stream: TcpStream, silence: Duration) -> io::Result<Line> {
-        stream.set_nodelay(true)?;
-        stream.set_nonblocking(true)?;
-        Ok(Line {
-            stream,
-            silence,
-            heard: vec![0; HEARD_BYTES].into(),
-            heard_bytes: 0,
-            out: Vec::with_capacity(HEARD_BYTES),
-            sent_bytes: 0,
-            deaf: false,
-            effort: Effort::default(),
-        })
-    }
-
-    /// How much work the connection has been so far.
-    pub fn effort(&self) -> Effort {
-        self.effort
-    }
-
-    /// Runs the talk until `side` is done and everything that he said has been sent.
-    pub fn talk<S: Side>(&mut self, side: &mut S) -> Result<(), TalkError> {
-        loop {
-            side.speak(&mut self.out);
-            let sent = self.send()?;
-            let heard = !side.is_done() && self.listen(side)?;
-            if side.is_done() {
-                match (self.out.is_empty(), self.deaf) {
-                    (true, _) => return Ok(()),
-                    // His last words can't be sent any more.
-                    (false, true) => return Err(lost(side)),
-                    (false, false) => {}
-                }
-            }
-            if !sent && !heard {
-                self.wait(side)?;
-            }
+/// Runs the talk until `side` is done and everything that he said has been sent. `silence` is how
+/// long to wait for the other side.
+pub(crate) async fn talk<T: Socket>(
+    stream: TcpStream,
+    side: &mut impl Side,
+    silence: Duration,
+) -> Result<Effort, TalkError> {
+    stream.set_nodelay(true)?;
+    stream.set_nonblocking(true)?;
+    let mut line = Line {
+        socket: T::adopt(stream),
+        heard: vec![0; HEARD_BYTES].into(),
+        heard_bytes: 0,
+        heard_at: None,
+        out: Vec::with_capacity(HEARD_BYTES),
+        sent_bytes: 0,
+        deaf: false,
+        effort: Effort::default(),
+    };
+    loop {
+        side.speak(&mut line.out);
+        match (side.is_done(), line.out.is_empty(), line.deaf) {
+            (true, true, _) => return Ok(line.effort),
+            // His last words can't be sent any more.
+            (true, false, true) => return Err(blame(side, Wrong::Gone)),
+            _ => {}
         }
+        let exchange = poll_fn(|context| line.exchange(context, side).map(Some));
+        let mut waited = false;
+        // This only begins if the exchange has to wait.
+        let patience = async {
+            waited = true;
+            T::sleep(silence).await;
+            None
+        };
+        or(exchange, patience).await.ok_or_else(|| blame(side, Wrong::Silent(silence)))??;
+        line.effort.waits += u64::from(waited);
+    }
+}
+
+impl<T: Socket> Line<T> {
+    /// Sends and receives once. Is pending if neither is possible.
+    fn exchange(
+        &mut self,
+        context: &mut Context<'_>,
+        side: &mut impl Side,
+    ) -> Poll<Result<(), TalkError>> {
+        let sent = self.send(context)?;
+        let heard = !side.is_done() && self.listen(context, side)?;
+        if sent || heard { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     /// Sends as much as the socket accepts. Returns whether it accepted anything.
-    fn send(&mut self) -> io::Result<bool> {
+    fn send(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let unsent_bytes = self.out.len() - self.sent_bytes;
         self.effort.unsent_bytes_max = self.effort.unsent_bytes_max.max(unsent_bytes);
         if unsent_bytes == 0 || self.deaf {
             return Ok(false);
         }
-        match self.stream.write(&self.out[self.sent_bytes..]) {
-            Ok(bytes) => {
+        match self.socket.write(context, &self.out[self.sent_bytes..]) {
+            Poll::Pending => return Ok(false),
+            Poll::Ready(Err(error)) if gone(&error) => self.deaf = true,
+            Poll::Ready(written) => {
                 self.effort.writes += 1;
-                self.sent_bytes += bytes;
+                self.sent_bytes += written?;
                 if self.sent_bytes == self.out.len() {
                     self.out.clear();
                     self.sent_bytes = 0;
@@ -167,46 +153,39 @@ impl Line {
                     self.out.drain(..self.sent_bytes);
                     self.sent_bytes = 0;
                 }
-                Ok(true)
             }
-            Err(error) if gone(&error) => {
-                self.deaf = true;
-                Ok(true)
-            }
-            Err(error) => later(error),
         }
+        Ok(true)
     }
 
     /// Reads once and handles all complete frames. Returns whether anything was received.
-    fn listen<S: Side>(&mut self, side: &mut S) -> Result<bool, TalkError> {
-        match self.stream.read(&mut self.heard[self.heard_bytes..]) {
-            Ok(0) => Err(lost(side)),
-            Ok(bytes) => {
-                self.effort.reads += 1;
-                self.heard_bytes += bytes;
-                self.hear(side)?;
-                Ok(true)
-            }
-            Err(error) if gone(&error) => Err(lost(side)),
-            Err(error) => Ok(later(error)?),
-        }
+    fn listen(
+        &mut self,
+        context: &mut Context<'_>,
+        side: &mut impl Side,
+    ) -> Result<bool, TalkError> {
+        self.heard_bytes += match self.socket.read(context, &mut self.heard[self.heard_bytes..]) {
+            Poll::Pending => return Ok(false),
+            Poll::Ready(Ok(0)) => return Err(blame(side, Wrong::Gone)),
+            Poll::Ready(Err(error)) if gone(&error) => return Err(blame(side, Wrong::Gone)),
+            Poll::Ready(read) => read?,
+        };
+        self.effort.reads += 1;
+        let now = Instant::now();
+        let waited = now - self.heard_at.replace(now).unwrap_or(now);
+        self.effort.wait_max = self.effort.wait_max.max(waited);
+        self.hear(side).map_err(|wrong| blame(side, wrong))?;
+        Ok(true)
     }
 
-    fn hear<S: Side>(&mut self, side: &mut S) -> Result<(), TalkError> {
+    fn hear(&mut self, side: &mut impl Side) -> Result<(), Wrong> {
         let mut frames = Frames::new(&self.heard[..self.heard_bytes], PAYLOAD_BYTES_MAX);
-        while !side.is_done() {
-            match frames.cut() {
-                Ok(Some(frame)) => {
-                    if let Err(wrong) = side.hear(frame, &mut self.out) {
-                        let progress = side.progress();
-                        return Err(TalkError::Wrong { who: S::OTHER, wrong, progress });
-                    }
-                }
-                Ok(None) => break,
-                Err(error) => {
-                    let progress = side.progress();
-                    return Err(TalkError::NoFrames { who: S::OTHER, error, progress });
-                }
+        while !side.is_done()
+            && let Some(frame) = frames.cut()?
+        {
+            match frame.kind {
+                Kind::Request => side.hear_question(frame, &mut self.out)?,
+                Kind::Answer => side.hear_answer(frame)?,
             }
         }
         // The beginning of an incomplete frame moves to the front. Behind it, there is room for the
@@ -216,31 +195,12 @@ impl Line {
         self.heard_bytes = rest_bytes;
         Ok(())
     }
-
-    /// Sleeps until something can be received, or until unsent bytes can be sent.
-    fn wait<S: Side>(&mut self, side: &S) -> Result<(), TalkError> {
-        self.effort.waits += 1;
-        let mut events = PollFlags::POLLIN;
-        if !self.out.is_empty() && !self.deaf {
-            events |= PollFlags::POLLOUT;
-        }
-        let timeout = PollTimeout::try_from(self.silence).unwrap_or(PollTimeout::MAX);
-        match poll(&mut [PollFd::new(self.stream.as_fd(), events)], timeout) {
-            Ok(0) => Err(TalkError::Silent {
-                who: S::OTHER,
-                silence: self.silence,
-                progress: side.progress(),
-            }),
-            Ok(_) | Err(Errno::EINTR) => Ok(()),
-            Err(error) => Err(TalkError::Io(error.into())),
-        }
-    }
 }
 
-const _: () = assert!(HEARD_BYTES > 2 * (PAYLOAD_BYTES_MAX + hutong_protocol::duplex::HEAD_BYTES));
+const _: () = assert!(HEARD_BYTES > 2 * (PAYLOAD_BYTES_MAX + HEAD_BYTES));
 
-fn lost<S: Side>(side: &S) -> TalkError {
-    TalkError::Gone { who: S::OTHER, progress: side.progress() }
+fn blame<S: Side>(side: &S, wrong: Wrong) -> TalkError {
+    TalkError::Wrong { who: S::OTHER, wrong, progress: side.progress() }
 }
 
 /// Whether the error means that the other side has closed the connection.
@@ -251,26 +211,20 @@ fn gone(error: &io::Error) -> bool {
     )
 }
 
-/// Returns false if the call would only have blocked, and true if it can be repeated at once.
-fn later(error: io::Error) -> io::Result<bool> {
-    match error.kind() {
-        ErrorKind::WouldBlock => Ok(false),
-        // The call can be repeated at once.
-        ErrorKind::Interrupted => Ok(true),
-        _ => Err(error),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
     use std::thread;
 
-    use hutong_protocol::duplex::{Frame, Kind, Serial, put};
+    use clap::ValueEnum;
+
+    use hutong_protocol::duplex::{Frame, Serial, put};
 
     use super::*;
+    use crate::executor::Executor;
+    use crate::lane::{self, Manner, MeetError};
 
-    /// Says `said` frames of the largest size as soon as possible, and hears as many.
+    /// Says `frames` frames of the largest size as soon as possible. Is done when he has heard as
+    /// many.
     struct Talker {
         said: u32,
         heard: u32,
@@ -287,10 +241,14 @@ mod tests {
             self.said = self.frames;
         }
 
-        fn hear(&mut self, frame: Frame<'_>, _: &mut Vec<u8>) -> Result<(), Wrong> {
+        fn hear_question(&mut self, frame: Frame<'_>, _: &mut Vec<u8>) -> Result<(), Wrong> {
             assert_eq!((frame.serial.number(), frame.payload.len()), (self.heard, 256));
             self.heard += 1;
             Ok(())
+        }
+
+        fn hear_answer(&mut self, frame: Frame<'_>) -> Result<(), Wrong> {
+            panic!("nobody answers: {frame:?}")
         }
 
         fn is_done(&self) -> bool {
@@ -302,34 +260,31 @@ mod tests {
         }
     }
 
-    fn lines() -> [Line; 2] {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let one = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let other = listener.accept().unwrap().0;
-        [one, other].map(|stream| Line::new(stream, Duration::from_secs(60)).unwrap())
-    }
-
     /// Each has more to say than fits into all buffers of the system.
     #[test]
     fn two_who_both_say_all_at_once_hear_each_other() {
-        thread::scope(|scope| {
-            for mut line in lines() {
-                scope.spawn(move || {
-                    let mut side = Talker { said: 0, heard: 0, frames: 200_000 };
-                    line.talk(&mut side).unwrap();
-                    assert_eq!(side.heard, side.said);
-                });
+        for &executor in Executor::value_variants() {
+            let manner = Manner { executor, silence: Duration::from_secs(60), ..Manner::default() };
+            let talkers = lane::connect().unwrap().map(|stream| {
+                let side = Talker { said: 0, heard: 0, frames: 200_000 };
+                thread::spawn(move || lane::run(stream, side, manner).unwrap().side)
+            });
+            for talker in talkers {
+                let side = talker.join().unwrap();
+                assert_eq!((side.said, side.heard), (200_000, 200_000));
             }
-        });
+        }
     }
 
     #[test]
     fn last_words_that_reach_nobody_are_no_end() {
-        let [mut line, other] = lines();
-        // This is more than the buffers hold, so that he must notice that the other one is gone.
-        line.out = vec![0; 64 << 20];
-        drop(other);
-        let mut done = Talker { said: 0, heard: 0, frames: 0 };
-        assert!(matches!(line.talk(&mut done), Err(TalkError::Gone { .. })));
+        for &executor in Executor::value_variants() {
+            let [stream, other] = lane::connect().unwrap();
+            drop(other);
+            // This is more than the buffers hold, so he must notice that the other one is gone.
+            let done = Talker { said: 0, heard: 250_000, frames: 250_000 };
+            let ended = lane::run(stream, done, Manner { executor, ..Manner::default() });
+            assert!(ended.err().as_ref().is_some_and(MeetError::is_gone));
+        }
     }
 }

@@ -4,14 +4,17 @@ use std::io::{self, ErrorKind, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::Parser;
 use clap::error::ErrorKind::{DisplayHelp, DisplayVersion};
-use hutong_client::command_line::sentence;
+use hutong_client::command_line::{UsageError, sentence};
+use hutong_meet::executor::Executor;
 use hutong_meet::hello::{IN_FLIGHT_MAX, Plan};
 use hutong_meet::lane::{self, Account, Manner};
 use hutong_meet::li::TRANSCRIPT_MEETS_MAX;
 use hutong_meet::report;
 use hutong_node::config::allowed_cpus;
+use hutong_node::os::executor::{Refusal, try_io_uring};
 
 const MEETS_DEFAULT: u64 = 100_000;
 const IN_FLIGHT_DEFAULT: u32 = 8192;
@@ -42,6 +45,9 @@ struct Cli {
         value_parser = clap::value_parser!(u32).range(1..=i64::from(IN_FLIGHT_MAX))
     )]
     in_flight: u32,
+    /// The executor to run on; glommio needs a build with --features glommio
+    #[arg(long, value_enum, default_value_t)]
+    executor: Executor,
     /// The CPUs to run on: Zhang's and Li's; with --wait or --visit just the one
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pin: Vec<usize>,
@@ -62,16 +68,6 @@ struct Cli {
     visit: Option<String>,
 }
 
-/// The arguments ask for something that can't be done.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct UsageError(String);
-
-/// Whoever read our output has gone and needs no more of it.
-#[derive(Debug, thiserror::Error)]
-#[error("standard output was closed")]
-struct StdoutClosed;
-
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
@@ -86,7 +82,6 @@ fn main() -> ExitCode {
     };
     match run(&cli) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.is::<StdoutClosed>() => ExitCode::SUCCESS,
         Err(error) => {
             complain(&format!("{error:#}"));
             if error.is::<UsageError>() { ExitCode::from(2) } else { ExitCode::FAILURE }
@@ -106,7 +101,14 @@ fn run(cli: &Cli) -> anyhow::Result<()> {
     }
     let alone = cli.wait.is_some() || cli.visit.is_some();
     let cpus = cpus(&cli.pin, if alone { 1 } else { 2 })?;
+    // Where a ring can be made but not used, glommio would panic.
+    if cli.executor != Executor::Hutong
+        && let Err(Refusal { cause, cure, .. }) = try_io_uring()
+    {
+        anyhow::bail!("glommio needs io_uring, but {cause}: use --executor hutong, or {cure}");
+    }
     let manner = |at: usize, transcript| Manner {
+        executor: cli.executor,
         cpu: cpus.get(at).copied(),
         transcript,
         ..Manner::default()
@@ -175,9 +177,9 @@ fn usage(why: String) -> anyhow::Error {
 fn print(text: &str) -> anyhow::Result<()> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(StdoutClosed.into()),
-        Err(error) => Err(anyhow::Error::new(error).context("can't write to standard output")),
-        Ok(()) => Ok(()),
+        // The reader has read enough, as `head` does.
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        written => written.context("can't write to standard output"),
     }
 }
 

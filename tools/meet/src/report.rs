@@ -1,4 +1,5 @@
-//! The report at the end: a line for people, or a JSON object for programs.
+//! The report at the end: a line for people, or a JSON object for programs. All rates are by
+//! the clock of the first account.
 
 use std::time::Duration;
 
@@ -21,29 +22,9 @@ pub const MEETING_BYTES: u64 = {
     bytes as u64
 };
 
-/// The numbers of a talk. All are by the clock of the first account.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Figures {
-    meets: u64,
-    messages: u64,
-    bytes: u64,
-    elapsed: Duration,
-}
-
-impl Figures {
-    fn of(accounts: &[Account]) -> Figures {
-        let meets = accounts[0].plan.meets;
-        Figures {
-            meets,
-            messages: meets.saturating_mul(MEETING_MESSAGES),
-            bytes: meets.saturating_mul(MEETING_BYTES),
-            elapsed: accounts[0].elapsed,
-        }
-    }
-
-    fn per_second(&self, count: u64) -> f64 {
-        count as f64 / self.elapsed.as_secs_f64().max(1e-9)
-    }
+/// How many of something there were in a second, if a meeting has `each` of them.
+fn per_second(account: &Account, each: u64) -> f64 {
+    account.plan.meets.saturating_mul(each) as f64 / account.elapsed.as_secs_f64().max(1e-9)
 }
 
 /// The report as one line.
@@ -51,7 +32,7 @@ impl Figures {
 /// # Panics
 /// If there is no account.
 pub fn line(accounts: &[Account]) -> String {
-    let figures = Figures::of(accounts);
+    let first = &accounts[0];
     let places: Vec<String> = accounts
         .iter()
         .map(|Account { who, place, .. }| {
@@ -61,12 +42,12 @@ pub fn line(accounts: &[Account]) -> String {
         .collect();
     format!(
         "{} meets in {}: {}, {}, {}; {} at a time; {}\n",
-        figures.meets,
-        time(figures.elapsed),
-        rate(figures.per_second(figures.meets), " meets"),
-        rate(figures.per_second(figures.messages), " messages"),
-        rate(figures.per_second(figures.bytes), "B"),
-        accounts[0].plan.in_flight,
+        first.plan.meets,
+        time(first.elapsed),
+        rate(per_second(first, 1), " meets"),
+        rate(per_second(first, MEETING_MESSAGES), " messages"),
+        rate(per_second(first, MEETING_BYTES), "B"),
+        first.plan.in_flight,
         places.join("; ")
     )
 }
@@ -76,7 +57,7 @@ pub fn line(accounts: &[Account]) -> String {
 /// # Panics
 /// If there is no account.
 pub fn json(accounts: &[Account]) -> Value {
-    let figures = Figures::of(accounts);
+    let first = &accounts[0];
     let sides = accounts.iter().map(|account| {
         json!({
             "who": account.who.to_string(),
@@ -86,18 +67,19 @@ pub fn json(accounts: &[Account]) -> Value {
             "writes": account.effort.writes,
             "reads": account.effort.reads,
             "waits": account.effort.waits,
+            "wait_ns_max": account.effort.wait_max.as_nanos() as u64,
             "unsent_bytes_max": account.effort.unsent_bytes_max,
         })
     });
     json!({
-        "meets": figures.meets,
-        "in_flight": accounts[0].plan.in_flight,
-        "messages": figures.messages,
-        "bytes": figures.bytes,
-        "elapsed_ns": figures.elapsed.as_nanos() as u64,
-        "meets_per_second": figures.per_second(figures.meets),
-        "messages_per_second": figures.per_second(figures.messages),
-        "bytes_per_second": figures.per_second(figures.bytes),
+        "meets": first.plan.meets,
+        "in_flight": first.plan.in_flight,
+        "messages": first.plan.meets.saturating_mul(MEETING_MESSAGES),
+        "bytes": first.plan.meets.saturating_mul(MEETING_BYTES),
+        "elapsed_ns": first.elapsed.as_nanos() as u64,
+        "meets_per_second": per_second(first, 1),
+        "messages_per_second": per_second(first, MEETING_MESSAGES),
+        "bytes_per_second": per_second(first, MEETING_BYTES),
         "sides": sides.collect::<Vec<_>>(),
     })
 }

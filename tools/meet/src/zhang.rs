@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use hutong_protocol::duplex::{Frame, Incoming, Kind, Outstanding, Serial, put};
 
 use crate::dialogue::{
-    A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, RESPECTS, Side, Spoken, WHERE_TO, Who, Wrong,
+    A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, RESPECTS, Side, Transcript, WHERE_TO, Who, Wrong,
     check, progress,
 };
 use crate::hello::{Plan, decode_answer};
@@ -33,7 +33,7 @@ enum Stage {
 
 /// Zhang's side of the talk.
 #[derive(Debug)]
-pub struct Zhang {
+pub(crate) struct Zhang {
     plan: Plan,
     stage: Stage,
     asked: Outstanding<Asked>,
@@ -44,8 +44,10 @@ pub struct Zhang {
     answers: u64,
     questions: u64,
     clock: Instant,
-    elapsed: Duration,
-    transcript: Option<Vec<Spoken>>,
+    /// The time from before the first sentence until Li's farewell, which says that he has heard
+    /// the last one.
+    pub elapsed: Duration,
+    pub transcript: Transcript,
 }
 
 impl Zhang {
@@ -61,19 +63,8 @@ impl Zhang {
             questions: 0,
             clock: Instant::now(),
             elapsed: Duration::ZERO,
-            transcript: transcript.then(Vec::new),
+            transcript: Transcript(transcript.then(Vec::new)),
         }
-    }
-
-    /// The time from before the first sentence until Li's farewell, which says that he has heard
-    /// the last one.
-    pub fn elapsed(&self) -> Duration {
-        self.elapsed
-    }
-
-    /// All sentences, in the order in which he said and heard them.
-    pub fn transcript(&self) -> &[Spoken] {
-        self.transcript.as_deref().unwrap_or_default()
     }
 
     /// How many meetings are complete for him: he has heard everything and answered everything.
@@ -86,10 +77,33 @@ impl Zhang {
         put(out, Kind::Request, serial, words);
         serial
     }
+}
 
-    fn note(&mut self, who: Who, kind: Kind, serial: Serial, sentence: &'static str) {
-        if let Some(transcript) = &mut self.transcript {
-            transcript.push(Spoken { who, kind, serial, sentence });
+impl Side for Zhang {
+    const OTHER: Who = Who::Li;
+
+    fn speak(&mut self, out: &mut Vec<u8>) {
+        match self.stage {
+            Stage::Arriving => {
+                self.ask(Asked::Hello, &self.plan.encode(), out);
+                self.stage = Stage::Agreeing;
+            }
+            Stage::Meeting if self.complete() == self.plan.meets => {
+                self.ask(Asked::Farewell, FAREWELL.as_bytes(), out);
+                self.stage = Stage::Leaving;
+            }
+            Stage::Meeting => {
+                let end = self.complete() + u64::from(self.plan.in_flight);
+                let end = end.min(self.plan.meets);
+                // The window can be full earlier, if Li answers newer greetings before the oldest
+                // one.
+                while self.begun < end && !self.asked.is_full() && out.len() < SPEAK_BYTES {
+                    let serial = self.ask(Asked::Eaten, EATEN.as_bytes(), out);
+                    self.transcript.note(Who::Zhang, Kind::Request, serial, EATEN);
+                    self.begun += 1;
+                }
+            }
+            Stage::Agreeing | Stage::Leaving | Stage::Gone => {}
         }
     }
 
@@ -97,7 +111,7 @@ impl Zhang {
         match self.asked.answered(frame.serial)? {
             Asked::Eaten => {
                 check(frame.payload, JUST_NOW)?;
-                self.note(Who::Li, Kind::Answer, frame.serial, JUST_NOW);
+                self.transcript.note(Who::Li, Kind::Answer, frame.serial, JUST_NOW);
                 self.answers += 1;
             }
             Asked::Hello => {
@@ -127,46 +141,9 @@ impl Zhang {
         }
         self.questions += 1;
         put(out, Kind::Answer, frame.serial, answer.as_bytes());
-        self.note(Who::Li, Kind::Request, frame.serial, question);
-        self.note(Who::Zhang, Kind::Answer, frame.serial, answer);
+        self.transcript.note(Who::Li, Kind::Request, frame.serial, question);
+        self.transcript.note(Who::Zhang, Kind::Answer, frame.serial, answer);
         Ok(())
-    }
-}
-
-impl Side for Zhang {
-    const OTHER: Who = Who::Li;
-
-    fn speak(&mut self, out: &mut Vec<u8>) {
-        match self.stage {
-            Stage::Arriving => {
-                self.ask(Asked::Hello, &self.plan.encode(), out);
-                self.stage = Stage::Agreeing;
-            }
-            Stage::Meeting if self.complete() == self.plan.meets => {
-                self.ask(Asked::Farewell, FAREWELL.as_bytes(), out);
-                self.stage = Stage::Leaving;
-            }
-            Stage::Meeting => {
-                let end = self.complete() + u64::from(self.plan.in_flight);
-                let end = end.min(self.plan.meets);
-                // The window can be full earlier, if Li answers newer greetings before the oldest
-                // one.
-                while self.begun < end && !self.asked.is_full() && out.len() < SPEAK_BYTES {
-                    let serial = self.ask(Asked::Eaten, EATEN.as_bytes(), out);
-                    self.note(Who::Zhang, Kind::Request, serial, EATEN);
-                    self.begun += 1;
-                }
-            }
-            Stage::Agreeing | Stage::Leaving | Stage::Gone => {}
-        }
-    }
-
-    #[inline]
-    fn hear(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<(), Wrong> {
-        match frame.kind {
-            Kind::Request => self.hear_question(frame, out),
-            Kind::Answer => self.hear_answer(frame),
-        }
     }
 
     fn is_done(&self) -> bool {

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Output, Stdio};
 
+use nix::libc;
 use serde_json::Value;
 
 fn meet(args: &[&str]) -> Output {
@@ -90,6 +91,45 @@ fn two_processes_meet() {
         assert_eq!(account["sides"][0]["who"], who);
         assert_eq!(account["sides"].as_array().unwrap().len(), 1);
     }
+}
+
+#[test]
+#[cfg(feature = "glommio")]
+fn men_on_different_executors_meet() {
+    let (li, address) = li(&["--executor", "glommio", "--json"]);
+    let zhang = meet(&["--executor", "hutong", "--visit", &address, "--json"]);
+    assert_eq!(json(&zhang)["meets"], 100_000);
+    assert_eq!(json(&li.wait_with_output().unwrap())["meets"], 100_000);
+}
+
+#[test]
+fn without_io_uring_only_our_executor_runs() {
+    // Each filter stays on this thread, so the call that comes first is refused last.
+    for call in [libc::SYS_io_uring_enter, libc::SYS_io_uring_setup] {
+        refuse(call);
+        assert_eq!(json(&meet(&["--meets", "1000", "--json"]))["meets"], 1000);
+        let (code, why) = match cfg!(feature = "glommio") {
+            true => (1, "glommio needs io_uring"),
+            false => (2, "invalid value 'glommio'"),
+        };
+        assert_sentence(&meet(&["--executor", "glommio"]), code, &[why]);
+    }
+}
+
+/// Refuses a system call to this thread and the processes that it starts, as a container does.
+fn refuse(call: libc::c_long) {
+    let step = |code: u32, jt, k| libc::sock_filter { code: code as u16, jt, jf: 0, k };
+    let mut filter = [
+        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
+        step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 1, call as u32),
+        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ALLOW),
+        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ERRNO | libc::EPERM as u32),
+    ];
+    let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
+    nix::sys::prctl::set_no_new_privs().unwrap();
+    // SAFETY: the program and its filter outlive the call, which copies them.
+    let set = unsafe { libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER, &program) };
+    assert_eq!(set, 0, "{}", std::io::Error::last_os_error());
 }
 
 #[test]

@@ -7,18 +7,27 @@ use std::thread;
 use std::time::Duration;
 
 use Kind::{Answer, Request};
+use clap::ValueEnum;
 
 use hutong_meet::dialogue::{
     A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, MEETING, RESPECTS, WHERE_TO,
 };
+use hutong_meet::executor::Executor;
 use hutong_meet::hello::{Plan, encode_answer};
 use hutong_meet::lane::{self, Account, Manner, MeetError};
 use hutong_meet::zhang::SPEAK_BYTES;
 use hutong_protocol::duplex::{Frames, Kind, Serial, put};
 
-fn both(meets: u64, in_flight: u32, transcript: bool) -> [Account; 2] {
-    let manner = Manner { transcript, ..Manner::default() };
-    lane::both(Plan { meets, in_flight }, manner, manner).unwrap()
+/// Patient men, on each executor of this build.
+fn manners() -> impl Iterator<Item = Manner> {
+    let patient = Manner { silence: Duration::from_secs(60), ..Manner::default() };
+    Executor::value_variants().iter().map(move |&executor| Manner { executor, ..patient })
+}
+
+/// The accounts of a talk on each executor.
+fn both(meets: u64, in_flight: u32, transcript: bool) -> impl Iterator<Item = [Account; 2]> {
+    let manners = manners().map(move |manner| Manner { transcript, ..manner });
+    manners.map(move |manner| lane::both(Plan { meets, in_flight }, manner, manner).unwrap())
 }
 
 /// The size of the answers and questions of this many meetings, for the side that says more.
@@ -32,42 +41,45 @@ fn bytes_of(meetings: u32) -> usize {
 fn every_window_and_number_of_meetings_works() {
     for in_flight in [1, 2, 3, 7, 64, 1000, 65_536] {
         for meets in [1, 2, 63, 64, 65, 3000] {
-            let [zhang, li] = both(meets, in_flight, false);
-            assert_eq!((zhang.plan, li.plan), (Plan { meets, in_flight }, zhang.plan));
-            assert!(zhang.elapsed > Duration::ZERO && li.elapsed > Duration::ZERO);
+            for [zhang, li] in both(meets, in_flight, false) {
+                assert_eq!((zhang.plan, li.plan), (Plan { meets, in_flight }, zhang.plan));
+                assert!(zhang.elapsed > Duration::ZERO && li.elapsed > Duration::ZERO);
+            }
         }
     }
 }
 
 #[test]
 fn one_at_a_time_they_speak_in_turn() {
-    let [zhang, li] = both(3, 1, true);
-    assert_eq!(zhang.transcript.len(), 18);
-    let heard: Vec<&str> = zhang.transcript.iter().map(|spoken| spoken.sentence).collect();
-    assert_eq!(heard, MEETING.repeat(3));
-    // Li asks both his questions before he hears an answer.
-    let heard: Vec<&str> = li.transcript.iter().map(|spoken| spoken.sentence).collect();
-    assert_eq!(heard, [EATEN, JUST_NOW, WHERE_TO, COME_BY, A_STROLL, RESPECTS].repeat(3));
-    assert_eq!(zhang.transcript[9].to_string(), "Zhang answers #2  嗨！吃饱了溜溜弯儿。");
+    for [zhang, li] in both(3, 1, true) {
+        assert_eq!(zhang.transcript.len(), 18);
+        let heard: Vec<&str> = zhang.transcript.iter().map(|spoken| spoken.sentence).collect();
+        assert_eq!(heard, MEETING.repeat(3));
+        // Li asks both his questions before he hears an answer.
+        let heard: Vec<&str> = li.transcript.iter().map(|spoken| spoken.sentence).collect();
+        assert_eq!(heard, [EATEN, JUST_NOW, WHERE_TO, COME_BY, A_STROLL, RESPECTS].repeat(3));
+        assert_eq!(zhang.transcript[9].to_string(), "Zhang answers #2  嗨！吃饱了溜溜弯儿。");
+    }
 }
 
 #[test]
 fn many_at_a_time_nobody_waits() {
-    let [zhang, _] = both(100, 8, true);
-    assert_eq!(zhang.transcript.len(), 600);
-    assert!(zhang.transcript[..8].iter().all(|spoken| spoken.sentence == EATEN));
-    for sentence in MEETING {
-        let said = zhang.transcript.iter().filter(|spoken| spoken.sentence == sentence);
-        let serials: Vec<u32> = said.map(|spoken| spoken.serial.number()).collect();
-        assert_eq!(serials.len(), 100);
-        assert!(serials.is_sorted() && serials.first() < serials.last());
+    for [zhang, _] in both(100, 8, true) {
+        assert_eq!(zhang.transcript.len(), 600);
+        assert!(zhang.transcript[..8].iter().all(|spoken| spoken.sentence == EATEN));
+        for sentence in MEETING {
+            let said = zhang.transcript.iter().filter(|spoken| spoken.sentence == sentence);
+            let serials: Vec<u32> = said.map(|spoken| spoken.serial.number()).collect();
+            assert_eq!(serials.len(), 100);
+            assert!(serials.is_sorted() && serials.first() < serials.last());
+        }
     }
 }
 
 #[test]
 fn what_waits_to_be_sent_is_bounded_by_the_window_however_many_meet() {
     for (meets, in_flight) in [(2000, 16), (300_000, 16), (300_000, 4096)] {
-        for account in both(meets, in_flight, false) {
+        for account in both(meets, in_flight, false).flatten() {
             let unsent = account.effort.unsent_bytes_max;
             assert!(unsent <= SPEAK_BYTES + bytes_of(in_flight) + 64, "{account:?}");
         }
@@ -105,11 +117,10 @@ impl Actor {
     }
 }
 
-/// What Zhang reports after a talk with a test that plays Li. `silence` is short if the test says
-/// nothing.
+/// What Zhang reports after a talk with a test that plays Li.
 fn zhang_meets(
     plan: Plan,
-    silence: Duration,
+    manner: Manner,
     li: impl FnOnce(&mut Actor) + Send,
 ) -> Result<Account, MeetError> {
     let (listener, address) = listen();
@@ -123,12 +134,12 @@ fn zhang_meets(
             // received.
             let _ = actor.stream.read_to_end(&mut Vec::new());
         });
-        lane::visit(address, plan, Manner { silence, ..Manner::default() })
+        lane::visit(address, plan, manner)
     })
 }
 
 /// What Li reports after a talk with a test that plays Zhang.
-fn li_meets(zhang: impl FnOnce(&mut Actor) + Send) -> String {
+fn li_meets(manner: Manner, zhang: impl FnOnce(&mut Actor) + Send) -> String {
     let (listener, address) = listen();
     thread::scope(|scope| {
         scope.spawn(move || {
@@ -137,7 +148,7 @@ fn li_meets(zhang: impl FnOnce(&mut Actor) + Send) -> String {
             zhang(&mut actor);
             let _ = actor.stream.read_to_end(&mut Vec::new());
         });
-        lane::wait(&listener, None, Manner::default()).unwrap_err().to_string()
+        lane::wait(&listener, None, manner).unwrap_err().to_string()
     })
 }
 
@@ -146,7 +157,6 @@ fn listen() -> (TcpListener, SocketAddr) {
 }
 
 const PLAN: Plan = Plan { meets: 5, in_flight: 2 };
-const LONG: Duration = Duration::from_secs(60);
 
 /// Agrees to meet, and receives the first two greetings.
 fn agree(li: &mut Actor) {
@@ -156,9 +166,11 @@ fn agree(li: &mut Actor) {
 }
 
 #[track_caller]
-fn zhang_complains(parts: &[&str], li: impl FnOnce(&mut Actor) + Send) {
-    let said = zhang_meets(PLAN, LONG, li).unwrap_err().to_string();
-    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+fn zhang_complains(parts: &[&str], li: fn(&mut Actor)) {
+    for manner in manners() {
+        let said = zhang_meets(PLAN, manner, li).unwrap_err().to_string();
+        assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+    }
 }
 
 #[test]
@@ -212,7 +224,7 @@ fn zhang_tells_what_li_did_wrong() {
 
 #[test]
 fn answers_may_come_in_any_order() {
-    let met = zhang_meets(Plan { meets: 3, in_flight: 2 }, LONG, |li| {
+    let met = zhang_meets(Plan { meets: 3, in_flight: 2 }, manners().next().unwrap(), |li| {
         agree(li);
         li.say(Answer, 2, JUST_NOW);
         for (serial, question) in [WHERE_TO, COME_BY, WHERE_TO, COME_BY].iter().enumerate() {
@@ -236,16 +248,39 @@ fn answers_may_come_in_any_order() {
 }
 
 #[test]
+fn the_longest_wait_is_reported() {
+    const PAUSE: Duration = Duration::from_millis(50);
+    for manner in manners() {
+        let met = zhang_meets(Plan { meets: 1, in_flight: 1 }, manner, |li| {
+            li.say(Answer, 0, encode_answer(&Ok(())));
+            li.hear();
+            thread::sleep(PAUSE);
+            li.say(Answer, 1, JUST_NOW);
+            li.say(Request, 0, WHERE_TO);
+            li.say(Request, 1, COME_BY);
+            while li.hear().2 != FAREWELL {}
+            li.say(Answer, 2, FAREWELL);
+        });
+        assert!(met.unwrap().effort.wait_max >= PAUSE);
+    }
+}
+
+#[test]
 fn who_says_nothing_is_not_waited_for_without_end() {
-    let met = zhang_meets(PLAN, Duration::from_millis(20), |_| {});
-    let said = met.unwrap_err().to_string();
-    assert!(said.contains("Li has said nothing for 0.02 s"), "{said}");
+    for manner in manners() {
+        let met =
+            zhang_meets(PLAN, Manner { silence: Duration::from_millis(20), ..manner }, |_| {});
+        let said = met.unwrap_err().to_string();
+        assert!(said.contains("Li has said nothing for 0.02 s"), "{said}");
+    }
 }
 
 #[track_caller]
-fn li_complains(parts: &[&str], zhang: impl FnOnce(&mut Actor) + Send) {
-    let said = li_meets(zhang);
-    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+fn li_complains(parts: &[&str], zhang: fn(&mut Actor)) {
+    for manner in manners() {
+        let said = li_meets(manner, zhang);
+        assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+    }
 }
 
 fn propose(zhang: &mut Actor, meets: u64, in_flight: u32) {
