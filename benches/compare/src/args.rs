@@ -120,13 +120,11 @@ impl Args {
     /// The folder in which the other systems are kept between runs.
     ///
     /// # Errors
-    /// A sentence: none was named, and there is no coordinator directory.
+    /// A sentence: none was named, and there is no home directory.
     pub fn kept_in(&self) -> anyhow::Result<PathBuf> {
         match (&self.kafka_dir, std::env::var_os("HOME")) {
             (Some(folder), _) => Ok(folder.clone()),
-            (None, Some(coordinator)) => {
-                Ok(PathBuf::from(coordinator).join(".cache/hutong-compare"))
-            }
+            (None, Some(home)) => Ok(PathBuf::from(home).join(".cache/hutong-compare")),
             (None, None) => bail!("there is no HOME: say where to keep Kafka with --kafka-dir"),
         }
     }
@@ -141,7 +139,7 @@ fn named(load: &Load) -> PossibleValue {
     PossibleValue::new(load.name).aliases((load.name == "sparse").then_some("half"))
 }
 
-fn seconds(text: &str) -> Result<f64, String> {
+pub fn seconds(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(seconds) if (0.1..=3600.0).contains(&seconds) => Ok(seconds),
         Ok(_) => Err("it must lie between 0.1 and 3600".into()),

@@ -215,7 +215,7 @@ fn hutong(
 }
 
 /// Ports that are free, each with the next one. They are below those that Linux gives to clients.
-fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
+pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let pairs = (24_000..25_000).step_by(2).filter(|&port| is_free(port) && is_free(port + 1));
     let ports: Vec<u16> = pairs.take(count).collect();

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, kill};
 use nix::time::ClockId;
 use nix::unistd::Pid;
 
@@ -122,9 +122,20 @@ impl Process {
         }
     }
 
+    pub fn pid(&self) -> Pid {
+        Pid::from_raw(self.child.id().cast_signed())
+    }
+
+    /// Sends the signal, unless the process has ended.
+    pub fn signal(&mut self, signal: Signal) {
+        if self.ended().is_none() {
+            let _ = kill(self.pid(), signal);
+        }
+    }
+
     /// CPU seconds that all its threads have used.
     pub fn cpu_seconds(&self) -> f64 {
-        let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(self.child.id().cast_signed()));
+        let clock = ClockId::pid_cpu_clock_id(self.pid());
         clock.and_then(ClockId::now).map_or(0.0, |used| Duration::from(used).as_secs_f64())
     }
 }

@@ -114,9 +114,7 @@ impl Report {
 
     /// Reads the interval log of `hutong-load`, and the JSON in its output.
     fn of_log(log: &Path, said: &str, times: Times) -> anyhow::Result<Report> {
-        let json = said.find("{\n").context("hutong-load printed no result")?;
-        let mut values = serde_json::Deserializer::from_str(&said[json..]).into_iter();
-        let printed: serde_json::Value = values.next().context("there is no JSON")??;
+        let printed = json_in(said).context("hutong-load printed no result")?;
         let mut report = Report::default();
         for (error, times) in printed["errors"].as_object().into_iter().flatten() {
             report.remarks.push(format!("{error}, {times} times"));
@@ -133,6 +131,11 @@ impl Report {
         }
         Ok(report)
     }
+}
+
+/// The JSON among the lines that one of our programs has printed.
+pub fn json_in(said: &str) -> Option<serde_json::Value> {
+    serde_json::Deserializer::from_str(&said[said.find("{\n")?..]).into_iter().next()?.ok()
 }
 
 /// Runs a load on a topic that is there, and calls `meanwhile` many times a second.

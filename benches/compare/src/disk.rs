@@ -16,7 +16,13 @@ use crate::child::{Scratch, output_of};
 pub const LIMIT: u64 = 125_000_000;
 /// Without a bound for dirty pages, a large page cache would hide the limit for a whole run.
 const DIRTY_BYTES_MAX: u64 = 256 << 20;
-const CGROUPS: &str = "/sys/fs/cgroup";
+pub const CGROUPS: &str = "/sys/fs/cgroup";
+
+/// A limit for each second, by its names in version 1 and in version 2 of cgroups.
+pub type Limit = (&'static str, &'static str);
+pub const READ_BYTES: Limit = ("read_bps", "rbps");
+pub const WRITE_BYTES: Limit = ("write_bps", "wbps");
+pub const WRITES: Limit = ("write_iops", "wiops");
 
 /// The kinds of disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +70,7 @@ impl Disk {
             disk.mount(&image, bytes, mkfs)
                 .context("a limited disk needs root and a loop device")?;
         }
-        let device = fs::metadata(&disk.path).context("can't look at the disk")?.dev();
-        disk.number = format!("{}:{}", major(device), minor(device));
+        disk.number = device_of(&disk.path)?;
         if kind != Kind::Own {
             disk.prepare_limit().context(
                 "a limited disk needs Linux 6.2, and a cgroup controller that root may write to: \
@@ -105,17 +110,14 @@ impl Disk {
     /// # Errors
     /// The kernel refuses.
     pub fn limit(&self, is_on: bool) -> anyhow::Result<()> {
-        let number = &self.number;
-        if let Some(group) = &self.cgroup {
-            let rate = if is_on { LIMIT.to_string() } else { "max".into() };
-            put(&group.join("io.max"), &format!("{number} rbps={rate} wbps={rate}"))?;
-        } else if self.loop_device.is_some() {
-            for way in ["read", "write"] {
-                let file = format!("{CGROUPS}/blkio/blkio.throttle.{way}_bps_device");
-                put(Path::new(&file), &format!("{number} {}", if is_on { LIMIT } else { 0 }))?;
-            }
+        if self.loop_device.is_none() {
+            return Ok(());
         }
-        Ok(())
+        let group = self.cgroup.clone().unwrap_or_else(|| Path::new(CGROUPS).join("blkio"));
+        let rate = if is_on { LIMIT } else { 0 };
+        [READ_BYTES, WRITE_BYTES]
+            .iter()
+            .try_for_each(|it| throttle(&group, &self.number, *it, rate))
     }
 
     fn bdi(&self, name: &str) -> PathBuf {
@@ -157,29 +159,14 @@ impl Disk {
     /// The disk refuses.
     pub fn evict(&self) -> anyhow::Result<()> {
         self.sync()?;
-        // A file may have gone since it was listed.
-        for file in self.files().iter().filter_map(|path| File::open(path).ok()) {
-            posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)
-                .context("can't drop a file from the page cache")?;
-        }
-        Ok(())
+        evict(&self.path)
     }
 
     /// Whether the name of a file or folder begins so.
     pub fn has(&self, prefix: &str) -> bool {
-        let names = self.files().into_iter().filter_map(|path| Some(path.file_name()?.to_owned()));
+        let names =
+            files(&self.path).into_iter().filter_map(|path| Some(path.file_name()?.to_owned()));
         names.into_iter().any(|name| name.to_string_lossy().starts_with(prefix))
-    }
-
-    /// All files and folders.
-    fn files(&self) -> Vec<PathBuf> {
-        let (mut found, mut next) = (vec![self.path.clone()], 0);
-        while let Some(path) = found.get(next) {
-            let entries = fs::read_dir(path).into_iter().flatten().flatten();
-            found.extend(entries.map(|entry| entry.path()));
-            next += 1;
-        }
-        found
     }
 }
 
@@ -190,14 +177,7 @@ impl Drop for Disk {
         let _ = self.limit(false);
         let _ = put(&self.bdi("strict_limit"), "0");
         let _ = put(&self.bdi("max_ratio"), "100");
-        let works = |command: &mut Command| command.output().is_ok_and(|it| it.status.success());
-        // The I/O of a killed process may take a moment to end.
-        for _ in 0..100 {
-            self.is_mounted = self.is_mounted && !works(Command::new("umount").arg(&self.path));
-            if self.is_mounted {
-                std::thread::sleep(Duration::from_millis(100));
-            }
-        }
+        self.is_mounted = self.is_mounted && !unmount(&self.path);
         let is_detached = works(Command::new("losetup").args(["--detach", device]));
         let cgroup_is_gone = self.cgroup.iter().all(|group| fs::remove_dir(group).is_ok());
         if self.is_mounted || !is_detached || !cgroup_is_gone {
@@ -206,6 +186,57 @@ impl Drop for Disk {
     }
 }
 
-fn put(file: &Path, text: &str) -> anyhow::Result<()> {
+/// The major and minor number of the device that has this file, as in `7:0`.
+pub fn device_of(path: &Path) -> anyhow::Result<String> {
+    let device = fs::metadata(path).context("can't look at the disk")?.dev();
+    Ok(format!("{}:{}", major(device), minor(device)))
+}
+
+/// Limits the processes of a cgroup on a device. A rate of 0 lifts the limit.
+pub fn throttle(group: &Path, device: &str, (old, new): Limit, rate: u64) -> anyhow::Result<()> {
+    if !group.join("io.max").exists() {
+        return put(
+            &group.join(format!("blkio.throttle.{old}_device")),
+            &format!("{device} {rate}"),
+        );
+    }
+    let rate = if rate > 0 { rate.to_string() } else { "max".into() };
+    put(&group.join("io.max"), &format!("{device} {new}={rate}"))
+}
+
+/// Returns whether it worked. The I/O of a killed process may take a moment to end.
+pub fn unmount(path: &Path) -> bool {
+    (0..100).any(|attempt| {
+        std::thread::sleep(Duration::from_millis(attempt.min(1) * 100));
+        works(Command::new("umount").arg(path))
+    })
+}
+
+fn works(command: &mut Command) -> bool {
+    command.output().is_ok_and(|it| it.status.success())
+}
+
+/// Drops the files of a folder from the page cache.
+pub fn evict(folder: &Path) -> anyhow::Result<()> {
+    // A file may have gone since it was listed.
+    for file in files(folder).iter().filter_map(|path| File::open(path).ok()) {
+        posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)
+            .context("can't drop a file from the page cache")?;
+    }
+    Ok(())
+}
+
+/// All files and folders.
+pub fn files(folder: &Path) -> Vec<PathBuf> {
+    let (mut found, mut next) = (vec![folder.to_owned()], 0);
+    while let Some(path) = found.get(next) {
+        let entries = fs::read_dir(path).into_iter().flatten().flatten();
+        found.extend(entries.map(|entry| entry.path()));
+        next += 1;
+    }
+    found
+}
+
+pub fn put(file: &Path, text: &str) -> anyhow::Result<()> {
     fs::write(file, text).with_context(|| format!("can't write {}", file.display()))
 }

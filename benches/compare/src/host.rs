@@ -10,7 +10,6 @@ use nix::unistd::{SysconfVar, sysconf};
 use serde_json::Value;
 
 use crate::child::output_of;
-use crate::tools::Tools;
 
 /// The beginnings of the names of the doctor's measurements.
 const MEASURED: [&str; 3] = ["disk.write", "disk.read", "network.loopback"];
@@ -20,9 +19,12 @@ const MEASURED: [&str; 3] = ["disk.write", "disk.read", "network.loopback"];
 ///
 /// # Errors
 /// A sentence: the doctor can't be run, or prints no JSON.
-pub fn examine(tools: &Tools, work: &Path) -> anyhow::Result<(String, BTreeMap<String, String>)> {
+pub fn examine(
+    mut hutong: Command,
+    work: &Path,
+) -> anyhow::Result<(String, BTreeMap<String, String>)> {
     // The doctor's exit code only says whether it likes the machine.
-    let output = tools.command("hutong").args(["doctor", "--json"]).arg(work).output();
+    let output = hutong.args(["doctor", "--json"]).arg(work).output();
     let output = output.context("can't run hutong doctor")?;
     let found: Value =
         serde_json::from_slice(&output.stdout).context("hutong doctor printed no JSON")?;

@@ -203,7 +203,7 @@ fn shown(figure: Figure, value: f64) -> String {
     }
 }
 
-fn number(value: f64) -> String {
+pub fn number(value: f64) -> String {
     match value {
         0.0 => "0".into(),
         ..0.0995 => format!("{value:.3}"),
@@ -213,16 +213,16 @@ fn number(value: f64) -> String {
     }
 }
 
-fn with_range(value: f64, (low, high): (f64, f64), shown: impl Fn(f64) -> String) -> String {
+pub fn with_range(value: f64, (low, high): (f64, f64), shown: impl Fn(f64) -> String) -> String {
     let [value, low, high] = [value, low, high].map(shown);
     if low == high { value } else { format!("{value} ({low} to {high})") }
 }
 
-fn head(names: &[&str]) -> String {
+pub fn head(names: &[&str]) -> String {
     format!("{}{}|\n", line(names), "|---".repeat(names.len()))
 }
 
-fn line(cells: &[impl AsRef<str>]) -> String {
+pub fn line(cells: &[impl AsRef<str>]) -> String {
     let cells: String = cells.iter().map(|cell| format!("| {} ", cell.as_ref().trim())).collect();
     cells.replace("|  ", "| ") + "|\n"
 }

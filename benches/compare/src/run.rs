@@ -102,7 +102,7 @@ impl<'a> Place<'a> {
     }
 
     fn describe(&self) -> anyhow::Result<Run> {
-        let (machine, doctor) = host::examine(&self.tools, self.work.path())?;
+        let (machine, doctor) = host::examine(self.tools.command("hutong"), self.work.path())?;
         let hutong = output_of(self.tools.command("hutong").arg("--version"))?;
         let mut versions = vec![hutong.replace("hutong", "Hutong")];
         let kafka = |it: &Kafka| format!("Kafka {} on Java {}", kafka::version(), it.java);

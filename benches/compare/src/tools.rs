@@ -5,6 +5,10 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
+/// The variables of a login for another cluster, which must not count here.
+pub const LOGIN: [&str; 4] =
+    ["HUTONG_COMMAND_CONFIG", "HUTONG_USER", "HUTONG_PASSWORD", "HUTONG_SSL_CA"];
+
 /// Where they are.
 #[derive(Clone, Debug)]
 pub struct Tools {
@@ -40,8 +44,7 @@ impl Tools {
     /// One of them, to be run.
     pub fn command(&self, name: &str) -> Command {
         let mut command = Command::new(self.folder.join(name));
-        // A login for another cluster must not count here.
-        for variable in ["HUTONG_COMMAND_CONFIG", "HUTONG_USER", "HUTONG_SSL_CA"] {
+        for variable in LOGIN {
             command.env_remove(variable);
         }
         command

@@ -1,0 +1,5 @@
+//! The program `hutong-bench`.
+
+fn main() -> std::process::ExitCode {
+    hutong_compare::bench::main()
+}
