@@ -53,7 +53,7 @@ impl Table {
             return spread(self.rounds(row, column), 0);
         };
         let pairs = self.rounds(row, one).into_iter().zip(self.rounds(row, other));
-        let ratios: Vec<f64> = pairs.map(|(one, other)| one / other).collect();
+        let ratios: Vec<f64> = pairs.map(|(a, b)| a / b).filter(|it| !it.is_nan()).collect();
         match ratios.len() {
             0 | 1 => spread(ratios, 0),
             count => format!("{}, {count} pairs", spread(ratios, outliers(count))),
