@@ -1,5 +1,6 @@
 //! The groups of a shard. The node's groups are dealt out to its shards in turn.
 
+use crate::coordinator::Coordinator;
 use crate::journal::page::Page;
 use crate::shard::log::request_queue::Backlog;
 use crate::shard::replication::RaftGroup;
@@ -109,6 +110,11 @@ impl<P> RaftGroups<P> {
     /// The same as `iter`, but mutable.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup<P>> {
         self.groups.iter_mut()
+    }
+
+    /// The groups whose consumer groups this shard coordinates, each with its coordinator.
+    pub(crate) fn coordinators(&self) -> impl Iterator<Item = (&RaftGroup<P>, &Coordinator)> {
+        self.iter().filter_map(|it| Some((it, it.log.leaders.consumer_groups.leader.as_deref()?)))
     }
 
     /// How much waits in all groups.

@@ -10,7 +10,6 @@ use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
-use crate::shard::clients::consumer_groups::coordinators;
 use crate::shard::log::partitions::PartitionSlot;
 use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -69,7 +68,7 @@ impl<P: Page> Shard<P> {
     pub fn committed_offsets(&self, from: &OffsetsFrom) -> OffsetsPart {
         let mut part = OffsetsPart::default();
         let mut room = METRICS_PART_MAX;
-        for (group, coordinator) in coordinators(&self.groups) {
+        for (group, coordinator) in self.groups.coordinators() {
             let raft_group = group.log.id;
             if raft_group < from.raft_group {
                 continue;

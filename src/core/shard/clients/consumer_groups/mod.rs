@@ -90,16 +90,9 @@ pub(crate) struct Coordination<'a, P> {
     pub state: &'a mut ConsumerGroups,
 }
 
-/// The coordinators of a shard, each with its Raft group.
-pub(crate) fn coordinators<P>(
-    groups: &RaftGroups<P>,
-) -> impl Iterator<Item = (&RaftGroup<P>, &Coordinator)> {
-    groups.iter().filter_map(|it| Some((it, it.log.leaders.consumer_groups.leader.as_deref()?)))
-}
-
 /// When a coordinator next has something to do without a request.
 pub(crate) fn next_deadline<P>(groups: &RaftGroups<P>) -> Option<Time> {
-    coordinators(groups).filter_map(|(_, coordinator)| coordinator.next_deadline()).min()
+    groups.coordinators().filter_map(|(_, coordinator)| coordinator.next_deadline()).min()
 }
 
 /// Passes the coordinators' decisions to the journals. Returns whether there were any.
@@ -237,7 +230,7 @@ impl<P: Page> Coordination<'_, P> {
     /// Lets the coordinators do what is due.
     pub fn expire(&mut self) {
         let is_due = |at: Option<Time>| at.is_some_and(|at| at <= self.now.time);
-        let due = coordinators(self.groups).filter(|(_, known)| is_due(known.next_deadline()));
+        let due = self.groups.coordinators().filter(|(_, known)| is_due(known.next_deadline()));
         for raft_group in due.map(|(group, _)| group.log.id).collect::<Vec<RaftGroupId>>() {
             self.with_env(raft_group, Coordinator::expire);
         }

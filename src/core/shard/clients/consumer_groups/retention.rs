@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::offsets::Subscribed;
-use super::{ConsumerGroups, Coordination, coordinators};
+use super::{ConsumerGroups, Coordination};
 use crate::coordinator::classic::State;
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
@@ -38,7 +38,7 @@ impl<P: Page> Coordination<'_, P> {
             return;
         }
         // If the disk is full, the next check will do it.
-        let with_room = coordinators(self.groups).filter(|(it, _)| !it.log.refuses_records(0));
+        let with_room = self.groups.coordinators().filter(|(it, _)| !it.log.refuses_records(0));
         let records = with_room.map(|(group, coordinator)| {
             let stored = group.log.stores.consumer_groups.groups();
             let expired = |(id, stored)| self.expired_of_group(coordinator, id, stored);

@@ -78,11 +78,13 @@ fn decode_section(tag: u32, mut section: Reader<'_>, into: &mut Checkpoint) -> R
 mod tests {
     use super::super::{HEADER_BYTES, decode};
     use super::*;
+    use crate::coordinator::Record;
     use crate::journal::format::checksum;
     use crate::partition::Partition;
-    use crate::{coordinator, transactions};
+    use crate::partition::index::RunPlace;
+    use crate::transactions::{self, Opened, Producer};
     use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
-    use hutong_protocol::model::position::Offset;
+    use hutong_protocol::model::position::{Offset, Position, Term};
     use hutong_protocol::model::release::FeatureLevel;
     use hutong_protocol::model::time::Wallclock;
 
@@ -93,14 +95,19 @@ mod tests {
         let mut checkpoint = Checkpoint::before_all(Members::formed(vec![NodeId(1)]));
         checkpoint.catalog = Some(Catalog::new(1, &[NodeId(1)], LEVEL));
         let mut partition = Partition::new(PartitionKey(4));
-        partition.begin_transaction(7, Offset(0));
+        let (offset, entry) = (Offset(0), Position(4096));
+        let (base_offset, last_offset) = (offset, offset);
+        let run = RunPlace { base_offset, last_offset, entry, at: 0, bytes: 70, max_timestamp: 0 };
+        partition.append(Term(1), run);
+        partition.begin_transaction(7, offset);
+        partition.commit(Offset(1));
         checkpoint.partitions.insert(partition);
-        let state = coordinator::Record::Modern { group: "g".into(), records: Vec::new() };
+        let state = Record::Modern { group: "g".into(), records: Vec::new() };
         checkpoint.stores.consumer_groups.apply(state);
-        checkpoint.stores.transactions.apply(transactions::Record::Opened(transactions::Opened {
+        checkpoint.stores.transactions.apply(transactions::Record::Opened(Opened {
             id: "a".into(),
             coordinator: RaftGroupId(0),
-            producer: transactions::Producer { id: 7, epoch: 0 },
+            producer: Producer { id: 7, epoch: 0 },
             number: 1,
             since: Wallclock(0),
             timeout_ms: 1,

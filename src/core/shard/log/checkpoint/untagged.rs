@@ -4,7 +4,7 @@
 use super::{Checkpoint, Content, put_sized, read_sized};
 use crate::metadata::Catalog;
 use crate::replica::Members;
-use crate::{coordinator, transactions};
+use crate::replicated::Store;
 use hutong_protocol::model::codec::{Reader, put_bytes};
 
 pub(super) const VERSION: u32 = 3;
@@ -36,12 +36,11 @@ pub(super) fn decode(
     into: &mut Checkpoint,
 ) -> Result<(), String> {
     into.decode_partitions(&mut body)?;
-    let consumer_groups = coordinator::Store::decode(read_sized(&mut body)?);
-    into.stores.consumer_groups = consumer_groups.map_err(|why| why.to_string())?;
+    into.stores.consumer_groups.load(read_sized(&mut body)?).map_err(|why| why.to_string())?;
     if has_transactions {
         let unreadable = |why| format!("its transactions can't be read: {why}");
-        let store = body.bytes(usize::MAX).and_then(transactions::Store::decode);
-        into.stores.transactions = store.map_err(unreadable)?;
+        let records = body.bytes(usize::MAX).map_err(unreadable)?;
+        into.stores.transactions.load(records).map_err(unreadable)?;
         into.decode_partition_transactions(&mut body).map_err(unreadable)?;
     }
     into.members = Members::decode(&mut body.rest).map_err(|why| why.to_string())?;
