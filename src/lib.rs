@@ -10,7 +10,14 @@ pub use hutong_core::{
     coordinator, dense, journal, metadata, partition, replica, shard, transactions,
 };
 pub use hutong_node::config;
-pub use hutong_protocol::{duplex, kafka, limits, model, security};
+pub use hutong_protocol::{duplex, kafka, model, security};
+
+/// The limits of the broker, the commands and the page.
+pub mod limits {
+    pub use crate::cli::limits::*;
+    pub use crate::page::limits::*;
+    pub use hutong_protocol::limits::*;
+}
 
 /// The modules of a node, side by side.
 pub mod runtime {
@@ -20,18 +27,12 @@ pub mod runtime {
     pub use hutong_node::net::*;
     pub use hutong_node::os::*;
     pub use hutong_node::start::*;
-    pub use hutong_node::{access, backup, counters, data_dir, driver};
+    pub use hutong_node::{access, backup, counters, data_dir, driver, mail as mesh};
     #[doc(hidden)]
     pub use hutong_node::{
         net::unauthenticated as strangers, start::repair_at_start as mend_at_start,
     };
     pub use hutong_tls as tls;
-
-    /// The mail of a shard.
-    pub mod mesh {
-
-        pub use hutong_node::mail::*;
-    }
 
     /// The metrics, with their server.
     pub mod metrics {

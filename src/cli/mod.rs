@@ -11,6 +11,7 @@
 //! - `consume/`: `hutong consume`: a thread for each leader fetches and prints, and the main thread
 //!   is the group's member
 //! - `escapes`: the escapes in the formats and separators of these two
+//! - `limits`: the limits of these two
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
@@ -34,6 +35,7 @@ mod doctor;
 mod escapes;
 mod group;
 mod journal;
+pub(crate) mod limits;
 mod man;
 mod output;
 mod produce;

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use super::limits::PAGE_BROKER_TIMEOUT;
 use super::problem::{Problem, Result};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{ClientError, Endpoint};
@@ -10,7 +11,6 @@ use hutong_node::config::security::{ListenerSecurity, Security};
 use hutong_node::http::Route;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::start::node::Started;
-use hutong_protocol::limits::PAGE_BROKER_TIMEOUT;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id};
 use hutong_tls::settings::ClientAuth;
 

@@ -4,12 +4,12 @@ use std::time::Instant;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 
-use hutong_client::cluster::Cluster;
-use hutong_client::login::Login;
-use hutong_protocol::limits::{
+use super::limits::{
     PAGE_CONNECTION_IDLE, PAGE_IDLE_CLUSTERS_MAX, PAGE_SESSION_IDLE, PAGE_SESSION_LIFETIME,
     PAGE_SESSIONS_MAX, PAGE_USER_SESSIONS_MAX,
 };
+use hutong_client::cluster::Cluster;
+use hutong_client::login::Login;
 
 /// Who a visitor is. The default is anonymous.
 #[derive(Clone, Default)]

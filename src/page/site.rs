@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::api::{self, Handler, Visitor};
 use super::entrance::Entrance;
 use super::form::Form;
+use super::limits::{PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE};
 use super::problem::{Problem, Result};
 use super::sessions::{Identity, Sessions};
 use super::{assets, hosts};
@@ -17,7 +18,6 @@ use hutong_client::login::{Login, random};
 use hutong_node::config::PageConfig;
 use hutong_node::http::{Answer, Request, Response, Site};
 use hutong_node::metrics::pulses::Pulses;
-use hutong_protocol::limits::{PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE};
 use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::secret::Secret;
 

@@ -13,8 +13,8 @@ use anyhow::Result;
 
 use super::position::Offsets;
 use super::printer::Printer;
+use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::Fetched;
-use hutong_protocol::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 
 /// How long a write to a full pipe may delay a rebalance or the end, and how often it is looked at.
 const WRITE_GRACE: Duration = Duration::from_secs(2);

@@ -9,12 +9,12 @@ use anyhow::{Context, Error, Result};
 
 use super::ConsumeArgs;
 use super::progress::Progress;
+use crate::cli::limits::CONSOLE_FETCH_BYTES;
 use hutong_client::cluster::Dialer;
 use hutong_client::connection::{Connection, check};
 use hutong_client::records::retry::is_final;
 use hutong_client::records::{FetchOptions, Fetched, fetch};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::CONSOLE_FETCH_BYTES;
 
 /// How long a broker waits for records. It is less than the least `--timeout`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::split::{Cut, Pieces};
 use super::{ProduceArgs, json};
+use crate::cli::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 use crate::cli::output::human_bytes;
-use hutong_protocol::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 
 /// A record with its place in the input.
 pub type Entry = hutong_client::produce::Entry<Origin>;

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use super::entry::Entry;
 use crate::records::now_ms;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
-use hutong_protocol::limits::CONSOLE_BATCH_BYTES_MAX;
+
+/// The size of a batch before compression. Kafka's default limit is a little higher.
+pub(super) const BATCH_BYTES_MAX: usize = 1_000_000;
 
 /// One batch of a partition is under way at a time, so retries can't change the order.
 pub(super) struct Lane<O> {
@@ -29,7 +31,7 @@ struct Sealed {
 impl<O> Lane<O> {
     /// A partition to which `producer` hasn't written yet.
     pub fn new(producer: Producer) -> Lane<O> {
-        let batch_bytes_max = CONSOLE_BATCH_BYTES_MAX;
+        let batch_bytes_max = BATCH_BYTES_MAX;
         Lane { waiting: VecDeque::new(), producer, batch_bytes_max, sealed: None }
     }
 

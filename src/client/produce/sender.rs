@@ -9,7 +9,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
 use super::entry::Entry;
-use super::lane::Lane;
+use super::lane::{BATCH_BYTES_MAX, Lane};
 use crate::cluster::{Cluster, topic};
 use crate::connection::{check, error_name};
 use crate::records::leaders::Leaders;
@@ -18,7 +18,6 @@ use crate::records::retry::{Patience, is_final};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::partitioner::partition_of_key;
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
-use hutong_protocol::limits::CONSOLE_BATCH_BYTES_MAX;
 
 /// The last version of Produce that names topics. Later ones take their ids.
 const PRODUCE_BY_NAME: i16 = 12;
@@ -133,8 +132,8 @@ impl<'a, R: Receipts> Sender<'a, R> {
             (Some(chosen), _) => chosen,
             (None, Some(key)) => partition_of_key(key, count) as i32,
             (None, None) => {
-                self.keyless_bytes += entry.bytes().min(CONSOLE_BATCH_BYTES_MAX);
-                ((self.keyless_start + self.keyless_bytes / CONSOLE_BATCH_BYTES_MAX) % count) as i32
+                self.keyless_bytes += entry.bytes().min(BATCH_BYTES_MAX);
+                ((self.keyless_start + self.keyless_bytes / BATCH_BYTES_MAX) % count) as i32
             }
         };
         self.leaders

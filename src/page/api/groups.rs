@@ -7,13 +7,11 @@ use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
 use super::{Form, Problem, Result, Visitor, cut, fitting};
+use crate::page::limits::{PAGE_GROUPS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME};
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::{Committed, committed};
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
-use hutong_protocol::limits::{
-    PAGE_GROUPS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME,
-};
 
 /// How many of its topics a group names in the list.
 const TOPICS_NAMED: usize = 3;

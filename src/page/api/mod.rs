@@ -14,11 +14,11 @@ use serde_json::Value;
 
 use super::form::Form;
 use super::problem::{Problem, Result};
+use crate::page::limits::PAGE_PARTITIONS_MAX;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_node::metrics::pulses::ByNode;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::PAGE_PARTITIONS_MAX;
 use hutong_protocol::security::acl::Operation;
 
 /// Makes the answer to a query.

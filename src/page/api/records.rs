@@ -14,17 +14,17 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{Form, Problem, Result, Visitor, lacks};
+use crate::page::limits::{
+    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
+    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_KEY_BYTES_MAX, PAGE_PREVIEW_BYTES,
+    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
+};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_client::records::{FetchOptions, Record, fetch};
 use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{at_time, held_back, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::{
-    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX,
-    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_KEY_BYTES_MAX, PAGE_PREVIEW_BYTES,
-    PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
-};
 use hutong_protocol::security::acl::Operation;
 
 /// The beginning of a key, a value or a header.

@@ -7,11 +7,11 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor, cut, fitting, lacks};
+use crate::page::limits::PAGE_ROWS_MAX;
 use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
 use hutong_client::topic::settings;
 use hutong_client::topic::sizes::Sizes;
-use hutong_protocol::limits::PAGE_ROWS_MAX;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
 

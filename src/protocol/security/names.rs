@@ -108,7 +108,7 @@ pub enum PeerSecurity {
     Required,
 }
 
-/// Who is at the other end of a TLS connection.
+/// The identity of the other end of a TLS connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TlsPeer {
     /// A client without a certificate.

@@ -24,7 +24,7 @@ use hutong_protocol::security::names::{ANONYMOUS, PeerSecurity, TlsPeer};
 /// How long to wait before the first user is proposed again.
 const FIRST_USER_PAUSE: Duration = Duration::from_millis(200);
 
-/// What a shard has done about the catalog's users, ACLs and quotas, and about logins.
+/// A shard's progress in applying the catalog's users, ACLs and quotas, and in checking logins.
 #[derive(Default)]
 pub(crate) struct AccessUpkeep {
     /// The version of users, ACLs and quotas when the sessions were last compared with them.
