@@ -34,7 +34,7 @@ fn dialer(tls: Option<ClientTls>) -> Dialer {
 }
 
 fn visit(node: &Broker, tls: Option<ClientTls>) -> anyhow::Result<NodeConnection> {
-    NodeConnection::open_by(&dialer(tls), ("127.0.0.1", node.port()), "", PATIENCE)
+    NodeConnection::open_by(&dialer(tls), "127.0.0.1", node.port(), "", PATIENCE)
 }
 
 fn value(number: i64) -> String {
@@ -219,8 +219,9 @@ fn the_certificate_of_a_client_never_makes_a_node() {
     let hello: Hello = visit(&nodes.all[0], Some(as_node.clone())).unwrap().hello;
     assert_eq!(hello.node, NodeId(1));
     let greet = |tls| {
-        let at = ("127.0.0.1", node.port());
-        NodeConnection::greet_by(&dialer(Some(tls)), at, hello.clone(), PATIENCE).unwrap()
+        let dialer = dialer(Some(tls));
+        NodeConnection::greet_by(&dialer, "127.0.0.1", node.port(), hello.clone(), PATIENCE)
+            .unwrap()
     };
     assert!(greet(client).is_err());
     assert!(greet(as_node).is_ok());

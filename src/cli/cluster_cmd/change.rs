@@ -305,7 +305,7 @@ impl Cluster<'_> {
 
     /// Logs in at a node, and says hello as a visitor.
     pub(super) fn open(&self, at: &Endpoint) -> anyhow::Result<NodeConnection> {
-        NodeConnection::open_by(&self.login.dialer(), (&at.host, at.port), "", self.timeout)
+        NodeConnection::open_by(&self.login.dialer(), &at.host, at.port, "", self.timeout)
             .map_err(|error| self.login.explain(at, error))
     }
 

@@ -35,7 +35,7 @@ pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -
         // Any answer means that it runs, even a refusal.
         let answers = |dialer: Dialer| {
             let hello = Hello::of_visitor(&dir.facts().cluster_id);
-            let answer = NodeConnection::greet_by(&dialer, (&peer.host, peer.port), hello, TIMEOUT);
+            let answer = NodeConnection::greet_by(&dialer, &peer.host, peer.port, hello, TIMEOUT);
             answer.err().is_none_or(|error| is_tls_mistake(&error))
         };
         // The former cluster may run without TLS, although this node requires it.

@@ -153,7 +153,7 @@ fn ask_node(
     groups: &[RaftGroupId],
     tell: &flume::Sender<Vec<(PartitionKey, PartitionEnds)>>,
 ) -> Result<()> {
-    let mut connection = NodeConnection::open_by(dialer, (host, port), "", NODE_TIMEOUT)?;
+    let mut connection = NodeConnection::open_by(dialer, host, port, "", NODE_TIMEOUT)?;
     for group in groups {
         let mut from = Some(0);
         while let Some(slot) = from {

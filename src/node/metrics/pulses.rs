@@ -114,7 +114,7 @@ fn of_node(
     // The first shard tells how many there are.
     while shards.first().is_none_or(|first| shards.len() < usize::from(first.hello.shards)) {
         let port = node.port.saturating_add(shards.len() as u16);
-        let shard = NodeConnection::open_by(dialer, (&node.host, port), "", TIMEOUT)?;
+        let shard = NodeConnection::open_by(dialer, &node.host, port, "", TIMEOUT)?;
         ensure!(shard.hello.version >= RANGES_FROM, "its release is too old to tell its numbers");
         shards.push(shard);
     }

@@ -56,7 +56,7 @@ impl JournalClient {
         port: u16,
         cluster_id: &str,
     ) -> Result<JournalClient> {
-        let connection = NodeConnection::open_by(dialer, (host, port), cluster_id, PATIENCE)?;
+        let connection = NodeConnection::open_by(dialer, host, port, cluster_id, PATIENCE)?;
         let (address, hello) = (connection.address().to_owned(), connection.hello.clone());
         let shard = hello.shard;
         let first = port.checked_sub(shard.0).with_context(|| {
@@ -167,9 +167,9 @@ impl JournalClient {
     fn connection(&mut self, group: RaftGroupId) -> Result<&mut NodeConnection> {
         let shard = shard_of_group(group, self.hello.shards);
         if !self.connections.contains_key(&shard) {
-            let at = (&*self.host, self.port + shard.0);
+            let (port, cluster_id) = (self.port + shard.0, &self.hello.cluster_id);
             let connection =
-                NodeConnection::open_by(&self.dialer, at, &self.hello.cluster_id, PATIENCE)?;
+                NodeConnection::open_by(&self.dialer, &self.host, port, cluster_id, PATIENCE)?;
             self.connections.insert(shard, connection);
         }
         Ok(self.connections.get_mut(&shard).expect("it was just put there"))

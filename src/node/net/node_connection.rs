@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::os::program;
-use hutong_core::shard::peers::hello::{Hello, hello_answer};
+use hutong_core::shard::peers::hello::{Hello, VISITOR, hello_answer};
 use hutong_core::shard::peers::refusal::Refusal;
 use hutong_core::shard::peers::visit::{self, Visit};
 use hutong_core::shard::peers::wire::Request;
@@ -37,59 +37,46 @@ pub struct NodeConnection {
 }
 
 impl NodeConnection {
-    /// Connects to a shard. The node must belong to the cluster with this id, unless the id is
-    /// empty. A question fails if its answer, or 64 KiB of a long one, takes more than `patience`.
-    ///
-    /// # Errors
-    /// A message that names the address.
-    pub fn open(at: (&str, u16), cluster_id: &str, patience: Duration) -> Result<NodeConnection> {
-        NodeConnection::open_by(&Dialer::default(), at, cluster_id, patience)
-    }
-
-    /// Like [`NodeConnection::open`], on a stream from `dialer`.
+    /// Connects to a shard, on a stream from `dialer`. The node must belong to the cluster with
+    /// this id, unless the id is empty. A question fails if its answer, or 64 KiB of a long one,
+    /// takes more than `patience`.
     ///
     /// # Errors
     /// A message that names the address.
     pub fn open_by(
         dialer: &Dialer,
-        (host, port): (&str, u16),
+        host: &str,
+        port: u16,
         cluster_id: &str,
         patience: Duration,
     ) -> Result<NodeConnection> {
-        let own = Hello { release: program::name().into(), ..Hello::of_visitor(cluster_id) };
-        let answer = match NodeConnection::greet_by(dialer, (host, port), own.clone(), patience)? {
+        let own = Hello::of_visitor(cluster_id);
+        let answer = match NodeConnection::greet_by(dialer, host, port, own.clone(), patience)? {
             // It takes no hello but its own, and has hung up.
             Err(refusal) if refusal.speaks == PEER_PROTOCOL_OLDEST => {
                 let own = own.spoken_in(PEER_PROTOCOL_OLDEST);
-                NodeConnection::greet_by(dialer, (host, port), own, patience)?
+                NodeConnection::greet_by(dialer, host, port, own, patience)?
             }
             answer => answer,
         };
         answer.map_err(|refusal| anyhow!("{host}:{port} refuses: {}", refusal.why))
     }
 
-    /// Connects to a shard and says hello once. The inner error is the node's refusal.
-    ///
-    /// # Errors
-    /// A message that names the address, if no node answers there.
-    pub fn greet(
-        at: (&str, u16),
-        own: Hello,
-        patience: Duration,
-    ) -> Result<std::result::Result<NodeConnection, Refusal>> {
-        NodeConnection::greet_by(&Dialer::default(), at, own, patience)
-    }
-
-    /// Like [`NodeConnection::greet`], on a stream from `dialer`.
+    /// Connects to a shard and says hello once. A visitor's hello gets the name of this program's
+    /// release. The inner error is the node's refusal.
     ///
     /// # Errors
     /// A message that names the address, if no node answers there.
     pub fn greet_by(
         dialer: &Dialer,
-        (host, port): (&str, u16),
-        own: Hello,
+        host: &str,
+        port: u16,
+        mut own: Hello,
         patience: Duration,
     ) -> Result<std::result::Result<NodeConnection, Refusal>> {
+        if own.node == VISITOR {
+            own.release = program::name().into();
+        }
         let address = format!("{host}:{port}");
         let stream = dialer.dial(host, port, patience)?;
         stream.socket().set_write_timeout(Some(patience))?;
@@ -185,7 +172,7 @@ mod tests {
     #[test]
     fn an_answer_that_comes_byte_by_byte_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let at = ("127.0.0.1", listener.local_addr().unwrap().port());
+        let port = listener.local_addr().unwrap().port();
         let node = thread::spawn(move || {
             let mut socket = listener.accept()?.0;
             socket.write_all(&2000_u32.to_be_bytes())?;
@@ -194,7 +181,9 @@ mod tests {
                 socket.write_all(&[0])
             })
         });
-        let error = NodeConnection::open(at, "", Duration::from_millis(500)).err().unwrap();
+        let (dialer, patience) = (Dialer::default(), Duration::from_millis(500));
+        let error =
+            NodeConnection::open_by(&dialer, "127.0.0.1", port, "", patience).err().unwrap();
         assert!(is_timeout(&error), "{error:#}");
         assert!(node.join().unwrap().is_err(), "the whole answer was awaited");
     }

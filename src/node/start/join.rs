@@ -44,7 +44,7 @@ pub(crate) fn ask_to_join(
                     FeatureLevel::NEWEST
                 }))
             };
-            let node = NodeConnection::open_by(&tls.dialer(), (&peer.host, peer.port), "", TIMEOUT);
+            let node = NodeConnection::open_by(&tls.dialer(), &peer.host, peer.port, "", TIMEOUT);
             match node.and_then(ask) {
                 Ok(Ok(answer)) => match Joining::decode(&answer) {
                     Ok(Joining::Formed { formation, nodes }) => return Ok((formation, nodes)),
