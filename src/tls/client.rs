@@ -150,11 +150,12 @@ impl ClientStream {
     /// # Errors
     /// A sentence with the address. Its cause is an `io::Error`.
     pub fn connect(
-        (host, port): (&str, u16),
+        host: &str,
+        port: u16,
         tls: Option<&ClientTls>,
         patience: Duration,
     ) -> Result<ClientStream> {
-        let socket = connect((host, port), patience)
+        let socket = connect(host, port, patience)
             .with_context(|| format!("can't reach {host}:{port}: does a node run there?"))?;
         match tls {
             Some(tls) => ClientStream::secure(socket, host, tls),
@@ -307,9 +308,9 @@ fn converse<T>(
     Err(ErrorKind::TimedOut.into())
 }
 
-fn connect(at: (&str, u16), patience: Duration) -> io::Result<TcpStream> {
+fn connect(host: &str, port: u16, patience: Duration) -> io::Result<TcpStream> {
     let mut problem = io::Error::other("the host has no address");
-    for place in at.to_socket_addrs()? {
+    for place in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&place, patience) {
             Ok(socket) => {
                 socket.set_read_timeout(Some(patience))?;

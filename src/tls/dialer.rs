@@ -34,7 +34,7 @@ impl Dialer {
 
 impl Default for Dialer {
     fn default() -> Dialer {
-        Dialer::new(|host, port, patience| ClientStream::connect((host, port), None, patience))
+        Dialer::new(|host, port, patience| ClientStream::connect(host, port, None, patience))
     }
 }
 

@@ -133,9 +133,9 @@ impl NodeTls {
     pub fn dialer(&self) -> Dialer {
         let tls = self.clone();
         Dialer::new(move |host, port, patience| {
-            match ClientStream::connect((host, port), tls.dials().as_ref(), patience) {
+            match ClientStream::connect(host, port, tls.dials().as_ref(), patience) {
                 Err(error) if error.downcast_ref().is_some_and(|it| tls.falls_back(it)) => {
-                    ClientStream::connect((host, port), None, patience)
+                    ClientStream::connect(host, port, None, patience)
                 }
                 result => result,
             }

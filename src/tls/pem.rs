@@ -84,7 +84,7 @@ impl Pem {
         self.text.split("-----BEGIN ").skip(1).filter_map(|block| block.split_once("-----"))
     }
 
-    fn decode(&self, (label, rest): (&str, &str)) -> Result<Vec<u8>> {
+    fn decode(&self, label: &str, rest: &str) -> Result<Vec<u8>> {
         let body = rest.split_once("-----END ").map(|(body, _)| body.split_whitespace());
         body.and_then(|body| STANDARD.decode(body.collect::<String>()).ok()).ok_or_else(|| {
             anyhow!("{} has a block {label:?} that is cut or damaged: copy it again", self.origin)
@@ -97,7 +97,8 @@ impl Pem {
     /// A sentence, if there is none or one is damaged.
     pub fn certificates_der(&self) -> Result<Vec<Vec<u8>>> {
         let blocks = self.blocks().filter(|(label, _)| *label == "CERTIFICATE");
-        let all = blocks.map(|block| self.decode(block)).collect::<Result<Vec<_>>>()?;
+        let all =
+            blocks.map(|(label, rest)| self.decode(label, rest)).collect::<Result<Vec<_>>>()?;
         ensure!(
             !all.is_empty(),
             "{} has no certificate: name a PEM file with a block BEGIN CERTIFICATE",
@@ -150,15 +151,16 @@ impl Pem {
 
     fn key(&self) -> Result<PrivateKeyDer<'static>> {
         let origin = &self.origin;
-        let Some(block) = self.blocks().find(|(label, _)| label.ends_with("PRIVATE KEY")) else {
+        let Some((label, rest)) = self.blocks().find(|(label, _)| label.ends_with("PRIVATE KEY"))
+        else {
             bail!("{origin} has no private key: name a PEM file with a block BEGIN PRIVATE KEY");
         };
         ensure!(
-            !block.0.starts_with("ENCRYPTED") && !block.1.contains("4,ENCRYPTED"),
+            !label.starts_with("ENCRYPTED") && !rest.contains("4,ENCRYPTED"),
             "the key in {origin} is encrypted: decrypt it with 'openssl pkey -in {origin} -out \
              plain.key', and let only its owner read that file"
         );
-        PrivateKeyDer::try_from(self.decode(block)?).map_err(|_| self.unusable_key())
+        PrivateKeyDer::try_from(self.decode(label, rest)?).map_err(|_| self.unusable_key())
     }
 
     fn unusable_key(&self) -> Error {

@@ -29,7 +29,7 @@ fn peer_flags<'a>(ca: &'a Ca, own: &'a Issued) -> [&'a str; 6] {
 
 fn dialer(tls: Option<ClientTls>) -> Dialer {
     Dialer::new(move |host, port, patience| {
-        ClientStream::connect((host, port), tls.as_ref(), patience)
+        ClientStream::connect(host, port, tls.as_ref(), patience)
     })
 }
 

@@ -38,7 +38,7 @@ fn start(own: &Issued, more: &[&str]) -> Broker {
 
 /// Connects, and waits for a first answer. Only that shows whether the broker takes the client.
 pub fn connect(broker: &Broker, tls: &ClientTls) -> anyhow::Result<RawClient<ClientStream>> {
-    let mut stream = ClientStream::connect(("127.0.0.1", broker.port()), Some(tls), PATIENCE)?;
+    let mut stream = ClientStream::connect("127.0.0.1", broker.port(), Some(tls), PATIENCE)?;
     stream.write_all(&frame_of(0, 0, &ApiVersionsRequest::default()))?;
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;

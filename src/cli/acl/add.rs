@@ -82,7 +82,7 @@ impl RuleArgs {
     /// The ACLs that the command stands for.
     pub fn acls(&self, permission: Permission) -> Result<Vec<Acl>> {
         let resources = self.resources.all().into_iter();
-        self.common.acls(permission, resources.map(|(kind, name)| (kind, name, &*self.operations)))
+        self.common.acls(permission, resources.map(|it| (it.kind, it.name, &*self.operations)))
     }
 }
 

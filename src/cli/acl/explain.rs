@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::list::{AclsOff, read, to_json};
-use super::words::{Resources, check_operation, operation, operations_on, principal};
+use super::words::{Resource, Resources, check_operation, operation, operations_on, principal};
 use crate::cli::FoundBad;
 use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
 use crate::cli::output::{print, print_json};
@@ -64,7 +64,7 @@ pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
         (&args.principal, &args.from.map_or(String::new(), |it| it.to_string()));
     let wants_all = args.operations.contains(&Operation::All);
     let mut verdicts = Vec::new();
-    for (kind, name) in resources {
+    for Resource { kind, name } in resources {
         for &operation in if wants_all { operations_on(kind) } else { &args.operations[..] } {
             check_operation(operation, kind)?;
             let asked = Question { principal, host, operation, kind, name };
@@ -80,12 +80,9 @@ pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
 }
 
 /// The ACLs on these resources and on the cluster. `None` if ACLs are off.
-fn acls_on(
-    cluster: &mut Cluster,
-    resources: &[(ResourceKind, &str)],
-) -> Result<Option<BTreeSet<Acl>>> {
+fn acls_on(cluster: &mut Cluster, resources: &[Resource<'_>]) -> Result<Option<BTreeSet<Acl>>> {
     let mut acls = BTreeSet::new();
-    for resource in resources.iter().chain(&[(ResourceKind::Cluster, CLUSTER_NAME)]) {
+    for resource in resources.iter().chain(&[Resource::CLUSTER]) {
         match read(cluster, None, Some(*resource)) {
             Err(error) if error.is::<AclsOff>() => return Ok(None),
             found => acls.extend(found?),

@@ -8,7 +8,7 @@ use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use serde_json::{Value, json};
 
-use super::words::{Resources, principal};
+use super::words::{Resource, Resources, principal};
 use crate::cli::output::{Table, plural, print, print_json};
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
@@ -68,12 +68,12 @@ pub fn count_of(cluster: &mut Cluster, principal: &str) -> Result<usize> {
 pub fn read(
     cluster: &mut Cluster,
     principal: Option<&str>,
-    resource: Option<(ResourceKind, &str)>,
+    resource: Option<Resource<'_>>,
 ) -> Result<BTreeSet<Acl>> {
     let request = DescribeAclsRequest::default()
         .with_principal_filter(principal.map(text))
-        .with_resource_type_filter(resource.map_or(ANY, |(kind, _)| kind.code()))
-        .with_resource_name_filter(resource.map(|(_, name)| text(name)))
+        .with_resource_type_filter(resource.map_or(ANY, |it| it.kind.code()))
+        .with_resource_name_filter(resource.map(|it| text(it.name)))
         .with_pattern_type_filter(resource.map_or(ANY, |_| MATCH))
         .with_host_filter(None)
         .with_operation(ANY)

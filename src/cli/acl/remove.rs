@@ -7,7 +7,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 
 use super::list::{read, report};
-use super::words::{Resources, operation, principal};
+use super::words::{Resource, Resources, operation, principal};
 use crate::cli::output::print;
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
@@ -61,7 +61,8 @@ impl RemoveArgs {
         let is_pattern = (acl.pattern == Pattern::Prefixed) == self.prefixed
             || acl.name == WILDCARD
             || acl.kind == ResourceKind::Cluster;
-        (self.all || (is_pattern && self.resources.all().contains(&(acl.kind, &acl.name))))
+        let resource = Resource { kind: acl.kind, name: &acl.name };
+        (self.all || (is_pattern && self.resources.all().contains(&resource)))
             && (self.operations.is_empty() || self.operations.contains(&acl.operation))
             && (self.from.is_empty() || self.from.contains(&acl.host))
             && (acl.permission == Permission::Deny) == self.deny

@@ -25,17 +25,30 @@ pub struct Resources {
     cluster: bool,
 }
 
+/// One resource, or all of a kind.
+#[derive(Clone, Copy, PartialEq)]
+pub struct Resource<'a> {
+    pub kind: ResourceKind,
+    pub name: &'a str,
+}
+
+impl Resource<'_> {
+    /// The cluster itself.
+    pub const CLUSTER: Self = Resource { kind: ResourceKind::Cluster, name: CLUSTER_NAME };
+}
+
 impl Resources {
     /// Each resource with its kind.
-    pub fn all(&self) -> Vec<(ResourceKind, &str)> {
+    pub fn all(&self) -> Vec<Resource<'_>> {
         let named = [
             (ResourceKind::Topic, &self.topic),
             (ResourceKind::Group, &self.group),
             (ResourceKind::TransactionalId, &self.transactional_id),
         ];
-        let named =
-            named.into_iter().flat_map(|(kind, all)| all.iter().map(move |it| (kind, &**it)));
-        named.chain(self.cluster.then_some((ResourceKind::Cluster, CLUSTER_NAME))).collect()
+        let named = named
+            .into_iter()
+            .flat_map(|(kind, all)| all.iter().map(move |name| Resource { kind, name }));
+        named.chain(self.cluster.then_some(Resource::CLUSTER)).collect()
     }
 }
 

@@ -11,7 +11,7 @@ use hutong_node::os::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
 use hutong_node::os::host::status_field;
 
 /// The first kernel version whose io_uring has all that the broker uses.
-const KERNEL_MIN: (u32, u32) = (5, 11);
+const KERNEL_MIN: Version = Version(5, 11);
 
 /// The broker needs descriptors for client connections, segment files and rings.
 const OPEN_FILES_GOOD: u64 = 65_536;
@@ -20,14 +20,18 @@ const OPEN_FILES_MIN: u64 = 1024;
 /// The capability CAP_IPC_LOCK: a process that has it may lock any amount of memory.
 const CAP_IPC_LOCK_BIT: u32 = 14;
 
-/// The kernel's version, as numbers.
-pub fn kernel_version() -> Option<(u32, u32)> {
+/// The first two numbers of a kernel's version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version(pub u32, pub u32);
+
+/// The version of the kernel that runs.
+pub fn kernel_version() -> Option<Version> {
     parse_version(&uname().ok()?.release().to_string_lossy())
 }
 
-fn parse_version(release: &str) -> Option<(u32, u32)> {
+fn parse_version(release: &str) -> Option<Version> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    Some(Version(numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 /// Which kernel runs here.
@@ -38,7 +42,7 @@ pub fn version() -> Vec<Check> {
         Err(error) => return vec![Check::unknown(name, error)],
     };
     let data = json!({ "release": release });
-    let (major, minor) = KERNEL_MIN;
+    let Version(major, minor) = KERNEL_MIN;
     let check = match parse_version(&release) {
         Some(version) if version < KERNEL_MIN => {
             Check::warn(name, release, format!("io_uring needs Linux {major}.{minor} or later"))
@@ -95,7 +99,8 @@ pub fn memlock(shards: usize, io: Io) -> Check {
         Err(error) => return Check::unknown(name, error),
     };
     // Kernels in between don't count rings as locked memory.
-    let is_free = kernel_version().is_some_and(|version| ((5, 12)..(6, 14)).contains(&version));
+    let is_free =
+        kernel_version().is_some_and(|version| (Version(5, 12)..Version(6, 14)).contains(&version));
     let counted = if is_free || io == Io::Epoll { 0 } else { shards as u64 };
     judge_memlock(soft, may_lock_all(), counted, io).with(json!({
         "soft_bytes": (soft != RLIM_INFINITY).then_some(soft),
@@ -160,8 +165,8 @@ mod tests {
 
     #[test]
     fn versions_are_read() {
-        assert_eq!(parse_version("6.18.44-fc-v669"), Some((6, 18)));
-        assert_eq!(parse_version("5.15.0-91-generic"), Some((5, 15)));
+        assert_eq!(parse_version("6.18.44-fc-v669"), Some(Version(6, 18)));
+        assert_eq!(parse_version("5.15.0-91-generic"), Some(Version(5, 15)));
         assert_eq!(parse_version("strange"), None);
     }
 

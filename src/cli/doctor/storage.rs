@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::super::output::human_bytes;
 use super::device::{Mount, check as device_check, mount_of};
-use super::kernel::kernel_version;
+use super::kernel::{Version, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_DEFAULT, SEGMENTS_AHEAD};
@@ -38,7 +38,7 @@ pub fn checks(directory: &Path, shards: usize) -> Vec<Check> {
     ]
 }
 
-fn judge_filesystem(mount: &Mount, kernel: Option<(u32, u32)>) -> Check {
+fn judge_filesystem(mount: &Mount, kernel: Option<Version>) -> Check {
     let name = "disk.filesystem";
     let value = format!("{} on {} ({})", mount.kind, mount.point.display(), mount.options);
     let check = match filesystem_advice(&mount.kind, kernel) {
@@ -54,9 +54,9 @@ fn judge_filesystem(mount: &Mount, kernel: Option<(u32, u32)>) -> Check {
     }))
 }
 
-fn filesystem_advice(kind: &str, kernel: Option<(u32, u32)>) -> (Level, &'static str) {
+fn filesystem_advice(kind: &str, kernel: Option<Version>) -> (Level, &'static str) {
     match kind {
-        "xfs" if kernel.is_some_and(|version| ((6, 0)..(7, 0)).contains(&version)) => (
+        "xfs" if kernel.is_some_and(|Version(major, _)| major == 6) => (
             Level::Warn,
             "on Linux 6, XFS hands a write that changes a file's time to a worker thread, which \
              costs microseconds: ext4 doesn't, nor does Linux 7 with the mount option lazytime",
@@ -205,7 +205,7 @@ fn alignment(file: &File) -> Option<(u32, u32)> {
 mod tests {
     use super::*;
 
-    fn filesystem(kind: &str, kernel: (u32, u32)) -> Level {
+    fn filesystem(kind: &str, kernel: Version) -> Level {
         let mount = Mount {
             kind: kind.to_owned(),
             source: "/dev/sda".to_owned(),
@@ -217,13 +217,13 @@ mod tests {
 
     #[test]
     fn file_systems_are_judged() {
-        assert_eq!(filesystem("ext4", (6, 8)), Level::Ok);
-        assert_eq!(filesystem("xfs", (5, 15)), Level::Ok);
-        assert_eq!(filesystem("xfs", (6, 18)), Level::Warn);
-        assert_eq!(filesystem("xfs", (7, 0)), Level::Ok);
-        assert_eq!(filesystem("tmpfs", (6, 8)), Level::Bad);
-        assert_eq!(filesystem("nfs4", (6, 8)), Level::Warn);
-        assert_eq!(filesystem("btrfs", (6, 8)), Level::Warn);
+        assert_eq!(filesystem("ext4", Version(6, 8)), Level::Ok);
+        assert_eq!(filesystem("xfs", Version(5, 15)), Level::Ok);
+        assert_eq!(filesystem("xfs", Version(6, 18)), Level::Warn);
+        assert_eq!(filesystem("xfs", Version(7, 0)), Level::Ok);
+        assert_eq!(filesystem("tmpfs", Version(6, 8)), Level::Bad);
+        assert_eq!(filesystem("nfs4", Version(6, 8)), Level::Warn);
+        assert_eq!(filesystem("btrfs", Version(6, 8)), Level::Warn);
     }
 
     #[test]

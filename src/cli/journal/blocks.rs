@@ -69,7 +69,7 @@ impl Blocks {
                 if checked.is_err() {
                     settled.manifest.set_flaw(key, &block, Flaw::Rotten);
                 }
-                all.add(settled, (key, block), checked);
+                all.add(settled, key, block, checked);
             });
         }
         settled.written = written;
@@ -81,7 +81,8 @@ impl Blocks {
     fn add(
         &mut self,
         settled: &Settled<'_>,
-        (key, block): (PartitionKey, Block),
+        key: PartitionKey,
+        block: Block,
         extent: Result<Vec<u8>, String>,
     ) {
         self.blocks += 1;

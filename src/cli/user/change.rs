@@ -168,7 +168,7 @@ pub fn delete(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
         }
         _ => String::new(),
     };
-    credentials::replace(cluster, name, (&before, &Mechanisms::new()), &Secret::default())
+    credentials::replace(cluster, name, &before, &Mechanisms::new(), &Secret::default())
         .with_context(|| format!("can't delete user {name}"))?;
     print(&format!("user {name} deleted{note}\n"))
 }
@@ -204,7 +204,7 @@ impl NewCredentials {
             (hash, self.iterations.or(before.get(&hash).copied()).unwrap_or(ITERATIONS_DEFAULT))
         };
         let after = Hash::ALL.into_iter().filter(is_wanted).map(with_iterations).collect();
-        credentials::replace(cluster, &self.name, (before, &after), &password)?;
+        credentials::replace(cluster, &self.name, before, &after, &password)?;
         if !password.expose().is_ascii() {
             let warning = "the password isn't ASCII, so some clients may encode it differently";
             let _ = writeln!(std::io::stderr(), "hutong: {warning}");

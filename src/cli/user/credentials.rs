@@ -53,7 +53,8 @@ pub fn of(cluster: &mut Cluster, name: &str) -> Result<Option<Mechanisms>> {
 pub fn replace(
     cluster: &mut Cluster,
     name: &str,
-    (before, after): (&Mechanisms, &Mechanisms),
+    before: &Mechanisms,
+    after: &Mechanisms,
     password: &Secret,
 ) -> Result<()> {
     let empty = AlterUserScramCredentialsRequest::default;

@@ -318,7 +318,7 @@ impl Backup {
                 let Some((topic, number)) = catalog.partition(partition.key) else { continue };
                 let name = format!("{}-{number}", topic.name);
                 let settled = partition.log_start()..partition.journal_from();
-                whole::check(&manifest, (partition.key, &name), settled, partition.log_end())
+                whole::check(&manifest, partition.key, &name, settled, partition.log_end())
                     .map_err(|why| format!("group {}: {why}", files.group))?;
             }
         }

@@ -13,7 +13,8 @@ use hutong_protocol::model::position::Offset;
 /// What is wrong and what to do, as the end of a sentence.
 pub fn check(
     manifest: &Manifest,
-    (key, name): (PartitionKey, &str),
+    key: PartitionKey,
+    name: &str,
     settled: Range<Offset>,
     end: Offset,
 ) -> Result<(), String> {

@@ -160,11 +160,16 @@ enum End {
 }
 
 /// Reads `wire`, which arrives in pieces of one size, into a buffer of another size.
-fn receive_in(session: &mut Session, mut wire: &[u8], sizes: (usize, usize)) -> (Vec<u8>, End) {
-    let (mut plain, mut into) = (Vec::new(), vec![0; sizes.1]);
+fn receive_in(
+    session: &mut Session,
+    mut wire: &[u8],
+    piece_bytes: usize,
+    room_bytes: usize,
+) -> (Vec<u8>, End) {
+    let (mut plain, mut into) = (Vec::new(), vec![0; room_bytes]);
     let mut socket = |room: &mut [u8]| match wire.is_empty() {
         true => Err(io::Error::from(ErrorKind::WouldBlock)),
-        false => (&mut wire).take(sizes.0 as u64).read(room),
+        false => (&mut wire).take(piece_bytes as u64).read(room),
     };
     loop {
         match session.read(&mut into, &mut socket) {
@@ -180,7 +185,7 @@ fn receive_in(session: &mut Session, mut wire: &[u8], sizes: (usize, usize)) -> 
 }
 
 fn receive(session: &mut Session, wire: &[u8]) -> (Vec<u8>, End) {
-    receive_in(session, wire, (1 << 20, 64 << 10))
+    receive_in(session, wire, 1 << 20, 64 << 10)
 }
 
 /// Bytes in which a shifted or repeated part shows.

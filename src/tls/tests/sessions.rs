@@ -33,7 +33,7 @@ fn data_passes_with_each_suite_however_it_is_cut() {
                 let sizes = &sizes[..if piece < 10 { 2 } else { sizes.len() }];
                 let wire: Vec<u8> = sizes.iter().flat_map(|it| other.send(&pattern(*it))).collect();
                 let expected = (sizes.iter().flat_map(|it| pattern(*it)).collect(), End::Waits);
-                let read = receive_in(&mut session, &wire, (piece, room));
+                let read = receive_in(&mut session, &wire, piece, room);
                 assert!(read == expected, "{suite:?}, {piece} bytes at a time into {room}");
             }
         }
@@ -134,7 +134,7 @@ fn one_read_brings_few_new_keys_unless_they_are_used() {
             other.send(&pattern(bytes))
         };
         let wire: Vec<u8> = (0..keys).flat_map(with_new_key).collect();
-        match receive_in(&mut session, &wire, (1 << 20, 1 << 20)) {
+        match receive_in(&mut session, &wire, 1 << 20, 1 << 20) {
             (plain, End::Waits) => assert!(is_taken && plain.len() == keys * bytes),
             (_, end) => assert!(!is_taken && format!("{end:?}").contains("every few bytes")),
         }
@@ -218,7 +218,7 @@ fn the_records_before_a_wrong_one_are_read_however_they_arrive() {
     for piece in [1, 1000] {
         let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
         let good = other.send(b"good");
-        let (plain, end) = receive_in(&mut session, &good.repeat(2), (piece, 64 << 10));
+        let (plain, end) = receive_in(&mut session, &good.repeat(2), piece, 64 << 10);
         assert!(plain == b"good" && matches!(end, End::Mistake(_)), "{plain:?} {end:?}");
     }
 }

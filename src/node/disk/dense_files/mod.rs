@@ -212,7 +212,8 @@ impl DenseFiles {
     fn link(
         &mut self,
         path: &Path,
-        (group, file): (RaftGroupId, DenseId),
+        group: RaftGroupId,
+        file: DenseId,
         end: &[u8],
     ) -> io::Result<()> {
         let (segment, length) = (open_direct(path, false, 0)?, self.ring.segment_bytes);
@@ -302,7 +303,7 @@ impl Storage for DenseFiles {
         end: &[u8],
     ) -> Result<(), IoFailure> {
         let path = segment_path(&self.data_dir, group, segment);
-        self.link(&path, (group, file), end).map_err(|error| failure("keep", &path, &error))
+        self.link(&path, group, file, end).map_err(|error| failure("keep", &path, &error))
     }
 
     fn discard(&mut self, group: RaftGroupId, file: DenseId) {
