@@ -4,13 +4,13 @@
 //! `--peer-security required` keeps strangers from acting as nodes. So a node whose directory has
 //! the mark doesn't start without that setting.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 
 use crate::config::{Config, ConfigError};
-use crate::data_dir::{known_nodes, replace_file};
+use crate::data_dir::{known_nodes, remove_if_there, replace_file};
 use hutong_protocol::security::names::PeerSecurity;
 
 /// The mark is an empty file, so that a full disk has room for it.
@@ -65,8 +65,5 @@ fn save(dir: &Path, wanted: bool) -> io::Result<()> {
     if wanted {
         return replace_file(dir, NAME, &[]);
     }
-    match std::fs::remove_file(dir.join(NAME)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    remove_if_there(&dir.join(NAME))
 }

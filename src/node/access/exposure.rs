@@ -1,11 +1,11 @@
 //! Warns of listeners that are open to other machines. The findings are also saved in the data
 //! directory, because `hutong doctor` doesn't know the options with which a node runs.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 
 use crate::config::security::exposure::Exposure;
-use crate::data_dir::replace_file;
+use crate::data_dir::{remove_if_there, replace_file};
 use hutong_tls::secret_file;
 
 /// The file's name in the data directory. It exists only while something is open.
@@ -36,10 +36,7 @@ fn save(exposure: &Exposure, data_dir: &Path) -> io::Result<()> {
     if exposure.findings().is_some() {
         return replace_file(data_dir, NAME, &serde_json::to_vec_pretty(exposure)?);
     }
-    match std::fs::remove_file(data_dir.join(NAME)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    remove_if_there(&data_dir.join(NAME))
 }
 
 /// The findings of the last start with this data directory.

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -14,7 +13,7 @@ use anyhow::{Context, Result, bail};
 use super::dense_file::{Original, copy_file};
 use super::live_source::{Pace, open};
 use super::target::Room;
-use crate::data_dir::{dense_of_name, dense_path, group_dir, names_in};
+use crate::data_dir::{dense_of_name, dense_path, group_dir, names_in, unless_gone};
 use hutong_core::dense::manifest::Flaw;
 use hutong_core::dense::{Block, Manifest};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
@@ -152,12 +151,5 @@ impl DenseCopy {
             unless_gone(removed).map_err(|error| self.room.failed(&error))?;
         }
         Ok(())
-    }
-}
-
-fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
     }
 }

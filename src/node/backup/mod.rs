@@ -33,7 +33,7 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use crate::data_dir::{
     DirFacts, GONE, NEW_COPY, group_dir, group_files, known_nodes, names_in, random, read_facts,
-    vote_copies,
+    read_if_there, vote_copies,
 };
 use crate::disk::segment_source::DirSource;
 use dense_copy::DenseCopy;
@@ -278,11 +278,7 @@ impl Backup {
     /// Copies a group's checkpoint, if it has one, and returns it.
     fn copy_checkpoint(&self, group: RaftGroupId) -> Result<Option<Checkpoint>> {
         let path = group_dir(&self.from, group).join("checkpoint");
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => bail!("can't read {}: {error}", path.display()),
-        };
+        let Some(bytes) = read_if_there(&path)? else { return Ok(None) };
         let checkpoint = checkpoint::decode(&bytes);
         let checkpoint = checkpoint
             .map_err(|why| anyhow!("can't copy {}: {why}: copy another node", path.display()))?;

@@ -1,13 +1,12 @@
 //! Reads and writes `hutong.json`: the settings that were fixed when a data directory was created.
 
-use std::fs;
 use std::num::NonZero;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
-use super::files::{names_in, replace_file};
+use super::files::{names_in, read_if_there, replace_file};
 use super::random;
 use crate::config::Config;
 use crate::disk::disk_room;
@@ -124,11 +123,7 @@ impl DirFacts {
 /// If the file is damaged, if its version is unknown, or if it can't be read.
 pub fn read_facts(path: &Path) -> Result<Option<DirFacts>> {
     let file = path.join("hutong.json");
-    let bytes = match fs::read(&file) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => bail!("can't read {}: {error}", file.display()),
-    };
+    let Some(bytes) = read_if_there(&file)? else { return Ok(None) };
     /// The fields that every release can read.
     #[derive(Deserialize)]
     struct Version {

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 
 use crate::os::aligned::sync_dir;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
@@ -53,12 +53,22 @@ pub(crate) fn is_removed(name: &str) -> bool {
     name.starts_with("removed-") && name.ends_with(".tmp")
 }
 
-/// Removes a file that another thread may remove as well.
-pub(crate) fn remove_if_there(path: &Path) -> std::io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
+/// Turns the error that a file doesn't exist into `None`.
+pub(crate) fn unless_gone<T>(result: std::io::Result<T>) -> std::io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
+}
+
+/// The content of a file, or `None` if it doesn't exist.
+pub(crate) fn read_if_there(path: &Path) -> Result<Option<Vec<u8>>> {
+    unless_gone(fs::read(path)).map_err(|error| anyhow!("can't read {}: {error}", path.display()))
+}
+
+/// Removes a file, if it exists. Another thread may remove it as well.
+pub(crate) fn remove_if_there(path: &Path) -> std::io::Result<()> {
+    unless_gone(fs::remove_file(path)).map(drop)
 }
 
 /// The names of all files in a directory, without those that aren't valid UTF-8.

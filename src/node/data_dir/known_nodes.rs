@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use serde::{Deserialize, Serialize};
 
 use super::directory_text;
-use super::files::replace_file;
+use super::files::{replace_file, unless_gone};
 use crate::config::peers::Peer;
 use hutong_core::shard::NodeAddress;
 use hutong_protocol::model::ids::NodeId;
@@ -33,13 +33,9 @@ struct KnownNode {
 /// If the file can't be read or is damaged.
 pub fn read(data_dir: &Path) -> Result<Option<Vec<NodeAddress>>> {
     let file = data_dir.join(NAME);
-    let bytes = match std::fs::read(&file) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => {
-            return Err(error).with_context(|| format!("can't read {}", file.display()));
-        }
-    };
+    let bytes = unless_gone(std::fs::read(&file));
+    let bytes = bytes.with_context(|| format!("can't read {}", file.display()))?;
+    let Some(bytes) = bytes else { return Ok(None) };
     let nodes: Vec<KnownNode> = serde_json::from_slice(&bytes).map_err(|error| {
         anyhow!(
             "{} is damaged ({error}): remove it, and name all nodes of the cluster with --peers",

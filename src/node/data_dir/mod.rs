@@ -209,11 +209,7 @@ pub fn group_files(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
     if vote.iter().all(|byte| *byte == 0) {
         vote.clear();
     }
-    let checkpoint = match fs::read(dir.join("checkpoint")) {
-        Ok(bytes) => Some(bytes),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-        Err(error) => bail!("can't read {}: {error}", dir.join("checkpoint").display()),
-    };
+    let checkpoint = read_if_there(&dir.join("checkpoint"))?;
     let last = segments.last().map(|last| segment_path(data_dir, group, *last));
     let last_segment_bytes = last.and_then(|path| disk_room::allocated(&path));
     Ok(GroupFiles { segments, last_segment_bytes, dense, vote, checkpoint, ..new })
@@ -259,10 +255,8 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
         synced.with_context(|| format!("can't sync {shown}/{name}"))?;
     }
     // A vote must not have to wait for disk space.
-    let mut vote = match fs::read(dir.join("vote")) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-        read => read.with_context(|| format!("can't read {shown}/vote"))?,
-    };
+    let vote = unless_gone(fs::read(dir.join("vote")));
+    let mut vote = vote.with_context(|| format!("can't read {shown}/vote"))?.unwrap_or_default();
     if vote.len() < VOTE_FILE_BYTES {
         vote.resize(VOTE_FILE_BYTES, 0);
         replace_file(&dir, "vote", &vote).with_context(|| format!("can't make {shown}/vote"))?;
