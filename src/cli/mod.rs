@@ -90,8 +90,8 @@ struct Cli {
     command: Command,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
+// Each command, also on the levels below, is described at its arguments, because a doc comment on a
+// variant would replace that.
 #[derive(Debug, Subcommand)]
 enum Command {
     Serve(Box<ServeArgs>),

@@ -28,6 +28,15 @@ pub fn print_json(value: &serde_json::Value) -> anyhow::Result<()> {
     print(&format!("{value:#}\n"))
 }
 
+/// Prints a result as JSON for scripts, or as text for people.
+pub fn print_as(
+    as_json: bool,
+    json: impl FnOnce() -> serde_json::Value,
+    text: impl FnOnce() -> String,
+) -> anyhow::Result<()> {
+    if as_json { print_json(&json()) } else { print(&text()) }
+}
+
 /// Prints the descriptions that succeeded, and then fails with the first error among the others.
 pub fn print_each<T>(
     described: impl Iterator<Item = anyhow::Result<T>>,
@@ -42,11 +51,8 @@ pub fn print_each<T>(
             Err(error) => _ = problem.get_or_insert(error),
         }
     }
-    if as_json {
-        print_json(&told.iter().map(to_json).collect())?;
-    } else {
-        print(&told.iter().map(to_text).collect::<Vec<_>>().join("\n"))?;
-    }
+    let text = || told.iter().map(to_text).collect::<Vec<_>>().join("\n");
+    print_as(as_json, || told.iter().map(to_json).collect(), text)?;
     problem.map_or(Ok(()), Err)
 }
 
@@ -86,6 +92,23 @@ impl Table {
         }
         text
     }
+}
+
+/// The heading of a column, and how an item's cell in it is made.
+pub type Column<T> = (&'static str, fn(&T) -> String);
+
+/// A table with a row for each item, as lines.
+pub fn columns<T>(indent: usize, items: &[T], columns: &[Column<T>]) -> String {
+    let mut table = Table::new(indent, &Vec::from_iter(columns.iter().map(|column| column.0)));
+    for item in items {
+        table.row(columns.iter().map(|(_, cell)| cell(item)));
+    }
+    table.render()
+}
+
+/// The value, or a dash if there is none.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
 }
 
 /// A size such as `512 B`, `4 KiB` or `1.5 GiB`.

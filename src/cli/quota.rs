@@ -41,8 +41,6 @@ pub struct QuotaArgs {
     command: QuotaCommand,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
 #[derive(Debug, Subcommand)]
 enum QuotaCommand {
     Set(SetArgs),

@@ -2,8 +2,8 @@
 //!
 //! The page is a Kafka client of its own cluster, with the credentials of its visitor. So the
 //! brokers' ACLs decide what it shows. It sends no request that changes anything. `site` routes
-//! requests, `entrance` and `sessions` get a visitor into the cluster, `api` makes the answers within
-//! `limits`, and the folder `web` has what the browser runs.
+//! requests, `entrance` and `sessions` get a visitor into the cluster, `api` makes the answers
+//! within `limits`, and the folder `web` has what the browser runs.
 
 mod api;
 mod assets;

@@ -11,7 +11,7 @@ use super::list::{AclsOff, read, to_json};
 use super::words::{Resource, Resources, check_operation, operation, operations_on, principal};
 use crate::cli::FoundBad;
 use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
-use crate::cli::output::{print, print_json};
+use crate::cli::output::print_as;
 use hutong_client::cluster::Cluster;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::{
@@ -71,11 +71,8 @@ pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
             verdicts.push(judge(asked, acls.as_ref(), &settings));
         }
     }
-    if args.json {
-        print_json(&verdicts.iter().map(Verdict::to_json).collect())?;
-    } else {
-        print(&verdicts.iter().map(Verdict::to_text).collect::<String>())?;
-    }
+    let json = || verdicts.iter().map(Verdict::to_json).collect();
+    print_as(args.json, json, || verdicts.iter().map(Verdict::to_text).collect())?;
     if verdicts.iter().all(|it| it.is_allowed) { Ok(()) } else { Err(FoundBad.into()) }
 }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use serde_json::{Value, json};
 
 use super::words::{Resource, Resources, principal};
-use crate::cli::output::{Table, plural, print, print_json};
+use crate::cli::output::{Column, columns, plural, print, print_json};
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::connection::check;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -111,21 +111,16 @@ pub fn report<'a>(acls: impl IntoIterator<Item = &'a Acl>, happened: &str) -> Re
 }
 
 fn to_text<'a>(indent: usize, acls: impl IntoIterator<Item = &'a Acl>) -> String {
-    let headings = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "FROM"];
-    let mut table = Table::new(indent, &headings);
-    for Acl { principal, kind, pattern, name, host, operation, permission } in acls {
-        let cells: [&str; 7] = [
-            principal,
-            permission.name(),
-            operation.name(),
-            kind.name(),
-            name,
-            pattern.name(),
-            host,
-        ];
-        table.row(cells.map(printable));
-    }
-    table.render()
+    let shown: &[Column<&Acl>] = &[
+        ("PRINCIPAL", |it| printable(&it.principal)),
+        ("PERMISSION", |it| it.permission.name().into()),
+        ("OPERATION", |it| it.operation.name().into()),
+        ("RESOURCE", |it| it.kind.name().into()),
+        ("NAME", |it| printable(&it.name)),
+        ("PATTERN", |it| it.pattern.name().into()),
+        ("FROM", |it| printable(&it.host)),
+    ];
+    columns(indent, &Vec::from_iter(acls), shown)
 }
 
 /// An ACL as JSON.

@@ -23,8 +23,6 @@ pub struct CertArgs {
     command: CertCommand,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
 #[derive(Debug, Subcommand)]
 enum CertCommand {
     CreateCa(create::CaArgs),

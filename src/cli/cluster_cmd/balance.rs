@@ -39,9 +39,6 @@ struct Plan {
 
 impl Cluster<'_> {
     /// `hutong cluster balance`.
-    ///
-    /// # Errors
-    /// If the change is refused, or isn't complete in time.
     pub fn balance(&self, args: &BalanceArgs) -> anyhow::Result<()> {
         let Some(plan) = repeated(PAUSE, || self.begin_balance(args.dry_run))? else {
             return Ok(());

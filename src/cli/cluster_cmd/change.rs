@@ -139,7 +139,8 @@ pub struct AddGroupsArgs {
     wait: WaitArgs,
 }
 
-/// The nodes that the commands send their requests to.
+/// The nodes that the commands send their requests to. A command fails if its change is refused, or
+/// isn't complete in time.
 pub struct Cluster<'a> {
     pub bootstrap: &'a [Endpoint],
     pub timeout: Duration,
@@ -148,9 +149,6 @@ pub struct Cluster<'a> {
 
 impl Cluster<'_> {
     /// `hutong cluster add`.
-    ///
-    /// # Errors
-    /// If the change is refused, or isn't complete in time.
     pub fn add(&self, args: &AddArgs) -> anyhow::Result<()> {
         self.check_place(&args.node)?;
         let Peer { node, host, port } = args.node.clone();
@@ -213,9 +211,6 @@ impl Cluster<'_> {
     }
 
     /// `hutong cluster remove`.
-    ///
-    /// # Errors
-    /// If the change is refused, or isn't complete in time.
     pub fn remove(&self, args: &RemoveArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
         // The removed node itself isn't asked, because it drops the catalog before the change is
@@ -249,9 +244,6 @@ impl Cluster<'_> {
     }
 
     /// `hutong cluster drain`.
-    ///
-    /// # Errors
-    /// If the change is refused, or isn't complete in time.
     pub fn drain(&self, args: &DrainArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
         let lost = leaderless(&self.look()?);
@@ -269,9 +261,6 @@ impl Cluster<'_> {
     }
 
     /// `hutong cluster transfer`.
-    ///
-    /// # Errors
-    /// If the change is refused, or isn't complete in time.
     pub fn transfer(&self, args: &TransferArgs) -> anyhow::Result<()> {
         let (group, to) = (RaftGroupId(args.group), NodeId(args.node));
         self.change(Change::Transfer { group, to })?;
@@ -284,9 +273,6 @@ impl Cluster<'_> {
     }
 
     /// `hutong cluster add-groups`.
-    ///
-    /// # Errors
-    /// If the change is refused, or isn't complete in time.
     pub fn add_groups(&self, args: &AddGroupsArgs) -> anyhow::Result<()> {
         let before = self.look()?.groups.len();
         self.change(Change::AddGroups { count: args.count, copies: args.replicas })?;

@@ -10,11 +10,10 @@ use kafka_protocol::messages::describe_quorum_request::TopicData;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
-    TopicName,
 };
-use kafka_protocol::protocol::StrBytes;
 
 use super::found::{Found, Group, Led, Node, Replica};
+use hutong_client::cluster::topic;
 use hutong_client::connection::{ClientError, Connection, Endpoint, explained};
 use hutong_client::login::Login;
 use hutong_core::metadata::layout::NodeState;
@@ -204,9 +203,8 @@ impl Search {
             }
         };
         let connection = self.connections.entry(broker).or_insert(connection);
-        let topic = TopicName(StrBytes::from_static_str(GROUPS_TOPIC));
         // A request without partitions asks for all of them.
-        let topics = vec![TopicData::default().with_topic_name(topic)];
+        let topics = vec![TopicData::default().with_topic_name(topic(GROUPS_TOPIC))];
         let request = DescribeQuorumRequest::default().with_topics(topics);
         let answer = connection.send(&request).map_err(|why| reason(&why))?;
         match answer.error_code {

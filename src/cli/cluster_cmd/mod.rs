@@ -18,7 +18,7 @@ use clap::{Args, Subcommand};
 
 use change::{AddArgs, AddGroupsArgs, Cluster, DrainArgs, RemoveArgs, TransferArgs};
 
-use super::output::{print, print_json};
+use super::output::print_as;
 use hutong_client::connection::Endpoint;
 use hutong_client::login::{Login, LoginArgs};
 
@@ -50,8 +50,6 @@ pub struct ClusterArgs {
     command: ClusterCommand,
 }
 
-// Each command is described at its arguments. A comment on a variant would replace that
-// description.
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
     Status(StatusArgs),
@@ -109,11 +107,7 @@ pub fn run(args: &ClusterArgs) -> anyhow::Result<()> {
         ClusterCommand::Status(status) => {
             let found = cluster.look()?;
             let verdict = found.verdict();
-            if status.json {
-                print_json(&view::json(&found))?;
-            } else {
-                print(&view::text(&found))?;
-            }
+            print_as(status.json, || view::json(&found), || view::text(&found))?;
             verdict.map(drop).map_err(|sentence| anyhow!(sentence))
         }
     }

@@ -5,8 +5,8 @@ use std::fs;
 
 use serde_json::json;
 
-use super::super::output::plural;
 use super::report::Check;
+use crate::cli::output::plural;
 use hutong_node::config::{ContainerLimits, allowed_cpus};
 use hutong_protocol::model::text::printable;
 
@@ -83,13 +83,10 @@ fn ranges(numbers: &[usize]) -> String {
             _ => runs.push((number, number)),
         }
     }
-    let shown =
-        runs.iter().map(
-            |&(first, last)| {
-                if first == last { first.to_string() } else { format!("{first}-{last}") }
-            },
-        );
-    shown.collect::<Vec<_>>().join(",")
+    let shown = |&(first, last): &(usize, usize)| {
+        if first == last { first.to_string() } else { format!("{first}-{last}") }
+    };
+    runs.iter().map(shown).collect::<Vec<_>>().join(",")
 }
 
 /// How much CPU time the control groups of this process allow.
@@ -99,18 +96,15 @@ fn quota(cpus: usize) -> Check {
         return Check::ok(name, "none").with(json!({ "cpus": null }));
     };
     let value = format!("{quota:.2} CPUs");
-    let check = if quota + 0.01 < cpus as f64 {
-        let advice = format!(
-            "the control group stops all shards when they have used {quota:.2} CPUs' time, which \
-             shows as pauses of tens of milliseconds: run no more than {} and pin the container \
-             to them (cpuset), or lift the limit",
-            plural((quota.floor() as usize).max(1), "shard")
-        );
-        Check::warn(name, value, advice)
-    } else {
-        Check::ok(name, value)
-    };
-    check.with(json!({ "cpus": quota }))
+    let advice = format!(
+        "the control group stops all shards when they have used {quota:.2} CPUs' time, which \
+         shows as pauses of tens of milliseconds: run no more than {} and pin the container \
+         to them (cpuset), or lift the limit",
+        plural((quota.floor() as usize).max(1), "shard")
+    );
+    Check::ok(name, value)
+        .warn_if(quota + 0.01 < cpus as f64, advice)
+        .with(json!({ "cpus": quota }))
 }
 
 /// The CPU's frequency governor. Most virtual machines have none, and then there is no check.
@@ -120,13 +114,8 @@ fn governor(cpus: &[usize]) -> Option<Check> {
     let governor = fs::read_to_string(path).ok()?.trim().to_owned();
     let data = json!({ "governor": governor });
     let name = "cpu.governor";
-    let check = if governor == "powersave" {
-        let advice = "the CPUs may be slow to wake up: `cpupower frequency-set -g performance`";
-        Check::warn(name, governor, advice)
-    } else {
-        Check::ok(name, governor)
-    };
-    Some(check.with(data))
+    let advice = "the CPUs may be slow to wake up: `cpupower frequency-set -g performance`";
+    Some(Check::ok(name, &governor).warn_if(governor == "powersave", advice).with(data))
 }
 
 fn clock() -> Check {
@@ -137,14 +126,10 @@ fn clock() -> Check {
         Err(error) => return Check::unknown(name, error),
     };
     let data = json!({ "source": source });
-    let check = if FAST_CLOCKS.contains(&source.as_str()) {
-        Check::ok(name, source)
-    } else {
-        let advice = "reading this clock takes a system call, and a shard reads it each turn: boot \
-                      with `clocksource=tsc` if the CPU has a stable one";
-        Check::warn(name, source, advice)
-    };
-    check.with(data)
+    let is_slow = !FAST_CLOCKS.contains(&source.as_str());
+    let advice = "reading this clock takes a system call, and a shard reads it each turn: boot \
+                  with `clocksource=tsc` if the CPU has a stable one";
+    Check::ok(name, source).warn_if(is_slow, advice).with(data)
 }
 
 #[cfg(test)]

@@ -9,11 +9,11 @@ use std::time::Duration;
 use anyhow::bail;
 use serde_json::json;
 
-use super::super::output::{human_bytes, human_count, human_duration};
 use super::measure::{Run, Runs, measure};
 use super::paced::{self, Pace};
 use super::report::Check;
 use super::scratch::ScratchFile;
+use crate::cli::output::{human_bytes, human_count, human_duration};
 use hutong_node::os::executor::start_executor;
 
 /// The measurement takes about five seconds. Without a limit, a disk that hangs would make the
@@ -78,14 +78,9 @@ fn to_checks(runs: &Runs) -> Vec<Check> {
         let name = format!("disk.write_4k_dsync_x{}", run.in_flight);
         let value = format!("{}, {}", latency(run), rate(run));
         let slow = run.in_flight == 1 && run.quantile(0.5) > WRITE_GOOD;
-        let check = if slow {
-            let advice = "every acknowledged record waits for such a write: use an SSD, best one \
-                          with power-loss protection";
-            Check::warn(name, value, advice)
-        } else {
-            Check::ok(name, value)
-        };
-        checks.push(check.with(numbers(run)));
+        let advice = "every acknowledged record waits for such a write: use an SSD, best one \
+                      with power-loss protection";
+        checks.push(Check::ok(name, value).warn_if(slow, advice).with(numbers(run)));
     }
     let synced = &runs.fdatasync;
     let value = format!("{}, {}", latency(synced), rate(synced));

@@ -4,8 +4,8 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use nix::sys::utsname::uname;
 use serde_json::json;
 
-use super::super::output::{human_bytes, human_count};
 use super::report::Check;
+use crate::cli::output::{human_bytes, human_count};
 use hutong_node::config::{ByteSize, ContainerLimits, Io};
 use hutong_node::os::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
 use hutong_node::os::host::status_field;

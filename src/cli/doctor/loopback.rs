@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use super::super::output::{human_bytes, human_duration};
 use super::report::Check;
+use crate::cli::output::{human_bytes, human_duration};
 
 const MESSAGE_BYTES: usize = 100;
 const ROUNDS_MAX: u32 = 20_000;
@@ -30,22 +30,14 @@ pub fn check() -> Check {
     let name = "network.loopback";
     let rounds = match ping_pong() {
         Ok(rounds) => rounds,
-        Err(error) => {
-            return no_tcp(name, &error);
-        }
+        Err(error) => return no_tcp(name, &error),
     };
     let at = |quantile| Duration::from_nanos(rounds.value_at_quantile(quantile));
     let (p50, p99) = (at(0.5), at(0.99));
     let (p50_text, p99_text) = (human_duration(p50), human_duration(p99));
     let value = format!("round trip p50 {p50_text}, p99 {p99_text}");
-    let check = if p50 > ROUND_TRIP_GOOD {
-        let advice = "other work competes for the CPUs, or they are slow to wake up from idle \
-                      states";
-        Check::warn(name, value, advice)
-    } else {
-        Check::ok(name, value)
-    };
-    check.with(json!({
+    let advice = "other work competes for the CPUs, or they are slow to wake up from idle states";
+    Check::ok(name, value).warn_if(p50 > ROUND_TRIP_GOOD, advice).with(json!({
         "rounds": rounds.len(),
         "p50_us": p50.as_secs_f64() * 1e6,
         "p99_us": p99.as_secs_f64() * 1e6,

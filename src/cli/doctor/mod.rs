@@ -22,7 +22,7 @@ use anyhow::Context;
 use clap::Args;
 
 use super::FoundBad;
-use super::output::{print, print_json};
+use super::output::print_as;
 use hutong_client::command_line::UsageError;
 use hutong_node::config::{ByteSize, Io};
 use hutong_node::os::executor::choose_io;
@@ -84,11 +84,11 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
         Some(pace) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
         None => examine(&there, args.io).into_iter().chain(security::checks(&directory)).collect(),
     };
-    if args.json {
-        print_json(&report::to_json(&directory, &checks))?;
-    } else {
-        print(&report::to_text(&directory, &checks))?;
-    }
+    print_as(
+        args.json,
+        || report::to_json(&directory, &checks),
+        || report::to_text(&directory, &checks),
+    )?;
     match report::worst(&checks) {
         Level::Bad => Err(FoundBad.into()),
         Level::Ok | Level::Warn => Ok(()),

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::super::output::Table;
+use crate::cli::output::Table;
 
 /// How good a result is. The levels are ordered, so the worst level of several results is the
 /// greatest.
@@ -82,6 +82,11 @@ impl Check {
         advice: Option<String>,
     ) -> Check {
         Check { name: name.into(), level, value: value.into(), advice, data: Value::Null }
+    }
+
+    /// Makes it a warning with this advice, if it could be better.
+    pub fn warn_if(self, is_poor: bool, advice: impl Into<String>) -> Check {
+        if is_poor { Check::warn(self.name, self.value, advice) } else { self }
     }
 
     /// Adds numbers for scripts.

@@ -13,11 +13,11 @@ use nix::libc;
 use nix::sys::statvfs::statvfs;
 use serde_json::json;
 
-use super::super::output::human_bytes;
 use super::device::{Mount, check as device_check, mount_of};
 use super::kernel::{Version, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
+use crate::cli::output::human_bytes;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_DEFAULT, SEGMENTS_AHEAD};
 
 /// A smaller block that many disks accept. The broker itself always uses `ENTRY_ALIGN_BYTES`.

@@ -1,10 +1,10 @@
 //! The `hutong group delete` command.
 
-use anyhow::bail;
+use anyhow::ensure;
 use clap::Args;
 use kafka_protocol::messages::DeleteGroupsRequest;
 
-use super::super::output::print;
+use crate::cli::output::print;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_client::group::coordinator::{Subject, group_id};
@@ -54,8 +54,6 @@ pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
             }
         }
     }
-    if !failures.is_empty() {
-        bail!("{}", failures.join("; "));
-    }
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
     Ok(())
 }

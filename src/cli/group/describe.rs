@@ -7,8 +7,8 @@ use clap::Args;
 use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
-use super::super::output::{Table, plural, print_each};
-use super::list::or_dash;
+use super::list::field;
+use crate::cli::output::{Table, or_dash, plural, print_each};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::consumer_group::{ConsumerGroup, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};
@@ -63,9 +63,11 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
     let committed = committed(cluster, id)?;
-    let owned = group.owners();
-    let topics: BTreeSet<String> =
-        committed.keys().chain(owned.keys()).map(|(topic, _)| topic.0.to_string()).collect();
+    let topics: BTreeSet<String> = committed
+        .keys()
+        .chain(group.owners().keys())
+        .map(|(topic, _)| topic.0.to_string())
+        .collect();
     let topics = if topics.is_empty() {
         Vec::new()
     } else {
@@ -74,7 +76,6 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     };
     let ends = offsets(cluster, &topics);
     let held_at = held_back(cluster, &topics, &ends);
-    drop(owned);
     Ok(Told { coordinator, group, committed, ends, held_at })
 }
 
@@ -91,36 +92,22 @@ struct Row<'a> {
 
 fn rows(told: &Told) -> Vec<Row<'_>> {
     let owners = told.group.owners();
-    let keys: BTreeSet<(TopicName, i32)> =
-        told.committed.keys().chain(owners.keys()).cloned().collect();
-    let row = |key: &(TopicName, i32)| {
+    // The names must live as long as the rows that refer to them.
+    let known: BTreeSet<_> = told.committed.keys().chain(told.ends.keys()).collect();
+    let is_read =
+        |key: &&(TopicName, i32)| told.committed.contains_key(*key) || owners.contains_key(*key);
+    let rows = known.into_iter().filter(is_read).map(|key| {
         let committed = told.committed.get(key).copied();
         let ends = told.ends.get(key).and_then(|ends| ends.as_ref().ok());
         // Without a committed offset there is no lag, because the client decides where such a group
         // starts to read. Deleted records don't count. The metric of lag follows the same rules,
         // and also leaves out markers at the end, which ListOffsets doesn't tell.
-        let lag = ends.zip(committed).map(|(ends, read)| {
-            let next = read.max(ends.earliest);
-            (ends.latest - next).max(0)
-        });
-        (committed, ends.map(|ends| ends.latest), lag)
-    };
-    // The names must live as long as the rows that refer to them.
-    let names = told.committed.keys().chain(told.ends.keys());
-    let mut rows = Vec::new();
-    let mut seen = BTreeSet::new();
-    for (topic, partition) in names {
-        let key = (topic.clone(), *partition);
-        if !keys.contains(&key) || !seen.insert(key.clone()) {
-            continue;
-        }
-        let (committed, latest, lag) = row(&key);
-        let member = owners.get(&key).map(|member| member.id.as_str());
-        let held_at = told.held_at.get(&key).copied();
-        rows.push(Row { topic, partition: *partition, committed, latest, lag, held_at, member });
-    }
-    rows.sort_by(|a, b| (a.topic, a.partition).cmp(&(b.topic, b.partition)));
-    rows
+        let lag = ends.zip(committed).map(|(it, read)| (it.latest - read.max(it.earliest)).max(0));
+        let (latest, held_at) = (ends.map(|ends| ends.latest), told.held_at.get(key).copied());
+        let member = owners.get(key).map(|member| member.id.as_str());
+        Row { topic: &key.0, partition: key.1, committed, latest, lag, held_at, member }
+    });
+    rows.collect()
 }
 
 fn to_text(told: &Told) -> String {
@@ -137,12 +124,12 @@ fn to_text(told: &Told) -> String {
     let mut text = format!(
         "{}  {}  {} {}{epoch}  {}  coordinator {}  lag {}{silent}\n",
         printable(&group.id),
-        or_dash(&group.state),
-        or_dash(&group.protocol_type),
-        or_dash(&group.assignor),
+        field(&group.state),
+        field(&group.protocol_type),
+        field(&group.assignor),
         plural(group.members.len(), "member"),
         told.coordinator,
-        number(lag),
+        or_dash(lag),
     );
     if !group.members.is_empty() {
         let headings = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PROTOCOL", "PARTITIONS"];
@@ -150,9 +137,9 @@ fn to_text(told: &Told) -> String {
         for member in &group.members {
             table.row([
                 printable(&member.id),
-                or_dash(member.instance.as_deref().unwrap_or_default()),
-                or_dash(&member.client),
-                or_dash(&member.host),
+                field(member.instance.as_deref().unwrap_or_default()),
+                field(&member.client),
+                field(&member.host),
                 member.kind.to_owned(),
                 member.partitions.len().to_string(),
             ]);
@@ -166,10 +153,10 @@ fn to_text(told: &Told) -> String {
             table.row([
                 printable(row.topic),
                 row.partition.to_string(),
-                number(row.committed),
-                number(row.latest),
-                number(row.lag),
-                or_dash(row.member.unwrap_or_default()),
+                or_dash(row.committed),
+                or_dash(row.latest),
+                or_dash(row.lag),
+                field(row.member.unwrap_or_default()),
             ]);
         }
         text.push_str(&table.render());
@@ -184,10 +171,6 @@ fn open_transactions(rows: &[Row<'_>]) -> String {
         Some(format!("  {topic}-{partition}: a transaction is open from offset {at} on\n"))
     });
     lines.collect()
-}
-
-fn number(n: Option<i64>) -> String {
-    n.map_or("-".to_owned(), |n| n.to_string())
 }
 
 /// A group as `--json` shows it.

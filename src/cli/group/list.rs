@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::json;
 
-use super::super::output::{Table, print, print_json};
+use crate::cli::output::{Table, print, print_json};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_protocol::model::text::printable;
@@ -85,14 +85,14 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let mut table = Table::new(0, &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"]);
     for (id, (broker, group)) in &groups {
         let [state, kind, protocol] =
-            [&group.group_state, &group.group_type, &group.protocol_type].map(|t| or_dash(t));
+            [&group.group_state, &group.group_type, &group.protocol_type].map(|t| field(t));
         table.row([printable(id), state, kind, protocol, broker.to_string()]);
     }
     print(&table.render())
 }
 
 /// The text, or a dash if it is empty. It is, if an older broker doesn't send the field.
-pub fn or_dash(text: &str) -> String {
+pub fn field(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { printable(text) }
 }
 

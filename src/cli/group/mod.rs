@@ -33,8 +33,6 @@ pub struct GroupArgs {
     command: GroupCommand,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
     List(list::ListArgs),

@@ -11,9 +11,9 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 use serde_json::json;
 
-use super::super::output::{Table, plural, print, print_json};
 use super::plan::from_file;
 use super::target::{Moment, Partitions};
+use crate::cli::output::{Table, or_dash, plural, print, print_json};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
@@ -176,10 +176,9 @@ fn wanted(
     if let Some(offset) = to.to_offset {
         return Ok(offset);
     }
-    let place = || format!("partition {} of topic {}", key.1, printable(&key.0));
     if let Some(shift) = to.shift_by {
         let from = committed.get(key).with_context(|| {
-            format!("{} has no committed offset that could be shifted", place())
+            format!("{} has no committed offset that could be shifted", place(key))
         })?;
         return Ok(from.saturating_add(shift));
     }
@@ -187,8 +186,8 @@ fn wanted(
         return match at.get(key) {
             // No record is that late, so the offset is the partition's end.
             Some(Ok(offset)) => Ok(offset.unwrap_or(i64::MAX)),
-            Some(Err(why)) => bail!("can't look for a time in {}: {why}", place()),
-            None => bail!("there is no {}", place()),
+            Some(Err(why)) => bail!("can't look for a time in {}: {why}", place(key)),
+            None => bail!("there is no {}", place(key)),
         };
     }
     let lines = file.unwrap_or_default();
@@ -198,12 +197,15 @@ fn wanted(
 
 /// The readable offset that is nearest to the wanted one.
 fn within(key: &Key, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
-    let place = || format!("partition {} of topic {}", key.1, printable(&key.0));
     match ends.get(key) {
         Some(Ok(ends)) => Ok(wanted.clamp(ends.earliest, ends.latest)),
-        Some(Err(why)) => bail!("can't find the ends of {}: {why}", place()),
-        None => bail!("there is no {}", place()),
+        Some(Err(why)) => bail!("can't find the ends of {}: {why}", place(key)),
+        None => bail!("there is no {}", place(key)),
     }
+}
+
+fn place(key: &Key) -> String {
+    format!("partition {} of topic {}", key.1, printable(&key.0))
 }
 
 fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
@@ -256,8 +258,12 @@ fn report(
 ) -> anyhow::Result<()> {
     let mut table = Table::new(2, &["TOPIC", "PARTITION", "OLD", "NEW"]);
     for (key, offset) in new {
-        let old = old.get(key).map_or("-".to_owned(), |old| old.to_string());
-        table.row([printable(&key.0), key.1.to_string(), old, offset.to_string()]);
+        table.row([
+            printable(&key.0),
+            key.1.to_string(),
+            or_dash(old.get(key)),
+            offset.to_string(),
+        ]);
     }
     let count = plural(new.len(), "offset");
     let group = printable(&args.group);

@@ -1,6 +1,7 @@
 //! The values of options that say which offsets to set, and where to.
 
 use std::time::Duration;
+use time::{Date, Month};
 
 /// The units of an age, in seconds.
 const AGE_UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
@@ -82,10 +83,9 @@ fn iso_8601(text: &str) -> Option<i64> {
     if hour > 23 || minute > 59 || second > 59 || !(1970..=9999).contains(&year) {
         return None;
     }
-    if days_since_1970(year, month, day) >= days_since_1970(year + month / 12, month % 12 + 1, 1) {
-        return None;
-    }
-    let minutes = days_since_1970(year, month, day) * 1440 + hour * 60 + minute - ahead_minutes;
+    let month = Month::try_from(month as u8).ok()?;
+    let midnight = Date::from_calendar_date(year as i32, month, day as u8).ok()?.midnight();
+    let minutes = midnight.assume_utc().unix_timestamp() / 60 + hour * 60 + minute - ahead_minutes;
     // Negative times have special meanings for a broker.
     Some((minutes * 60 + second) * 1000 + ms).filter(|ms| *ms >= 0)
 }
@@ -120,14 +120,6 @@ fn milliseconds(fraction: &str) -> Option<i64> {
 /// Parses a number that consists of digits only.
 fn number(digits: &str) -> Option<i64> {
     digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()))
-}
-
-/// Counts days in the Gregorian calendar. The year begins in March here, so that a leap day is the
-/// last day of its year.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468
 }
 
 #[cfg(test)]

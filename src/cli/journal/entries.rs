@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::super::output::{Table, human_bytes};
+use super::fields::{list, words};
 use super::inspect::topic_partition;
 use super::transactions::{markers_to_json, markers_to_text, records_to_json, records_to_text};
+use crate::cli::output::{Table, human_bytes};
 use hutong_core::coordinator::Record;
 use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::metadata::{Catalog, Command};
@@ -129,7 +130,7 @@ pub fn to_text(entries: &[Value]) -> String {
     let mut table = Table::new(2, &headings);
     for entry in entries {
         let number = |field: &str| entry[field].to_string();
-        let runs = entry["runs"].as_array().map(Vec::as_slice).unwrap_or_default();
+        let runs = list(&entry["runs"]);
         let bytes = human_bytes(entry["bytes"].as_u64().unwrap_or(0));
         let crc = if entry["crc_ok"] == json!(true) { "ok" } else { "BAD" };
         let first = runs.first().map_or("nothing".to_owned(), run_to_text);
@@ -152,7 +153,7 @@ fn batches(run: &Value) -> String {
 }
 
 fn run_to_text(run: &Value) -> String {
-    let place = || format!("{}-{}", run["topic"].as_str().unwrap_or("?"), run["partition"]);
+    let place = || format!("{}-{}", words(&run["topic"]), run["partition"]);
     match run["kind"].as_str() {
         Some("records") => format!(
             "{}: offsets {} to {}, {}, {}{}",
@@ -166,10 +167,8 @@ fn run_to_text(run: &Value) -> String {
         Some("transactions") => printable(&records_to_text(run)),
         Some("log start") => format!("{}: begins at offset {}", place(), run["log_start"]),
         Some("consumer groups") => {
-            let records = run["records"].as_array().map(Vec::as_slice).unwrap_or_default();
-            let told = records.iter().map(|record| {
-                let field = |name: &str| record[name].as_str().unwrap_or("?").to_owned();
-                format!("consumer group {}: {}", field("group"), field("record"))
+            let told = list(&run["records"]).iter().map(|it| {
+                format!("consumer group {}: {}", words(&it["group"]), words(&it["record"]))
             });
             printable(&told.collect::<Vec<_>>().join("; "))
         }

@@ -7,7 +7,6 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::super::FoundBad;
-use super::super::output::{print, print_json};
 use super::blocks::Blocks;
 use super::contents::{Contents, Share, kept_from};
 use super::entries::Entries;
@@ -15,6 +14,7 @@ use super::inspect_report;
 use super::settled::Settled;
 use super::stopped::{CheckpointFacts, GroupState, Stopped};
 use super::walk::{BadPlace, walk};
+use crate::cli::output::{print, print_json};
 use hutong_client::command_line::UsageError;
 use hutong_core::metadata::Catalog;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};

@@ -2,9 +2,10 @@
 
 use serde_json::Value;
 
-use super::super::output::{Table, human_bytes, plural};
 use super::entries;
+use super::fields::{bytes, list, number, words};
 use super::settled::missing_to_text;
+use crate::cli::output::{Column, columns, plural};
 
 /// The whole report.
 pub fn to_text(report: &Value) -> String {
@@ -54,26 +55,17 @@ fn group_to_text(group: &Value) -> String {
         let (segment, position) = (&kept["segment"], &kept["position"]);
         line("kept from", format!("segment {segment}, position {position}, by {by}"));
     }
-    text.push_str(&missing_to_text(list(&group["missing"])));
-    text.push('\n');
-    text.push_str(&segments_to_text(list(&group["segments"])));
-    if !list(&group["dense_files"]).is_empty() {
-        text.push('\n');
-        text.push_str(&dense_files_to_text(list(&group["dense_files"])));
-    }
-    if !list(&group["partitions"]).is_empty() {
-        text.push('\n');
-        text.push_str(&partitions_to_text(list(&group["partitions"])));
-    }
-    if !group["blocks"].is_null() {
-        text.push('\n');
-        text.push_str(&blocks_to_text(list(&group["blocks"])));
-    }
-    if !group["entries"].is_null() {
-        text.push('\n');
-        text.push_str(&entries::to_text(list(&group["entries"])));
-    }
-    text
+    let table = |field: &str, of: &[Column<Value>]| columns(2, list(&group[field]), of);
+    let has_any = |field: &str| !list(&group[field]).is_empty();
+    let sections = [
+        Some(text + &missing_to_text(list(&group["missing"]))),
+        Some(table("segments", SEGMENTS)),
+        has_any("dense_files").then(|| table("dense_files", DENSE_FILES)),
+        has_any("partitions").then(|| table("partitions", PARTITIONS)),
+        (!group["blocks"].is_null()).then(|| table("blocks", BLOCKS)),
+        (!group["entries"].is_null()).then(|| entries::to_text(list(&group["entries"]))),
+    ];
+    sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
 fn place(of: &Value, position: &str, index: &str, term: &str) -> String {
@@ -100,105 +92,55 @@ fn age_to_text(seconds: u64) -> String {
     }
 }
 
-fn segments_to_text(segments: &[Value]) -> String {
-    let headings = ["SEGMENT", "FIRST INDEX", "ENTRIES", "BYTES", "RECORDS", "NEEDED", "NEEDED BY"];
-    let mut table = Table::new(2, &headings);
-    for segment in segments {
-        let needed_by = list(&segment["topics"])
-            .iter()
-            .filter(|topic| topic["needed_bytes"].as_u64().is_some_and(|bytes| bytes > 0))
-            .map(|topic| format!("{} {}", words(&topic["topic"]), bytes(&topic["needed_bytes"])));
-        table.row([
-            segment["segment"].to_string(),
-            number(&segment["first_index"]),
-            segment["entries"].to_string(),
-            bytes(&segment["bytes"]),
-            bytes(&segment["record_bytes"]),
-            bytes(&segment["needed_bytes"]),
-            needed_by.collect::<Vec<_>>().join(", "),
-        ]);
-    }
-    table.render()
-}
+const SEGMENTS: &[Column<Value>] = &[
+    ("SEGMENT", |it| number(&it["segment"])),
+    ("FIRST INDEX", |it| number(&it["first_index"])),
+    ("ENTRIES", |it| number(&it["entries"])),
+    ("BYTES", |it| bytes(&it["bytes"])),
+    ("RECORDS", |it| bytes(&it["record_bytes"])),
+    ("NEEDED", |it| bytes(&it["needed_bytes"])),
+    ("NEEDED BY", needed_by),
+];
 
-fn dense_files_to_text(files: &[Value]) -> String {
-    let headings = ["DENSE FILE", "CLASS", "BYTES", "RECORDS", "NEEDED", "NEEDED BLOCKS"];
-    let mut table = Table::new(2, &headings);
-    for file in files {
-        table.row([
-            number(&file["file"]),
-            words(&file["class"]),
-            bytes(&file["bytes"]),
-            bytes(&file["record_bytes"]),
-            bytes(&file["needed_bytes"]),
-            number(&file["needed_blocks"]),
-        ]);
-    }
-    table.render()
-}
+const DENSE_FILES: &[Column<Value>] = &[
+    ("DENSE FILE", |it| number(&it["file"])),
+    ("CLASS", |it| words(&it["class"])),
+    ("BYTES", |it| bytes(&it["bytes"])),
+    ("RECORDS", |it| bytes(&it["record_bytes"])),
+    ("NEEDED", |it| bytes(&it["needed_bytes"])),
+    ("NEEDED BLOCKS", |it| number(&it["needed_blocks"])),
+];
 
-fn blocks_to_text(blocks: &[Value]) -> String {
-    let headings = ["BLOCK AT", "BYTES", "CRC", "NEEDED", "BATCHES", "RECORDS", "HOLDS"];
-    let mut table = Table::new(2, &headings);
-    for block in blocks {
-        let (topic, partition) = (words(&block["topic"]), number(&block["partition"]));
-        let (first, last) = (&block["first_offset"], &block["last_offset"]);
-        table.row([
-            number(&block["at"]),
-            bytes(&block["bytes"]),
-            if block["crc_ok"] == true { "ok" } else { "BAD" }.to_owned(),
-            if block["needed"] == true { "yes" } else { "no" }.to_owned(),
-            number(&block["batches"]),
-            number(&block["records"]),
-            format!("{topic}-{partition}: offsets {first} to {last}"),
-        ]);
-    }
-    table.render()
-}
+const BLOCKS: &[Column<Value>] = &[
+    ("BLOCK AT", |it| number(&it["at"])),
+    ("BYTES", |it| bytes(&it["bytes"])),
+    ("CRC", |it| if it["crc_ok"] == true { "ok" } else { "BAD" }.to_owned()),
+    ("NEEDED", |it| if it["needed"] == true { "yes" } else { "no" }.to_owned()),
+    ("BATCHES", |it| number(&it["batches"])),
+    ("RECORDS", |it| number(&it["records"])),
+    ("HOLDS", |it| {
+        let (topic, partition) = (words(&it["topic"]), number(&it["partition"]));
+        format!("{topic}-{partition}: offsets {} to {}", it["first_offset"], it["last_offset"])
+    }),
+];
 
-fn partitions_to_text(partitions: &[Value]) -> String {
-    let headings = [
-        "TOPIC",
-        "PARTITION",
-        "START",
-        "END",
-        "BYTES",
-        "NEEDED FROM",
-        "SEGMENT",
-        "PINS",
-        "JOURNAL FROM",
-        "SETTLED",
-    ];
-    let mut table = Table::new(2, &headings);
-    for partition in partitions {
-        table.row([
-            words(&partition["topic"]),
-            number(&partition["partition"]),
-            number(&partition["log_start"]),
-            number(&partition["log_end"]),
-            bytes(&partition["bytes"]),
-            number(&partition["needed_from"]),
-            number(&partition["needed_from_segment"]),
-            bytes(&partition["pins_bytes"]),
-            number(&partition["journal_from"]),
-            bytes(&partition["settled_bytes"]),
-        ]);
-    }
-    table.render()
-}
+const PARTITIONS: &[Column<Value>] = &[
+    ("TOPIC", |it| words(&it["topic"])),
+    ("PARTITION", |it| number(&it["partition"])),
+    ("START", |it| number(&it["log_start"])),
+    ("END", |it| number(&it["log_end"])),
+    ("BYTES", |it| bytes(&it["bytes"])),
+    ("NEEDED FROM", |it| number(&it["needed_from"])),
+    ("SEGMENT", |it| number(&it["needed_from_segment"])),
+    ("PINS", |it| bytes(&it["pins_bytes"])),
+    ("JOURNAL FROM", |it| number(&it["journal_from"])),
+    ("SETTLED", |it| bytes(&it["settled_bytes"])),
+];
 
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn words(value: &Value) -> String {
-    value.as_str().unwrap_or("?").to_owned()
-}
-
-fn number(value: &Value) -> String {
-    if value.is_null() { "-".to_owned() } else { value.to_string() }
-}
-
-fn bytes(value: &Value) -> String {
-    value.as_u64().map_or("-".to_owned(), human_bytes)
+fn needed_by(segment: &Value) -> String {
+    let topics = list(&segment["topics"])
+        .iter()
+        .filter(|topic| topic["needed_bytes"].as_u64().is_some_and(|bytes| bytes > 0))
+        .map(|topic| format!("{} {}", words(&topic["topic"]), bytes(&topic["needed_bytes"])));
+    topics.collect::<Vec<_>>().join(", ")
 }

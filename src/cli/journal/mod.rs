@@ -8,6 +8,7 @@ mod against;
 mod blocks;
 mod contents;
 mod entries;
+mod fields;
 mod inspect;
 mod inspect_report;
 mod running;
@@ -33,8 +34,6 @@ pub struct JournalArgs {
     command: JournalCommand,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
 #[derive(Debug, Subcommand)]
 enum JournalCommand {
     Inspect(inspect::InspectArgs),

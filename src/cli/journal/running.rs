@@ -4,8 +4,8 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::super::FoundBad;
-use super::super::output::{print, print_json};
 use super::against::{Against, Compared, SCOPE, check_kept, connect};
+use crate::cli::output::{print, print_json};
 use hutong_client::login::Login;
 use hutong_core::shard::peers::repair_wire::{EntrySum, JournalPlace};
 use hutong_node::net::journal_client::JournalClient;

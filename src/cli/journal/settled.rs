@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
+use super::fields::words;
 use super::inspect::{full_name, topic_partition};
 use super::stopped::GroupState;
 use super::walk::BadPlace;
@@ -106,7 +107,7 @@ impl<'a> Settled<'a> {
 /// A line for each range of [`Settled::missing_to_json`].
 pub fn missing_to_text(missing: &[Value]) -> String {
     let lines = missing.iter().map(|it| {
-        let (topic, partition) = (it["topic"].as_str().unwrap_or("?"), &it["partition"]);
+        let (topic, partition) = (words(&it["topic"]), &it["partition"]);
         let (first, last) = (&it["first_offset"], &it["last_offset"]);
         format!("  MISSING: offsets {first} to {last} of {topic}-{partition}\n")
     });

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::fields::{list, words};
 use super::inspect::full_name;
 use hutong_core::metadata::Catalog;
 use hutong_core::transactions::{Part, Phase, Record};
@@ -67,11 +68,11 @@ pub fn markers_to_json(data: &[u8]) -> Value {
 
 /// The records of a run in one line.
 pub fn records_to_text(run: &Value) -> String {
-    items(&run["records"]).map(record_to_text).collect::<Vec<_>>().join("; ")
+    list(&run["records"]).iter().map(record_to_text).collect::<Vec<_>>().join("; ")
 }
 
 fn record_to_text(record: &Value) -> String {
-    let (what, producer) = (word(&record["record"]), &record["producer_id"]);
+    let (what, producer) = (words(&record["record"]), &record["producer_id"]);
     let Some(id) = record["transactional_id"].as_str() else {
         return match record["unreadable"].as_str() {
             Some(why) => format!("unreadable: {why}"),
@@ -80,21 +81,13 @@ fn record_to_text(record: &Value) -> String {
     };
     let details = match record["epoch"].as_i64() {
         Some(epoch) => format!("(producer {producer}, epoch {epoch})"),
-        None => items(&record["parts"]).map(word).collect::<Vec<_>>().join(", "),
+        None => list(&record["parts"]).iter().map(words).collect::<Vec<_>>().join(", "),
     };
     format!("transaction {id}: {what} {details}").trim_end().to_owned()
 }
 
 /// The markers of a run, each with a comma before it.
 pub fn markers_to_text(run: &Value) -> String {
-    let told = |it: &Value| format!(", {} marker at {}", word(&it["outcome"]), it["offset"]);
-    items(&run["markers"]).map(told).collect()
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn word(value: &Value) -> &str {
-    value.as_str().unwrap_or("?")
+    let told = |it: &Value| format!(", {} marker at {}", words(&it["outcome"]), it["offset"]);
+    list(&run["markers"]).iter().map(told).collect()
 }

@@ -8,13 +8,13 @@ use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
 use super::super::FoundBad;
-use super::super::output::{human_bytes, human_count, print, print_json};
 use super::against::{Against, Compared, SCOPE, check_kept, connect};
 use super::blocks::Blocks;
 use super::running;
 use super::settled::Settled;
 use super::stopped::Stopped;
 use super::walk::{BadPlace, walk};
+use crate::cli::output::{human_bytes, human_count, print_as};
 use hutong_client::login::LoginArgs;
 use hutong_core::coordinator::Record;
 use hutong_core::journal::format::{Entry, Run, RunKind};
@@ -118,21 +118,14 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     if let Some(remote) = &remote {
         check_kept(remote, checked.iter().filter_map(|group| group.compared.as_ref()))?;
     }
-    if args.json {
-        let groups: Vec<Value> = checked.iter().map(Checked::to_json).collect();
-        print_json(&json!({
-            "directory": stopped.path().display().to_string(),
-            "ok": checked.iter().all(Checked::is_ok),
-            "groups": groups,
-        }))?;
-    } else {
-        let scope = if remote.is_some() { SCOPE } else { "" };
-        print(&(checked.iter().map(Checked::to_text).collect::<String>() + scope))?;
-    }
-    match checked.iter().all(Checked::is_ok) {
-        true => Ok(()),
-        false => Err(FoundBad.into()),
-    }
+    let is_ok = checked.iter().all(Checked::is_ok);
+    let json = || {
+        let groups: Value = checked.iter().map(Checked::to_json).collect();
+        json!({ "directory": stopped.path().display().to_string(), "ok": is_ok, "groups": groups })
+    };
+    let scope = if remote.is_some() { SCOPE } else { "" };
+    print_as(args.json, json, || checked.iter().map(Checked::to_text).collect::<String>() + scope)?;
+    if is_ok { Ok(()) } else { Err(FoundBad.into()) }
 }
 
 /// The result of checking a group, with the first problem.

@@ -5,7 +5,9 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
-use crate::cli::output::{Table, human_age, human_bytes, human_count, human_duration};
+use crate::cli::output::{
+    Column, Table, columns, human_age, human_bytes, human_count, human_duration, or_dash,
+};
 use crate::cli::top::consumers;
 use crate::cli::top::rates::{GroupRates, Rates, ShardRates};
 use hutong_protocol::model::text::printable;
@@ -13,34 +15,9 @@ use hutong_protocol::model::text::printable;
 /// The percentiles that are shown, and their headings.
 const PERCENTILES: [(&str, f64); 4] =
     [("p50", 50.0), ("p99", 99.0), ("p99.9", 99.9), ("p99.99", 99.99)];
-/// Where each column of the small histogram begins, in nanoseconds. There are three columns for
-/// each power of ten. The first one is for times below a microsecond, and the last one for ten
-/// seconds and more.
-const BARS: [u64; 23] = [
-    0,
-    1_000,
-    2_000,
-    5_000,
-    10_000,
-    20_000,
-    50_000,
-    100_000,
-    200_000,
-    500_000,
-    1_000_000,
-    2_000_000,
-    5_000_000,
-    10_000_000,
-    20_000_000,
-    50_000_000,
-    100_000_000,
-    200_000_000,
-    500_000_000,
-    1_000_000_000,
-    2_000_000_000,
-    5_000_000_000,
-    10_000_000_000,
-];
+/// The columns of the small histogram. The first one is for times below a microsecond, and the last
+/// one for ten seconds and more. Between them, there are three for each power of ten.
+const BARS: usize = 23;
 const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// The report as lines.
@@ -59,24 +36,15 @@ pub fn text(rates: &Rates, at: &str) -> String {
         human_bytes(rates.disk_free as u64),
         human_bytes(rates.disk_size as u64)
     ));
-    text.push_str(&shards(&rates.shards));
-    text.push('\n');
-    text.push_str(&times(&rates.shards));
-    text.push('\n');
-    text.push_str(&groups(&rates.groups));
-    if let Some(transactions) = rates.transactions.text() {
-        text.push('\n');
-        text.push_str(&transactions);
-    }
-    if !rates.consumer_groups.is_empty() {
-        text.push('\n');
-        text.push_str(&consumers::text(&rates.consumer_groups));
-    }
-    if !rates.errors.is_empty() {
-        text.push('\n');
-        text.push_str(&errors(rates));
-    }
-    text
+    let sections = [
+        Some(shards(&rates.shards)),
+        Some(times(&rates.shards)),
+        Some(columns(0, &rates.groups, GROUPS)),
+        rates.transactions.text(),
+        (!rates.consumer_groups.is_empty()).then(|| consumers::text(&rates.consumer_groups)),
+        (!rates.errors.is_empty()).then(|| errors(rates)),
+    ];
+    text + &sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
 /// A rate, with a decimal if it is small.
@@ -88,50 +56,31 @@ fn bytes_per_second(rate: f64) -> String {
     format!("{}/s", human_bytes(rate as u64))
 }
 
+const SHARDS: &[Column<ShardRates>] = &[
+    ("SHARD", |it| printable(&it.shard)),
+    ("CPU", |it| format!("{:.0}%", it.cpu * 100.0)),
+    ("CLIENTS", |it| human_count(it.connections as u64)),
+    ("REQUESTS/S", |it| per_second(it.request_rate)),
+    ("IN", |it| bytes_per_second(it.received_rate)),
+    ("OUT", |it| bytes_per_second(it.sent_rate)),
+    ("APPENDED/S", |it| per_second(it.record_rate)),
+    ("FETCHED/S", |it| per_second(it.fetched_rate)),
+    ("CACHED", |it| or_dash(it.cache_hit_share.map(|share| format!("{:.0}%", share * 100.0)))),
+    ("WRITES/S", |it| per_second(it.write_rate)),
+    ("WRITTEN", |it| bytes_per_second(it.written_rate)),
+    ("QUEUED", |it| human_bytes(it.queued_bytes as u64)),
+    ("WAITING", |it| human_count(it.pending as u64)),
+    ("TURNS/S", |it| per_second(it.turn_rate)),
+    ("ERRORS/S", |it| per_second(it.error_rate)),
+];
+
 fn shards(shards: &[ShardRates]) -> String {
-    let mut table = Table::new(
-        0,
-        &[
-            "SHARD",
-            "CPU",
-            "CLIENTS",
-            "REQUESTS/S",
-            "IN",
-            "OUT",
-            "APPENDED/S",
-            "FETCHED/S",
-            "CACHED",
-            "WRITES/S",
-            "WRITTEN",
-            "QUEUED",
-            "WAITING",
-            "TURNS/S",
-            "ERRORS/S",
-        ],
-    );
+    let mut table = Table::new(0, &Vec::from_iter(SHARDS.iter().map(|column| column.0)));
     for shard in shards {
-        let name = printable(&shard.shard);
-        if !shard.up {
-            table.row([name, "does not answer".to_string()]);
-            continue;
+        match shard.up {
+            true => table.row(SHARDS.iter().map(|(_, cell)| cell(shard))),
+            false => table.row([printable(&shard.shard), "does not answer".to_string()]),
         }
-        table.row([
-            name,
-            format!("{:.0}%", shard.cpu * 100.0),
-            human_count(shard.connections as u64),
-            per_second(shard.request_rate),
-            bytes_per_second(shard.received_rate),
-            bytes_per_second(shard.sent_rate),
-            per_second(shard.record_rate),
-            per_second(shard.fetched_rate),
-            shard.cache_hit_share.map_or("-".to_string(), |share| format!("{:.0}%", share * 100.0)),
-            per_second(shard.write_rate),
-            bytes_per_second(shard.written_rate),
-            human_bytes(shard.queued_bytes as u64),
-            human_count(shard.pending as u64),
-            per_second(shard.turn_rate),
-            per_second(shard.error_rate),
-        ]);
     }
     table.render()
 }
@@ -166,10 +115,12 @@ fn nanos(nanos: u64) -> String {
 /// One character for each range of times, as high as the range's share of the count. An empty range
 /// is a dot.
 fn bars(times: &Histogram<u64>) -> String {
-    let mut counts = [0u64; BARS.len()];
+    let mut counts = [0u64; BARS];
+    let begins = (3..).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_u64.pow(power)));
+    let begins: Vec<u64> = begins.take(BARS - 1).collect();
     for step in times.iter_recorded() {
         let lowest = times.lowest_equivalent(step.value_iterated_to());
-        counts[BARS.partition_point(|from| *from <= lowest) - 1] += step.count_at_value();
+        counts[begins.partition_point(|from| *from <= lowest)] += step.count_at_value();
     }
     let highest = counts.iter().copied().max().unwrap_or(0).max(1);
     let bar = |count: u64| match count {
@@ -184,49 +135,25 @@ fn bars(times: &Histogram<u64>) -> String {
     counts.into_iter().map(bar).collect()
 }
 
-fn groups(groups: &[GroupRates]) -> String {
-    let mut table = Table::new(
-        0,
-        &[
-            "GROUP",
-            "SHARD",
-            "ROLE",
-            "TERM",
-            "PARTITIONS",
-            "APPEND",
-            "GROWS",
-            "FLUSH LAG",
-            "COMMIT LAG",
-            "REPLICAS LACK",
-            "JOURNAL",
-            "QUEUED",
-            "WAITING",
-            "EXPIRED/S",
-        ],
-    );
-    for group in groups {
-        let of = |list: &[(String, f64)], name: &str| {
-            let found = list.iter().find(|(other, _)| other == name);
-            found.map_or(0, |(_, number)| *number as u64)
-        };
-        table.row([
-            printable(&group.group),
-            printable(&group.shard),
-            if group.leads { "leader" } else { "follower" }.to_string(),
-            human_count(group.term as u64),
-            human_count(group.partitions as u64),
-            human_count(of(&group.positions, "append")),
-            bytes_per_second(group.append_rate),
-            human_bytes(of(&group.lags, "flush")),
-            human_bytes(of(&group.lags, "commit")),
-            replicas_lack(&group.replica_lags),
-            human_bytes(group.journal_bytes as u64),
-            human_count(group.queued as u64),
-            waiting(&group.pending),
-            per_second(group.expired_rate),
-        ]);
-    }
-    table.render()
+const GROUPS: &[Column<GroupRates>] = &[
+    ("GROUP", |it| printable(&it.group)),
+    ("SHARD", |it| printable(&it.shard)),
+    ("ROLE", |it| if it.leads { "leader" } else { "follower" }.to_string()),
+    ("TERM", |it| human_count(it.term as u64)),
+    ("PARTITIONS", |it| human_count(it.partitions as u64)),
+    ("APPEND", |it| human_count(named(&it.positions, "append"))),
+    ("GROWS", |it| bytes_per_second(it.append_rate)),
+    ("FLUSH LAG", |it| human_bytes(named(&it.lags, "flush"))),
+    ("COMMIT LAG", |it| human_bytes(named(&it.lags, "commit"))),
+    ("REPLICAS LACK", |it| replicas_lack(&it.replica_lags)),
+    ("JOURNAL", |it| human_bytes(it.journal_bytes as u64)),
+    ("QUEUED", |it| human_count(it.queued as u64)),
+    ("WAITING", |it| waiting(&it.pending)),
+    ("EXPIRED/S", |it| per_second(it.expired_rate)),
+];
+
+fn named(numbers: &[(String, f64)], name: &str) -> u64 {
+    numbers.iter().find(|(other, _)| other == name).map_or(0, |(_, number)| *number as u64)
 }
 
 /// The largest number of entries that a replica lacks, or a dash if this node doesn't know.

@@ -1,17 +1,17 @@
 //! The `hutong topic alter` command.
 
-use anyhow::{anyhow, bail};
+use anyhow::Context;
 use clap::Args;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest};
-use kafka_protocol::protocol::StrBytes;
 
-use super::super::output::{plural, print};
-use super::{Setting, server_error};
-use hutong_client::cluster::{Cluster, topic};
+use super::Setting;
+use crate::cli::output::{plural, print};
+use hutong_client::cluster::{Cluster, text, topic};
+use hutong_client::connection::check;
 use hutong_client::topic::settings::RESOURCE_TOPIC;
 
 /// The operations of `IncrementalAlterConfigs` that are used here.
@@ -71,7 +71,6 @@ fn asks_for_compaction(setting: &Setting) -> bool {
 }
 
 fn alter_settings(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
-    let text = |text: &String| StrBytes::from_string(text.clone());
     let set = args.config.iter().map(|setting| {
         AlterableConfig::default()
             .with_name(text(&setting.key))
@@ -92,12 +91,9 @@ fn alter_settings(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()>
     let answer = cluster.ask_controller(&request, |answer| {
         answer.responses.iter().map(|resource| resource.error_code).collect()
     })?;
-    let result = answer.responses.first().ok_or_else(|| anyhow!("the answer names no topic"))?;
-    if result.error_code != 0 {
-        let why = server_error(result.error_code, result.error_message.as_ref());
-        bail!("can't change the settings of topic {}: {why}", args.name);
-    }
-    Ok(())
+    let result = answer.responses.first().context("the answer names no topic")?;
+    check(result.error_code, result.error_message.as_ref())
+        .with_context(|| format!("can't change the settings of topic {}", args.name))
 }
 
 fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> anyhow::Result<()> {
@@ -112,10 +108,7 @@ fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> anyhow::Resu
     let answer = cluster.ask_controller(&request, |answer| {
         answer.results.iter().map(|topic| topic.error_code).collect()
     })?;
-    let result = answer.results.first().ok_or_else(|| anyhow!("the answer names no topic"))?;
-    if result.error_code != 0 {
-        let why = server_error(result.error_code, result.error_message.as_ref());
-        bail!("can't give topic {name} {}: {why}", plural(count as usize, "partition"));
-    }
-    Ok(())
+    let result = answer.results.first().context("the answer names no topic")?;
+    check(result.error_code, result.error_message.as_ref())
+        .with_context(|| format!("can't give topic {name} {}", plural(count as usize, "partition")))
 }

@@ -5,11 +5,10 @@ use clap::Args;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::protocol::StrBytes;
 
-use super::super::output::{plural, print};
 use super::{Setting, server_error};
-use hutong_client::cluster::{Cluster, topic};
+use crate::cli::output::{plural, print};
+use hutong_client::cluster::{Cluster, text, topic};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// Lets the cluster choose a number.
@@ -67,8 +66,8 @@ pub fn run(cluster: &mut Cluster, args: &CreateArgs) -> anyhow::Result<()> {
 fn wanted(args: &CreateArgs) -> CreatableTopic {
     let config = |setting: &Setting| {
         CreatableTopicConfig::default()
-            .with_name(StrBytes::from_string(setting.key.clone()))
-            .with_value(Some(StrBytes::from_string(setting.value.clone())))
+            .with_name(text(&setting.key))
+            .with_value(Some(text(&setting.value)))
     };
     CreatableTopic::default()
         .with_name(topic(&args.name))

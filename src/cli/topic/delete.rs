@@ -1,13 +1,13 @@
 //! The `hutong topic delete` command.
 
-use anyhow::bail;
+use anyhow::ensure;
 use clap::Args;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 
-use super::super::output::print;
 use super::server_error;
+use crate::cli::output::print;
 use hutong_client::cluster::{Cluster, topic};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
@@ -60,8 +60,6 @@ fn report(results: &[DeletableTopicResult], if_exists: bool) -> anyhow::Result<(
             }
         }
     }
-    if !failures.is_empty() {
-        bail!("{}", failures.join("; "));
-    }
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
     Ok(())
 }

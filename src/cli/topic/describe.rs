@@ -9,8 +9,8 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use super::super::output::{Table, human_bytes, plural, print, print_json};
 use super::server_error;
+use crate::cli::output::{Table, human_bytes, plural, print, print_each};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::error_name;
 use hutong_client::topic::metadata::{name, replicas};
@@ -53,25 +53,21 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     let offsets = offsets(cluster, &topics);
     let settings = settings(cluster, &topics)?;
     let sizes = Sizes::ask(cluster, &topics, &offsets);
-    if args.json {
-        return print_json(
-            &topics.iter().map(|t| to_json(t, &offsets, &sizes, &settings)).collect(),
-        );
-    }
-    if topics.is_empty() {
+    let told = Told { offsets, sizes, settings };
+    if topics.is_empty() && !args.json {
         return print("there are no topics\n");
     }
-    let blocks: Vec<String> =
-        topics.iter().map(|t| to_text(t, &offsets, &sizes, &settings)).collect();
-    print(&blocks.join("\n"))
+    print_each(topics.iter().map(Ok), args.json, |it| to_json(it, &told), |it| to_text(it, &told))
 }
 
-fn to_text(
-    topic: &MetadataResponseTopic,
-    offsets: &Offsets,
-    sizes: &Sizes,
-    settings: &Settings,
-) -> String {
+/// The answers about the topics, besides their metadata.
+struct Told {
+    offsets: Offsets,
+    sizes: Sizes,
+    settings: Settings,
+}
+
+fn to_text(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &Told) -> String {
     let mut text = format!("{}  id {}", name(topic), topic.topic_id);
     let partitions = plural(topic.partitions.len(), "partition");
     text.push_str(&format!("  {partitions} of {}", plural(replicas(topic), "replica")));
@@ -145,12 +141,7 @@ fn ids(brokers: &[BrokerId]) -> String {
     brokers.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
-fn to_json(
-    topic: &MetadataResponseTopic,
-    offsets: &Offsets,
-    sizes: &Sizes,
-    settings: &Settings,
-) -> Value {
+fn to_json(topic: &MetadataResponseTopic, Told { offsets, sizes, settings }: &Told) -> Value {
     let partitions = topic.partitions.iter().map(|partition| {
         let ends = ends(topic, partition, offsets);
         let known = ends.and_then(|ends| ends.as_ref().ok());

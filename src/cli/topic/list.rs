@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use super::super::output::{Table, print, print_json};
+use crate::cli::output::{Table, print, print_json};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{name, replicas};
 

@@ -32,8 +32,6 @@ pub struct TopicArgs {
     command: TopicCommand,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
 #[derive(Debug, Subcommand)]
 enum TopicCommand {
     Create(create::CreateArgs),

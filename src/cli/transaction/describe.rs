@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::ids;
 use super::partitions::{Open, open_in};
 use crate::cli::complain;
-use crate::cli::output::{Table, human_age, print, print_each, print_json};
+use crate::cli::output::{Table, human_age, or_dash, print, print_each, print_json};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::coordinator::Subject;
 use hutong_protocol::model::text::printable;
@@ -98,8 +98,7 @@ fn to_text(Told { coordinator, found, starts }: &Told) -> String {
     if !starts.is_empty() {
         let mut table = Table::new(2, &["TOPIC", "PARTITION", "START OFFSET"]);
         for ((topic, partition), start) in starts {
-            let start = start.map_or("-".to_owned(), |start| start.to_string());
-            table.row([printable(topic), partition.to_string(), start]);
+            table.row([printable(topic), partition.to_string(), or_dash(*start)]);
         }
         text.push_str(&table.render());
     }

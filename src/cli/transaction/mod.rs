@@ -32,8 +32,6 @@ pub struct TransactionArgs {
     command: TransactionCommand,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
 #[derive(Debug, Subcommand)]
 enum TransactionCommand {
     List(list::ListArgs),

@@ -29,8 +29,6 @@ pub struct UserArgs {
     command: UserCommand,
 }
 
-// Each command is described at its arguments, because a doc comment on a variant would replace
-// that.
 #[derive(Debug, Subcommand)]
 enum UserCommand {
     Create(change::CreateArgs),
