@@ -27,6 +27,29 @@ newest_installed() {
     echo "${found#* }"
 }
 
+# Makes the directory $scratch. When the script ends, it stops the broker, kills its other jobs and
+# removes the directory.
+make_scratch() {
+    scratch=$(mktemp -d)
+    trap end_jobs_and_scratch EXIT
+    trap 'exit 130' INT TERM
+}
+
+end_jobs_and_scratch() {
+    local pid
+    stop_broker || true
+    for pid in $(jobs -pr); do kill_job "$pid" 2>/dev/null || true; done
+    rm -rf "$scratch"
+}
+
+# kill_job PID: kills a child of this shell as kill -9 does, and waits for its end, so that its ports
+# are free again.
+kill_job() {
+    kill -KILL "$1" || return
+    # Hides the shell's message that the job was killed.
+    { wait "$1" || true; } 2>/dev/null
+}
+
 port_is_free() {
     ! (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null
 }
@@ -82,11 +105,8 @@ broker_is_alive() {
     [[ -n $broker_pid ]] && kill -0 "$broker_pid" 2>/dev/null
 }
 
-# Kills the broker as kill -9 does, and waits for its end, so that its ports are free again.
 kill_broker() {
-    kill -KILL "$broker_pid"
-    # Hides the shell's message that the job was killed.
-    { wait "$broker_pid" || true; } 2>/dev/null
+    kill_job "$broker_pid"
     broker_pid=
 }
 
