@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use crate::bystander::Arena;
-use crate::raw::{FETCH, create_topic, fetch, list_offsets, one_record, topic_name};
+use crate::raw::{FETCH, create_topic, fetch, list_offsets, topic_name};
 
 const PARTITIONS: i32 = 100;
 const REPEATS: usize = 20_000;
@@ -34,11 +34,8 @@ fn ask<R: Request>(arena: &Arena, what: &str, version: i16, request: &R) -> Opti
 #[test]
 fn what_is_named_twenty_thousand_times_is_answered_once_or_refused() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("t", PARTITIONS, &[]);
-    for _ in 0..20 {
-        assert_eq!(client.produce("t", 0, one_record(500_000)).0, 0);
-    }
+    let mut client = arena.broker.with_topic("t", PARTITIONS, &[]);
+    client.append("t", 0..20, 500_000);
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
     let request = MetadataRequest::default().with_topics(Some(vec![topic; REPEATS]));
     let answer = ask(&arena, "Metadata", 9, &request);

@@ -3,164 +3,121 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
+use rdkafka::Message;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
-use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
-use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
-use rdkafka::{ClientContext, Message};
+use rdkafka::producer::{Producer, ThreadedProducer};
+use rdkafka::topic_partition_list::Offset;
 
-use crate::broker::{Broker, Scratch, wait_until};
+use crate::broker::{Broker, Scratch};
 use crate::console::{self, run};
 use crate::full_disk::SmallDisk;
 use crate::nodes::Nodes;
+use crate::program::{HUTONG, Ran, ask};
 use crate::raw::{RawClient, one_record};
-use crate::records::{config, read_partition};
+use crate::records::{
+    IDEMPOTENT, Ledger, Records, committed, config, member, places, producer, read_partition, send,
+};
+use crate::waiting::{Background, LONG_PATIENCE, wait_until};
 
 const TOPIC: &str = "kept";
 const GROUP: &str = "readers";
 const PARTITIONS: i32 = 4;
-/// Debug builds are slow, and other tests use the same CPUs.
-const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Values by partition and offset.
-type Records = BTreeMap<(i32, i64), String>;
+/// The group's offset in each partition, as of the last commit that succeeded.
+type Committed = BTreeMap<i32, i64>;
 
-#[derive(Clone, Default)]
+/// The state of a load at one moment.
 struct Seen {
-    acknowledged: Arc<Mutex<Records>>,
-    /// The group's offset in each partition, as of the last commit that succeeded.
-    committed: Arc<Mutex<BTreeMap<i32, i64>>>,
-}
-
-impl ClientContext for Seen {}
-
-impl ProducerContext for Seen {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        let Ok(message) = result else { return };
-        let value = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
-        let place = (message.partition(), message.offset());
-        self.acknowledged.lock().unwrap().insert(place, value);
-    }
-}
-
-impl Seen {
-    fn acknowledged(&self) -> Records {
-        self.acknowledged.lock().unwrap().clone()
-    }
-
-    fn committed(&self) -> BTreeMap<i32, i64> {
-        self.committed.lock().unwrap().clone()
-    }
+    committed: Committed,
+    acknowledged: Records,
 }
 
 /// A producer, and a consumer that commits whatever it has read.
 struct Load {
-    seen: Seen,
-    ends: Arc<AtomicBool>,
-    threads: Vec<JoinHandle<()>>,
+    ledger: Ledger,
+    committed: Arc<Mutex<Committed>>,
+    threads: [Background; 2],
 }
 
 impl Load {
     fn start(bootstrap: &str) -> Load {
-        let (seen, ends) = (Seen::default(), Arc::new(AtomicBool::new(false)));
-        let mut threads = Vec::new();
-        for work in [produce, consume] {
-            let (bootstrap, seen, ends) = (bootstrap.to_owned(), seen.clone(), ends.clone());
-            threads.push(std::thread::spawn(move || work(&bootstrap, &seen, &ends)));
-        }
-        Load { seen, ends, threads }
+        let (ledger, committed) = (Ledger::default(), Arc::<Mutex<Committed>>::default());
+        let producer = producer(bootstrap, &IDEMPOTENT, &ledger);
+        let (at, noted) = (bootstrap.to_owned(), Arc::clone(&committed));
+        let produces = Background::start(move |goes_on| produce(&producer, goes_on));
+        let consumes = Background::start(move |goes_on| consume(&at, &noted, goes_on));
+        Load { ledger, committed, threads: [produces, consumes] }
     }
 
     /// Waits until this many more records are acknowledged and offsets are committed in every
     /// partition.
-    fn goes_on(&self, records: usize) {
-        let before = self.seen.acknowledged().len();
-        wait_until("records are acknowledged and read", PATIENCE, || {
-            let is_read = self.seen.committed().len() == PARTITIONS as usize;
-            is_read && self.seen.acknowledged().len() >= before + records
+    fn goes_on(&self, records: usize) -> Seen {
+        let before = self.ledger.count();
+        wait_until("records are acknowledged and read", LONG_PATIENCE, || {
+            let is_read = self.committed.lock().unwrap().len() == PARTITIONS as usize;
+            is_read && self.ledger.count() >= before + records
         });
+        // Offsets first: a record is acknowledged before its offset is committed, so no offset lies
+        // behind the acknowledged records.
+        let committed = self.committed.lock().unwrap().clone();
+        Seen { committed, acknowledged: self.ledger.records() }
     }
 
-    fn stop(self) -> Seen {
-        self.ends.store(true, Ordering::Relaxed);
-        self.threads.into_iter().for_each(|thread| thread.join().unwrap());
-        self.seen
+    fn stop(self) -> Records {
+        self.threads.into_iter().for_each(Background::stop);
+        self.ledger.records()
     }
 }
 
-fn produce(bootstrap: &str, seen: &Seen, ends: &AtomicBool) {
-    let mut settings = config(bootstrap);
-    settings.set("enable.idempotence", "true").set("message.timeout.ms", "300000");
-    let producer: ThreadedProducer<Seen> = settings.create_with_context(seen.clone()).unwrap();
-    for number in 0.. {
-        if ends.load(Ordering::Relaxed) {
-            break;
-        }
+fn produce(producer: &ThreadedProducer<Ledger>, goes_on: &dyn Fn() -> bool) {
+    for number in (0..).take_while(|_| goes_on()) {
         let value = format!("{number} {}", "filling".repeat(number % 300));
-        let record = BaseRecord::<(), str>::to(TOPIC).partition(number as i32 % PARTITIONS);
-        producer.send(record.payload(&value)).map_err(|(error, _)| error).unwrap();
+        send(producer, TOPIC, number as i32 % PARTITIONS, &value);
         if number % 50 == 0 {
             std::thread::sleep(Duration::from_millis(5));
         }
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(LONG_PATIENCE).unwrap();
 }
 
-fn consume(bootstrap: &str, seen: &Seen, ends: &AtomicBool) {
+fn consume(bootstrap: &str, committed: &Mutex<Committed>, goes_on: &dyn Fn() -> bool) {
     let mut settings = config(bootstrap);
     settings.set("group.id", GROUP).set("enable.auto.commit", "false");
     let consumer: BaseConsumer = settings.create().unwrap();
-    let mut list = TopicPartitionList::new();
-    for partition in 0..PARTITIONS {
-        list.add_partition_offset(TOPIC, partition, Offset::Beginning).unwrap();
-    }
-    consumer.assign(&list).unwrap();
+    consumer.assign(&places(TOPIC, (0..PARTITIONS).map(|it| (it, Offset::Beginning)))).unwrap();
     let mut read = BTreeMap::new();
-    while !ends.load(Ordering::Relaxed) {
+    while goes_on() {
         for _ in 0..20 {
             let Some(Ok(message)) = consumer.poll(Duration::from_millis(20)) else { break };
             read.insert(message.partition(), message.offset() + 1);
         }
-        let mut list = TopicPartitionList::new();
-        for (partition, next) in &read {
-            list.add_partition_offset(TOPIC, *partition, Offset::Offset(*next)).unwrap();
-        }
+        let list = places(TOPIC, read.iter().map(|(it, next)| (*it, Offset::Offset(*next))));
         if !read.is_empty() && consumer.commit(&list, CommitMode::Sync).is_ok() {
-            seen.committed.lock().unwrap().extend(read.clone());
+            committed.lock().unwrap().extend(read.clone());
         }
     }
 }
 
 fn backup(from: &Path, to: &Path, more: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+    let mut command = Command::new(HUTONG);
     command.arg("backup").args([from, to]).args(more).env_remove("HUTONG_BOOTSTRAP");
     command
 }
 
-fn said(output: &Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout.clone()).unwrap()
-}
-
 /// Runs a backup that must fail, and returns its error message.
 fn refused(from: &Path, to: &Path, more: &[&str]) -> String {
-    let output = backup(from, to, more).output().unwrap();
-    assert!(matches!(output.status.code(), Some(1 | 2)), "{output:?}");
-    String::from_utf8(output.stderr).unwrap()
+    let ran = Ran::of(&mut backup(from, to, more));
+    assert!(matches!(ran.code, 1 | 2), "{ran:?}");
+    ran.err
 }
 
 /// The topic's id and settings.
 fn facts(bootstrap: &str) -> (serde_json::Value, serde_json::Value) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-    command.args(["topic", "describe", TOPIC, "--json", "--bootstrap", bootstrap]);
-    let told = said(&command.output().unwrap());
+    let told = ask(bootstrap, &format!("topic describe {TOPIC} --json")).ok();
     let told: serde_json::Value = serde_json::from_str(&told).unwrap();
     let (id, settings) = (told[0]["id"].clone(), told[0]["configs"].clone());
     assert!(id.is_string() && !settings.is_null(), "{told}");
@@ -182,45 +139,29 @@ fn compare(bootstrap: &str, before: &Seen, end: &Records) -> BTreeMap<i32, i64> 
     for (place, value) in &here {
         assert_eq!(end.get(place), Some(value), "{place:?}");
     }
-    let missing = before.acknowledged().into_keys().find(|place| !here.contains_key(place));
+    let missing = before.acknowledged.keys().find(|place| !here.contains_key(place));
     assert_eq!(missing, None, "it was acknowledged before the copy was made");
-    let consumer: BaseConsumer = config(bootstrap).set("group.id", GROUP).create().unwrap();
-    let mut list = TopicPartitionList::new();
-    (0..PARTITIONS).for_each(|partition| _ = list.add_partition(TOPIC, partition));
-    for element in consumer.committed_offsets(list, PATIENCE).unwrap().elements() {
-        let Offset::Offset(offset) = element.offset() else { panic!("{element:?}") };
-        let partition = element.partition();
-        let (least, most) = (before.committed()[&partition], ends[&partition]);
+    for (partition, offset) in (0..).zip(committed(bootstrap, GROUP, TOPIC, PARTITIONS)) {
+        let (least, most) = (before.committed[&partition], ends[&partition]);
         assert!(least <= offset && offset <= most, "{least} <= {offset} <= {most}");
     }
     ends
 }
 
-/// A copy of what was seen up to now, which doesn't change any more.
-fn so_far(seen: &Seen) -> Seen {
-    let now = Seen::default();
-    // Offsets first: a record is acknowledged before its offset is committed, so no offset lies
-    // behind the acknowledged records.
-    *now.committed.lock().unwrap() = seen.committed();
-    *now.acknowledged.lock().unwrap() = seen.acknowledged();
-    now
-}
-
 #[test]
 fn a_node_is_copied_under_load_and_the_copy_has_all_that_was_acknowledged() {
-    let mut broker = Broker::start(2, &["--segment-bytes", "32MiB"]);
+    let mut broker = Broker::small(2, &[]);
     let settings = [("retention.ms", "86400000"), ("max.message.bytes", "2000000")];
-    RawClient::connect(&broker.address()).create_topic(TOPIC, PARTITIONS, &settings);
+    broker.with_topic(TOPIC, PARTITIONS, &settings);
     let load = Load::start(&broker.address());
-    load.goes_on(3000);
-    let before = so_far(&load.seen);
+    let before = load.goes_on(3000);
     let copy = Scratch::new();
     let to = copy.path.join("data");
-    let told = said(&backup(&broker.data_dir(), &to, &[]).output().unwrap());
+    let told = Ran::of(&mut backup(&broker.data_dir(), &to, &[])).ok();
     assert!(told.starts_with("node 0 is copied to "), "{told}");
     assert!(told.contains(": 1 topic, ") && told.ends_with(" in 2 journals\n"), "{told}");
     load.goes_on(1000);
-    let (end, original) = (load.stop().acknowledged(), facts(&broker.address()));
+    let (end, original) = (load.stop(), facts(&broker.address()));
     broker.kill();
 
     let mut copy = Broker::start_in(copy, 2, &["--no-pin"]);
@@ -229,13 +170,12 @@ fn a_node_is_copied_under_load_and_the_copy_has_all_that_was_acknowledged() {
     // The copy is a broker like any other: it accepts records, and still has them after a kill.
     let load = Load::start(&copy.address());
     load.goes_on(1000);
-    let more = load.stop().acknowledged();
+    let more = load.stop();
     for (partition, end) in ends {
         let first = more.range((partition, 0)..).next();
         assert_eq!(first.map(|(place, _)| *place), Some((partition, end)));
     }
-    copy.kill();
-    copy.restart();
+    copy.kill_and_restart();
     for partition in 0..PARTITIONS {
         let held = read_partition(&copy.address(), TOPIC, partition);
         let last = more.range((partition, 0)..(partition + 1, 0)).next_back().unwrap();
@@ -246,19 +186,17 @@ fn a_node_is_copied_under_load_and_the_copy_has_all_that_was_acknowledged() {
 #[test]
 fn one_node_of_three_is_copied_and_the_copy_goes_on_alone_but_not_among_the_others() {
     let mut nodes = Nodes::start(3, &[]);
-    let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();
-    let all = addresses.join(",");
-    RawClient::connect(&addresses[0]).create_topic(TOPIC, PARTITIONS, &[]);
+    let all = nodes.bootstrap();
+    nodes.all[0].with_topic(TOPIC, PARTITIONS, &[]);
     let load = Load::start(&all);
-    load.goes_on(1000);
-    let before = so_far(&load.seen);
+    let before = load.goes_on(1000);
     let (copy, from) = (Scratch::new(), nodes.all[1].data_dir());
     let to = copy.path.join("data");
-    let other = Broker::start(1, &["--segment-bytes", "32MiB"]);
+    let other = Broker::small(1, &[]);
     let why = refused(&from, &to, &["--bootstrap", &other.address()]);
     assert!(why.contains("is of the cluster") && why.contains("and"), "{why}");
     assert!(!to.exists(), "nothing is left of it");
-    let told = said(&backup(&from, &to, &["--bootstrap", &all]).output().unwrap());
+    let told = Ran::of(&mut backup(&from, &to, &["--bootstrap", &all])).ok();
     assert!(told.starts_with("node 2 is copied to "), "{told}");
     load.goes_on(500);
 
@@ -266,17 +204,17 @@ fn one_node_of_three_is_copied_and_the_copy_goes_on_alone_but_not_among_the_othe
     nodes.all[1].kill();
     nodes.all[1].lose_disk(copy);
     nodes.all[1].spawn();
-    wait_until("it ends", PATIENCE, || nodes.all[1].ended().is_some());
+    wait_until("it ends", LONG_PATIENCE, || nodes.all[1].ended().is_some());
     let why = "is a copy of node 2, and node 1@";
-    wait_until("it says why", PATIENCE, || nodes.all[1].said().contains(why));
+    nodes.all[1].wait_for_line(why, LONG_PATIENCE);
     nodes.all[1].kill();
     load.goes_on(500);
-    let end = load.stop().acknowledged();
+    let end = load.stop();
 
     nodes.all[0].kill();
     nodes.all[2].kill();
     nodes.all[1].restart();
-    compare(&addresses[1], &before, &end);
+    compare(&nodes.all[1].address(), &before, &end);
 }
 
 #[test]
@@ -285,11 +223,12 @@ fn a_copy_of_one_node_of_four_names_the_partitions_and_consumer_groups_that_it_l
     let at = &nodes.all[0].address();
     RawClient::connect(at).create_topic(TOPIC, 8, &[]);
     let groups: Vec<String> = (0..8).map(|number| format!("group-{number}")).collect();
-    let mut list = TopicPartitionList::new();
-    list.add_partition_offset(TOPIC, 0, Offset::Offset(0)).unwrap();
+    let list = places(TOPIC, [(0, Offset::Offset(0))]);
     for group in &groups {
-        let consumer: BaseConsumer = config(at).set("group.id", group).create().unwrap();
-        wait_until("it commits", PATIENCE, || consumer.commit(&list, CommitMode::Sync).is_ok());
+        let consumer = member(at, group);
+        wait_until("it commits", LONG_PATIENCE, || {
+            consumer.commit(&list, CommitMode::Sync).is_ok()
+        });
     }
     let lacks_one =
         |node: &&Broker| (1..4).any(|it| !node.data_dir().join(format!("group-{it}")).exists());
@@ -300,8 +239,7 @@ fn a_copy_of_one_node_of_four_names_the_partitions_and_consumer_groups_that_it_l
 
     let lines = (0..8).map(|it| format!("{{\"partition\":{it},\"value\":\"{it}\"}}\n"));
     console::produce(at, "kept --json --keep-partitions", lines.collect::<String>());
-    let told =
-        said(&backup(&from, &copy.path.join("data"), &["--bootstrap", at]).output().unwrap());
+    let told = Ran::of(&mut backup(&from, &copy.path.join("data"), &["--bootstrap", at])).ok();
     let node = told.split(' ').nth(1).unwrap();
     let copy = Broker::start_in(copy, 1, &["--no-pin", "--node-id", node]);
     let lacking = |all: Vec<String>, found: String| {
@@ -317,7 +255,7 @@ fn a_copy_of_one_node_of_four_names_the_partitions_and_consumer_groups_that_it_l
 
 #[test]
 fn the_manuals_recipe_brings_a_topic_back_byte_for_byte() {
-    let broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
+    let broker = Broker::small(1, &[]);
     let at = &broker.address();
     run(at, "topic create orders --partitions 4");
     let records = [
@@ -331,7 +269,7 @@ fn the_manuals_recipe_brings_a_topic_back_byte_for_byte() {
     let read = || [0, 1, 2, 3].map(|it| console::consume(at, &format!("orders --json -p {it}")));
     let (before, copy) = (read(), Scratch::new());
     assert_eq!(before.concat().lines().count(), records.len());
-    said(&backup(&broker.data_dir(), &copy.path.join("data"), &[]).output().unwrap());
+    Ran::of(&mut backup(&broker.data_dir(), &copy.path.join("data"), &[])).ok();
     run(at, "topic delete orders");
     let copy = Broker::start_in(copy, 1, &["--no-pin"]);
 
@@ -340,19 +278,16 @@ fn the_manuals_recipe_brings_a_topic_back_byte_for_byte() {
     let recipe = recipe.split_once("```").unwrap().0.replace("localhost:9192", &copy.address());
     let script = format!("set -e; hutong() {{ \"$0\" \"$@\"; }}\n{recipe}");
     let mut shell = Command::new("bash");
-    shell.args(["-c", &script, env!("CARGO_BIN_EXE_hutong")]).env("HUTONG_BOOTSTRAP", at);
-    said(&shell.output().unwrap());
+    shell.args(["-c", &script, HUTONG]).env("HUTONG_BOOTSTRAP", at);
+    Ran::of(&mut shell).ok();
     assert_eq!(read(), before);
 }
 
 #[test]
 fn what_can_be_no_copy_is_refused_and_one_that_was_cut_off_is_none() {
-    let broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic(TOPIC, 1, &[]);
-    for offset in 0..20 {
-        assert_eq!(client.produce(TOPIC, 0, one_record(1_000_000)), (0, offset));
-    }
+    let broker = Broker::small(1, &[]);
+    let mut client = broker.with_topic(TOPIC, 1, &[]);
+    client.append(TOPIC, 0..20, 1_000_000);
     let (from, scratch) = (broker.data_dir(), Scratch::new());
     let refuses = |to: &Path, why: &str| {
         let said = refused(&from, to, &[]);
@@ -369,25 +304,21 @@ fn what_can_be_no_copy_is_refused_and_one_that_was_cut_off_is_none() {
     let to = scratch.path.join("copy");
     let mut slow = backup(&from, &to, &["--per-second", "1MiB"]);
     let mut slow = slow.stdout(Stdio::null()).spawn().unwrap();
-    wait_until("something is copied", PATIENCE, || to.join("group-0").exists());
+    wait_until("something is copied", LONG_PATIENCE, || to.join("group-0").exists());
     slow.kill().unwrap();
     slow.wait().unwrap();
     refuses(&to, "has a copy that was cut off");
     let mut serve = crate::broker::serve(&to, crate::broker::free_ports(1), 1);
-    let output = serve.arg("--no-pin").output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && said.contains("holds groups but no hutong.json"), "{said}");
+    let ran = Ran::of(serve.arg("--no-pin"));
+    assert!(!ran.is_ok() && ran.err.contains("holds groups but no hutong.json"), "{ran:?}");
 }
 
 #[test]
 fn a_full_disk_ends_a_copy_of_which_nothing_is_left() {
     let Some(disk) = SmallDisk::mount() else { return };
-    let broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic(TOPIC, 1, &[]);
-    for offset in 0..320 {
-        assert_eq!(client.produce(TOPIC, 0, one_record(1_000_000)), (0, offset));
-    }
+    let broker = Broker::small(1, &[]);
+    let mut client = broker.with_topic(TOPIC, 1, &[]);
+    client.append(TOPIC, 0..320, 1_000_000);
     let why = refused(&broker.data_dir(), &disk.path().join("copy"), &[]);
     assert!(why.contains("is full: free some space") && why.lines().count() == 1, "{why}");
     assert!(!disk.path().join("copy").exists());

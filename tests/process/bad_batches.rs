@@ -2,14 +2,13 @@
 
 use std::io::Write;
 
-use hutong::kafka::record_batch::{Producer, build_batch};
-use hutong::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_DEFAULT};
-use kafka_protocol::messages::{
-    MetadataRequest, ProduceRequest, metadata_request::MetadataRequestTopic,
-};
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use crate::bystander::Arena;
 use crate::raw::{Answer, PRODUCE, create_topic, frame_of, one_record, produce, topic_name};
+use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_DEFAULT};
 
 const CORRUPT_MESSAGE: i16 = 2;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
@@ -29,10 +28,7 @@ fn altered(at: usize, bytes: &[u8]) -> Vec<u8> {
 
 /// A good batch with some bytes replaced, and with the checksum of the new bytes.
 fn altered_with_crc(at: usize, bytes: &[u8]) -> Vec<u8> {
-    let mut batch = altered(at, bytes);
-    let crc = hutong::kafka::crc::crc32c(&batch[21..]);
-    batch[17..21].copy_from_slice(&crc.to_be_bytes());
-    batch
+    sealed(altered(at, bytes))
 }
 
 fn three_records() -> Vec<u8> {
@@ -43,11 +39,11 @@ fn three_records() -> Vec<u8> {
 #[test]
 fn each_wrong_batch_gets_the_error_that_kafka_gives() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("batches", 1, &[]);
+    let mut client = arena.broker.with_topic("batches", 1, &[]);
     client.create_topic("small", 1, &[("max.message.bytes", "1000")]);
     let good = three_records();
     let two = [good.clone(), good.clone()].concat();
+    let (most, one_too_many) = (i32::MAX.to_be_bytes(), (good.len() as u32 - 11).to_be_bytes());
     let cases = [
         ("wrong crc", altered(17, &[1, 2, 3, 4]), CORRUPT_MESSAGE),
         ("a flipped bit", altered(70, &[0xee]), CORRUPT_MESSAGE),
@@ -55,32 +51,20 @@ fn each_wrong_batch_gets_the_error_that_kafka_gives() {
         ("magic 1", altered(16, &[1]), UNSUPPORTED_FOR_MESSAGE_FORMAT),
         ("magic 3", altered(16, &[3]), INVALID_RECORD),
         ("magic -1", altered(16, &[0xff]), INVALID_RECORD),
-        (
-            "more records than bytes",
-            altered_with_crc(57, &[0x7f, 0xff, 0xff, 0xff]),
-            INVALID_RECORD,
-        ),
+        ("more records than bytes", altered_with_crc(57, &most), INVALID_RECORD),
         ("four records of three", altered_with_crc(57, &[0, 0, 0, 4]), INVALID_RECORD),
         ("no records", altered_with_crc(57, &[0, 0, 0, 0]), INVALID_RECORD),
         ("-1 records", altered_with_crc(57, &[0xff; 4]), INVALID_RECORD),
         ("last offset delta 0", altered_with_crc(23, &[0, 0, 0, 0]), INVALID_RECORD),
-        (
-            "last offset delta 2^31-1",
-            altered_with_crc(23, &[0x7f, 0xff, 0xff, 0xff]),
-            INVALID_RECORD,
-        ),
+        ("last offset delta 2^31-1", altered_with_crc(23, &most), INVALID_RECORD),
         ("last offset delta -1", altered_with_crc(23, &[0xff; 4]), INVALID_RECORD),
         ("codec 7", altered_with_crc(21, &[0, 7]), UNSUPPORTED_COMPRESSION_TYPE),
         ("a control batch", altered_with_crc(21, &[0, 0x20]), INVALID_RECORD),
         ("a producer without a sequence", altered_with_crc(43, &[0; 8]), INVALID_RECORD),
         ("length 0", altered(8, &[0; 4]), CORRUPT_MESSAGE),
         ("length -1", altered(8, &[0xff; 4]), CORRUPT_MESSAGE),
-        ("length 2^31-1", altered(8, &[0x7f, 0xff, 0xff, 0xff]), MESSAGE_TOO_LARGE),
-        (
-            "length one too many",
-            altered(8, &(good.len() as u32 - 11).to_be_bytes()),
-            INVALID_RECORD,
-        ),
+        ("length 2^31-1", altered(8, &most), MESSAGE_TOO_LARGE),
+        ("length one too many", altered(8, &one_too_many), INVALID_RECORD),
         ("half a header", good[..30].to_vec(), INVALID_RECORD),
         ("three bytes", good[..3].to_vec(), INVALID_RECORD),
         ("no bytes", Vec::new(), INVALID_RECORD),
@@ -112,9 +96,8 @@ fn a_wrong_batch_that_wants_no_answer_gets_a_closed_connection() {
     arena.finish("a wrong batch with acks=0");
 }
 
-/// Three records behind a header that names this codec. `compress` compresses the records.
-fn compressed(codec: u8, compress: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
-    let plain = three_records();
+/// A batch whose header names this codec. `compress` compresses its records.
+fn compressed(plain: &[u8], codec: u8, compress: Compress) -> Vec<u8> {
     let mut batch = [&plain[..61], &compress(&plain[61..])].concat();
     batch[22] = codec;
     sealed(batch)
@@ -172,11 +155,10 @@ const CODECS: [(u8, Compress); 5] =
 #[test]
 fn a_record_count_that_lies_is_refused_with_every_codec() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("counts", 1, &[]);
+    let mut client = arena.broker.with_topic("counts", 1, &[]);
     let mut end = 0;
     for (codec, compress) in CODECS {
-        let good = compressed(codec, compress);
+        let good = compressed(&three_records(), codec, compress);
         for records in [1, 2, 4, 1000, i32::MAX] {
             let answer = client.produce("counts", 0, claiming(&good, records));
             assert_eq!(answer.0, INVALID_RECORD, "codec {codec}, {records} records");
@@ -202,9 +184,8 @@ fn a_record_count_that_lies_is_refused_with_every_codec() {
 #[test]
 fn the_widest_zstd_windows_are_taken_and_searched() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("windows", 1, &[]);
-    let batch = compressed(4, zstd_22);
+    let mut client = arena.broker.with_topic("windows", 1, &[]);
+    let batch = compressed(&three_records(), 4, zstd_22);
     assert_eq!(batch[61 + 5], 17 << 3, "a window of 2^(10 + 17) bytes");
     assert_eq!(client.produce("windows", 0, batch.clone()), (0, 0));
     // All records have the timestamp 1. A lookup finds the first of them in the compressed batch.
@@ -218,24 +199,19 @@ fn the_widest_zstd_windows_are_taken_and_searched() {
 #[test]
 fn a_bomb_is_refused_and_keeps_nobody_waiting() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("bombs", 1, &[]);
+    let mut client = arena.broker.with_topic("bombs", 1, &[]);
     // One value of zeros, a little larger than the broker decompresses for a request.
     let zeros = vec![0; PRODUCE_DECOMPRESSED_BYTES_MAX as usize];
     let plain = build_batch(&[(None, &zeros[..])], 1, Producer::NONE);
     for (codec, compress) in [(1, gzip as Compress), (3, lz4), (4, zstd)] {
-        let mut bomb = [&plain[..61], &compress(&plain[61..])].concat();
-        bomb[22] = codec;
-        let bomb = sealed(bomb);
+        let bomb = compressed(&plain, codec, compress);
         assert!(bomb.len() < RECORD_BATCH_BYTES_DEFAULT, "codec {codec}: {}", bomb.len());
         // Many at once: the broker must serve the bystander in between.
         for id in 0..10 {
             client.send(&frame_of(PRODUCE, id, &produce("bombs", 0, -1, bomb.clone())));
         }
         for id in 0..10 {
-            let response = client.try_receive::<ProduceRequest>(PRODUCE, id).unwrap();
-            let partition = &response.responses[0].partition_responses[0];
-            assert_eq!(partition.error_code, MESSAGE_TOO_LARGE, "codec {codec}");
+            assert_eq!(client.produced(id).error_code, MESSAGE_TOO_LARGE, "codec {codec}");
         }
     }
     assert_eq!(client.produce("bombs", 0, three_records()), (0, 0));
@@ -245,8 +221,7 @@ fn a_bomb_is_refused_and_keeps_nobody_waiting() {
 #[test]
 fn a_topic_that_believes_its_producers_harms_only_their_readers() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("liars", 1, &[("hutong.check.compressed", "false")]);
+    let mut client = arena.broker.with_topic("liars", 1, &[("hutong.check.compressed", "false")]);
     // In this topic only compressed records go unchecked. The broker still checks each byte of
     // structure in the others.
     let mut refused = 0;

@@ -3,28 +3,27 @@
 use std::net::Shutdown;
 use std::time::{Duration, Instant};
 
-use hutong::kafka::api::{API_VERSIONS_KEY, APIS};
-use hutong::limits::FRAME_BYTES_MAX;
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::Decodable;
 
 use crate::bystander::Arena;
+use crate::dice::Dice;
 use crate::raw::{Answer, PRODUCE, RawClient, frame_around, frame_of, one_record, produce};
+use hutong::kafka::api::{API_VERSIONS_KEY, APIS};
+use hutong::limits::FRAME_BYTES_MAX;
 
-/// Random bytes, the same in every run.
-struct Noise(u64);
+/// From one to `len_max` random bytes.
+fn noise(dice: &mut Dice, len_max: usize) -> Vec<u8> {
+    (0..=dice.roll(len_max)).map(|_| dice.roll(256) as u8).collect()
+}
 
-impl Noise {
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0
-    }
-
-    fn bytes(&mut self, len: usize) -> Vec<u8> {
-        (0..len).map(|_| self.next() as u8).collect()
-    }
+/// Sends bytes and then closes its side, since the broker waits for the rest of what looks like the
+/// start of a long frame.
+fn send_all(arena: &Arena, bytes: &[u8]) -> RawClient {
+    let mut client = arena.client();
+    client.send(bytes);
+    let _ = client.stream.shutdown(Shutdown::Write);
+    client
 }
 
 /// Sends bytes after which the connection must be closed.
@@ -42,25 +41,16 @@ fn bytes_that_are_no_frames_close_the_connection() {
     }
     must_close(&arena, "HTTP", b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
     must_close(&arena, "TLS", &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 0, 0, 0, 0, 0]);
-    let mut noise = Noise(0x9e37_79b9_7f4a_7c15);
+    // The noise is the same in every run.
+    let dice = &mut Dice(1);
     for round in 0..300 {
-        let len = 1 + noise.next() as usize % 5000;
-        let mut client = arena.client();
-        client.send(&noise.bytes(len));
-        // The broker waits for the rest of what looks like the start of a long frame, so the client
-        // closes its side.
-        let _ = client.stream.shutdown(Shutdown::Write);
-        assert_eq!(client.answer(), Answer::Closed, "noise {round}");
+        assert_eq!(send_all(&arena, &noise(dice, 5000)).answer(), Answer::Closed, "noise {round}");
     }
     // Now the noise comes in frames: the length is right, the rest isn't.
     for round in 0..300 {
-        let len = 1 + noise.next() as usize % 300;
-        let mut frame = (len as u32).to_be_bytes().to_vec();
-        frame.extend(noise.bytes(len));
-        let mut client = arena.client();
-        client.send(&frame);
-        let _ = client.stream.shutdown(Shutdown::Write);
-        assert_eq!(client.answer(), Answer::Closed, "framed noise {round}");
+        let body = noise(dice, 300);
+        let frame = [&(body.len() as u32).to_be_bytes()[..], &body].concat();
+        assert_eq!(send_all(&arena, &frame).answer(), Answer::Closed, "framed noise {round}");
     }
     arena.finish("bytes that are no frames");
 }
@@ -89,9 +79,8 @@ fn frames_cut_off_or_begun_or_in_single_bytes_cost_the_others_nothing() {
     for byte in &request[..] {
         client.send(&[*byte]);
     }
-    let answer = client.try_receive::<ProduceRequest>(PRODUCE, 1);
     // 3 is UNKNOWN_TOPIC_OR_PARTITION: there is no partition 7.
-    assert_eq!(answer.unwrap().responses[0].partition_responses[0].error_code, 3);
+    assert_eq!(client.produced(1).error_code, 3);
     arena.check_memory();
     let mut large = arena.client();
     let began = Instant::now();
@@ -156,9 +145,7 @@ fn counts_of_two_thousand_million_allocate_nothing() {
                     if flexible { &[0xff, 0xff, 0xff, 0xff, 7] } else { &[0x7f, 0xff, 0xff, 0xff] };
                 body.extend_from_slice(count);
                 body.extend_from_slice(&[0; 8]);
-                let mut client = arena.client();
-                client.send(&frame_around(api.key, version, flexible, &body));
-                let _ = client.stream.shutdown(Shutdown::Write);
+                let mut client = send_all(&arena, &frame_around(api.key, version, flexible, &body));
                 // Some of these are valid requests and get a response. In the end the connection is
                 // closed in any case.
                 while matches!(client.answer(), Answer::Frame(_)) {}

@@ -5,25 +5,19 @@
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
 
 use crate::broker::Broker;
 use crate::raw::{PRODUCE, RawClient, one_record, produce};
+use crate::waiting::Background;
 
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The pause between two measurements of what the machine does to other processes.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
-
-/// The CPUs that this process may use.
-fn cpus() -> Vec<usize> {
-    let set = sched_getaffinity(Pid::from_raw(0)).unwrap();
-    (0..CpuSet::count()).filter(|cpu| set.is_set(*cpu).unwrap()).collect()
-}
 
 /// Pins the calling thread to this CPU.
 fn pin(cpu: usize) {
@@ -34,43 +28,29 @@ fn pin(cpu: usize) {
 
 #[test]
 fn for_one_minute_no_answer_takes_a_second_beside_a_busy_loop() {
-    let cpus = cpus();
+    let cpus = hutong::config::allowed_cpus().unwrap();
     let (shared, free) = (cpus[0], *cpus.last().unwrap());
     let flags = ["--cpus", &shared.to_string(), "--segment-bytes", "32MiB"];
     let broker = Broker::start_placed(1, &flags);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("hog", 1, &[]);
+    let mut client = broker.with_topic("hog", 1, &[]);
     let disk = File::create(broker.data_dir().join("probe")).unwrap();
-    let stop = AtomicBool::new(false);
-    let (durable, received, wakeups, writes) = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            pin(shared);
-            while !stop.load(Ordering::Relaxed) {
-                std::hint::spin_loop();
-            }
-        });
-        let wakeups = scope.spawn(|| {
-            pin(shared);
-            measure_until(&stop, || std::thread::sleep(PROBE_PAUSE))
-        });
-        let writes = scope.spawn(|| {
-            pin(free);
-            measure_until(&stop, || {
-                disk.write_all_at(&[1; 4096], 0).unwrap();
-                disk.sync_data().unwrap();
-            })
-        });
-        // If the client panics, the hog must be stopped all the same: the scope waits for all its
-        // threads.
-        let asked = scope.spawn(|| {
-            pin(free);
-            ask_for_a_minute(&mut client)
-        });
-        let asked = asked.join();
-        stop.store(true, Ordering::Relaxed);
-        let (durable, received) = asked.unwrap();
-        (durable, received, wakeups.join().unwrap(), writes.join().unwrap())
+    let _hog = Background::start(move |goes_on| {
+        pin(shared);
+        while goes_on() {
+            std::hint::spin_loop();
+        }
     });
+    let wakeups = measure(shared, || std::thread::sleep(PROBE_PAUSE));
+    let writes = measure(free, move || {
+        disk.write_all_at(&[1; 4096], 0).unwrap();
+        disk.sync_data().unwrap();
+    });
+    let asked = std::thread::spawn(move || {
+        pin(free);
+        ask_for_a_minute(&mut client)
+    });
+    let (durable, received) = asked.join().unwrap();
+    let (wakeups, writes) = (wakeups.stop(), writes.stop());
     println!("beside a hog: durable answers {}", shown(&durable));
     println!("  answers that wait for no disk {}", shown(&received));
     println!("  a thread that sleeps for {PROBE_PAUSE:?} {}", shown(&wakeups));
@@ -103,16 +83,19 @@ fn ask_for_a_minute(client: &mut RawClient) -> (Histogram<u64>, Histogram<u64>) 
     answers.into()
 }
 
-/// Measures again and again how long something takes, until it is told to stop.
-fn measure_until(stop: &AtomicBool, mut something: impl FnMut()) -> Histogram<u64> {
-    let mut took = histogram();
-    while !stop.load(Ordering::Relaxed) {
-        let began = Instant::now();
-        something();
-        took.record(began.elapsed().as_micros() as u64).unwrap();
-        std::thread::sleep(PROBE_PAUSE);
-    }
-    took
+/// Measures again and again how long something takes on a CPU, until it is stopped.
+fn measure(cpu: usize, something: impl Fn() + Send + 'static) -> Background<Histogram<u64>> {
+    Background::start(move |goes_on| {
+        pin(cpu);
+        let mut took = histogram();
+        while goes_on() {
+            let began = Instant::now();
+            something();
+            took.record(began.elapsed().as_micros() as u64).unwrap();
+            std::thread::sleep(PROBE_PAUSE);
+        }
+        took
+    })
 }
 
 fn histogram() -> Histogram<u64> {

@@ -16,9 +16,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::network::Namespace;
+use crate::program::HUTONG;
+use crate::raw::RawClient;
+use crate::waiting::{PATIENCE, wait_until};
 
-/// Debug builds are slow, and other tests use the same CPUs.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Another test may take a free port first. Then other ports are tried.
 pub const PORT_TRIES: usize = 20;
 
@@ -47,9 +48,12 @@ struct Running {
 impl Broker {
     /// Starts a broker with a new data directory. Its shards aren't pinned to CPUs.
     pub fn start(shards: u16, flags: &[&str]) -> Broker {
-        let mut flags = flags.to_vec();
-        flags.push("--no-pin");
-        Broker::start_placed(shards, &flags)
+        Broker::start_placed(shards, &[flags, &["--no-pin"]].concat())
+    }
+
+    /// Like `start`, with the smallest segments.
+    pub fn small(shards: u16, flags: &[&str]) -> Broker {
+        Broker::start(shards, &[&["--segment-bytes", "32MiB"], flags].concat())
     }
 
     /// Like `start`, but `flags` say which CPUs the shards use.
@@ -93,6 +97,18 @@ impl Broker {
     pub fn restart(&mut self) -> Duration {
         assert!(self.child.is_none(), "it runs");
         self.try_start().unwrap_or_else(|said| panic!("the broker did not restart: {said}"))
+    }
+
+    /// Kills it and starts it again. Returns how long it took until it was ready.
+    pub fn kill_and_restart(&mut self) -> Duration {
+        self.kill();
+        self.restart()
+    }
+
+    /// The same after a clean stop.
+    pub fn stop_and_restart(&mut self) -> Duration {
+        self.stop_cleanly();
+        self.restart()
     }
 
     /// Restarts it with another number of shards.
@@ -181,7 +197,7 @@ impl Broker {
     pub fn try_start(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
         let wait_ready = self.begin();
-        let is_ready = wait_ready.recv_timeout(READY_TIMEOUT);
+        let is_ready = wait_ready.recv_timeout(PATIENCE);
         let took = began.elapsed();
         if is_ready.is_err() {
             self.kill();
@@ -259,6 +275,29 @@ impl Broker {
         let took = began.elapsed();
         running.reader.join().unwrap();
         (status, took)
+    }
+
+    /// Stops it. It must end with success.
+    #[track_caller]
+    pub fn stop_cleanly(&mut self) {
+        assert!(self.stop().0.success(), "{}", self.said());
+    }
+
+    /// A new connection to shard 0.
+    pub fn client(&self) -> RawClient {
+        RawClient::connect(&self.address())
+    }
+
+    /// Makes a topic. Returns the connection that was used for it.
+    pub fn with_topic(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> RawClient {
+        let mut client = self.client();
+        client.create_topic(name, partitions, configs);
+        client
+    }
+
+    /// Waits until it has printed these words.
+    pub fn wait_for_line(&self, words: &str, timeout: Duration) {
+        wait_until(words, timeout, || self.said().contains(words));
     }
 
     /// The address of shard 0.
@@ -351,7 +390,7 @@ pub fn serve(data_dir: &Path, port: u16, shards: u16) -> Command {
 
 fn serve_at(data_dir: &Path, listen: Option<SocketAddr>, shards: u16) -> Command {
     let other = std::env::var_os("HUTONG_BIN").filter(|name| !name.is_empty());
-    let mut command = Command::new(other.unwrap_or(env!("CARGO_BIN_EXE_hutong").into()));
+    let mut command = Command::new(other.unwrap_or(HUTONG.into()));
     command
         .arg("serve")
         .arg("--data-dir")
@@ -424,13 +463,4 @@ pub fn free_ports(count: u16) -> u16 {
         }
     }
     panic!("found no {count} free ports in a row");
-}
-
-/// Waits for something to become true.
-pub fn wait_until(what: &str, timeout: Duration, mut is_true: impl FnMut() -> bool) {
-    let by = Instant::now() + timeout;
-    while !is_true() {
-        assert!(Instant::now() < by, "{what}: not within {timeout:?}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -2,12 +2,12 @@
 //! nothing.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::broker::{Broker, wait_until};
+use crate::broker::Broker;
 use crate::raw::{RawClient, one_record};
+use crate::waiting::{Background, wait_until};
 
 /// The longest that one of its requests may take.
 const LATENCY_MAX: Duration = Duration::from_secs(2);
@@ -18,37 +18,33 @@ const RSS_MAX: u64 = 400 << 20;
 pub struct Arena {
     pub broker: Broker,
     open_files: usize,
-    stop: Arc<AtomicBool>,
     /// How many pairs of requests were answered.
     rounds: Arc<AtomicU64>,
-    bystander: Option<JoinHandle<Duration>>,
+    bystander: Background<Duration>,
 }
 
 impl Arena {
     pub fn new(flags: &[&str]) -> Arena {
-        let flags = [&["--segment-bytes", "32MiB"], flags].concat();
-        let broker = Broker::start(1, &flags);
-        let mut client = RawClient::connect(&broker.address());
-        client.create_topic("bystander", 1, &[]);
+        let broker = Broker::small(1, flags);
+        let mut client = broker.with_topic("bystander", 1, &[]);
         // The first write and the first read may open files that stay open, so both come before the
         // count.
         assert_eq!(client.produce("bystander", 0, one_record(100)).0, 0);
         let open_files = broker.open_files();
-        let stop = Arc::new(AtomicBool::new(false));
         let rounds = Arc::new(AtomicU64::new(0));
-        let (stopped, counted) = (stop.clone(), rounds.clone());
-        let bystander = std::thread::spawn(move || behave(client, &stopped, &counted));
-        Arena { broker, open_files, stop, rounds, bystander: Some(bystander) }
+        let counted = rounds.clone();
+        let bystander = Background::start(move |goes_on| behave(client, goes_on, &counted));
+        Arena { broker, open_files, rounds, bystander }
     }
 
     /// A connection of its own.
     pub fn client(&self) -> RawClient {
-        RawClient::connect(&self.broker.address())
+        self.broker.client()
     }
 
     /// Call this when the other clients are gone. Checks that the bystander noticed nothing, that
     /// memory is bounded and that files are closed.
-    pub fn finish(mut self, what: &str) {
+    pub fn finish(self, what: &str) {
         let rss = self.check_memory();
         // Segments are opened when they are first used, so a few more files are no leak.
         let open_files_max = self.open_files + 8;
@@ -59,8 +55,7 @@ impl Arena {
         wait_until("the bystander goes on", Duration::from_secs(20), || {
             self.rounds.load(Ordering::Relaxed) > before + 10
         });
-        self.stop.store(true, Ordering::Relaxed);
-        let worst = self.bystander.take().unwrap().join().expect("the bystander got an error");
+        let worst = self.bystander.stop();
         println!(
             "{what}: the bystander made {} requests, the slowest took {:?}; {} MB resident, {} \
              files open",
@@ -81,10 +76,10 @@ impl Arena {
 }
 
 /// Produces and fetches until it is stopped. Returns how long the slowest request took.
-fn behave(mut client: RawClient, stopped: &AtomicBool, rounds: &AtomicU64) -> Duration {
+fn behave(mut client: RawClient, goes_on: &dyn Fn() -> bool, rounds: &AtomicU64) -> Duration {
     let mut worst = Duration::ZERO;
     let mut next = 1;
-    while !stopped.load(Ordering::Relaxed) {
+    while goes_on() {
         let began = Instant::now();
         assert_eq!(client.produce("bystander", 0, one_record(100)), (0, next));
         let produced = began.elapsed();

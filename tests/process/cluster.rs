@@ -2,26 +2,24 @@
 //! random, while clients produce and read numbered records.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use hutong::journal::format::Entry;
-use hutong::model::position::Position;
-use hutong_load::verify::Running;
 use nix::sys::signal::Signal;
 
-use crate::broker::{Broker, free_ports, wait_until};
+use crate::broker::{Broker, free_ports};
 use crate::dice::Dice;
+use crate::disk::{journal_entries, segment_path};
 use crate::network::Network;
-use crate::progress::wait_for_records;
+use crate::nodes::bootstrap_of;
+use crate::progress::{PERSISTENT, finish, finish_whole, start_load, wait_for_records};
+use crate::waiting::{LONG_PATIENCE, wait_until};
 
 const NODES: usize = 3;
 /// How long the nodes are disturbed, unless HUTONG_CHAOS_SECONDS says otherwise.
 const CHAOS_SECONDS: u64 = 30;
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
-const SEGMENT_BYTES: u64 = 32 << 20;
+const LOAD: &str = "--partitions 6 --rate 3000";
 
 /// Starts the nodes. If the system permits it, they get a network that the test can cut.
 fn start_nodes() -> (Vec<Broker>, Option<Network>) {
@@ -42,18 +40,9 @@ fn start_nodes() -> (Vec<Broker>, Option<Network>) {
     }
     nodes.iter_mut().for_each(Broker::spawn);
     for node in &nodes {
-        wait_until("a node serves", PROGRESS_TIMEOUT, || node.said().contains("hutong ready:"));
+        node.wait_for_line("hutong ready:", LONG_PATIENCE);
     }
     (nodes, network)
-}
-
-fn start_load(nodes: &[Broker], flags: &str) -> Running {
-    let brokers: Vec<String> = nodes.iter().map(Broker::address).collect();
-    let line = format!(
-        "--brokers {} --partitions 6 --rate 3000 --duration 1day --request-timeout 1s {flags}",
-        brokers.join(",")
-    );
-    Running::start(line.split(' ')).unwrap()
 }
 
 fn end_of_chaos() -> Instant {
@@ -136,7 +125,7 @@ fn chaos() {
     let until = end_of_chaos();
     let mut dice = Dice::new();
     let (mut nodes, mut network) = start_nodes();
-    let running = start_load(&nodes, "--idempotent --delivery-timeout 10m");
+    let running = start_load(&bootstrap_of(&nodes), &format!("{LOAD} {PERSISTENT}"));
     wait_for_records(&running, 1000);
     let mut done: BTreeMap<&str, u32> = BTreeMap::new();
     while Instant::now() < until {
@@ -149,12 +138,8 @@ fn chaos() {
         heal(&mut nodes[node], &mut network);
         wait_for_records(&running, 500 + dice.roll(3) as u64 * 1000);
     }
-    running.stop_sending();
-    let report = running.finish().unwrap();
-    println!("{done:?}\n{report}");
-    assert!(report.is_clean(), "{report}");
-    assert_eq!(report.acknowledged, report.sent, "no record is left without an outcome");
-    assert_eq!(report.read, report.sent);
+    println!("{done:?}");
+    finish_whole(running);
     wait_for_equal_journals(&nodes);
 }
 
@@ -172,7 +157,7 @@ fn transactions_in_chaos() {
     // Some faults outlast these times, so brokers abort transactions and clients give commits up.
     let flags = "--transactions --producers 8 --consumers 2 --batch-records 2 \
                  --transaction-timeout 3s --delivery-timeout 4s";
-    let running = start_load(&nodes, flags);
+    let running = start_load(&bootstrap_of(&nodes), &format!("{LOAD} {flags}"));
     wait_for_records(&running, 1000);
     let until = end_of_chaos();
     let mut done: BTreeMap<&str, u32> = BTreeMap::new();
@@ -193,38 +178,23 @@ fn transactions_in_chaos() {
         hit.for_each(|node| heal(&mut nodes[node], &mut network));
         wait_for_records(&running, 500 + dice.roll(3) as u64 * 1000);
     }
-    running.stop_sending();
-    let report = running.finish().unwrap();
-    println!("{done:?}\n{report}");
+    println!("{done:?}");
+    let report = finish(running);
     assert!(report.is_clean(), "{report}");
     assert_eq!(report.read, report.acknowledged + report.unknown_but_there);
     wait_for_equal_journals(&nodes);
 }
 
 fn wait_for_equal_journals(nodes: &[Broker]) {
-    wait_until("the journals are equal", PROGRESS_TIMEOUT, || {
+    wait_until("the journals are equal", LONG_PATIENCE, || {
         let journals: Vec<_> = nodes.iter().map(|node| journals(&node.data_dir())).collect();
         journals.iter().all(|it| *it == journals[0] && it.iter().any(|group| group.len() > 10))
     });
 }
 
-/// The checksums of all entries of each group of a node.
-fn journals(data_dir: &Path) -> Vec<Vec<u32>> {
-    (0..NODES).map(|group| journal(&data_dir.join(format!("group-{group}")))).collect()
-}
-
-fn journal(dir: &Path) -> Vec<u32> {
-    let mut checksums = Vec::new();
-    for segment in 0.. {
-        let Ok(bytes) = fs::read(dir.join(format!("segment-{segment:020}.journal"))) else { break };
-        let base = segment * SEGMENT_BYTES;
-        let mut at = 4096;
-        while at < bytes.len()
-            && let Some(entry) = Entry::read(&bytes[at..], Position(base + at as u64))
-        {
-            checksums.push(entry.crc);
-            at = (entry.end().0 - base) as usize;
-        }
-    }
-    checksums
+/// The positions and checksums of all entries of each group of a node.
+fn journals(dir: &Path) -> Vec<BTreeMap<u64, u32>> {
+    let segments = |group| (0..).take_while(move |it| segment_path(dir, group, *it).exists());
+    let journal = |group| journal_entries(dir, group, &Vec::from_iter(segments(group)));
+    (0..NODES as u32).map(journal).collect()
 }

@@ -1,6 +1,5 @@
 //! Tests what `hutong cluster status` says about real nodes, also when some of them are down.
 
-use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -8,29 +7,17 @@ use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::Value;
 
-use crate::broker::{Broker, wait_until};
+use crate::broker::Broker;
 use crate::nodes::Nodes;
+use crate::program::{Ran, ask};
 use crate::raw::{RawClient, one_record};
-use crate::scrape::Scrape;
-
-/// Enough for elections, restarts and catching up, in a debug build on a busy machine.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-
-fn status(bootstrap: &str, flags: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-    command.args(["cluster", "status", "--bootstrap", bootstrap]).args(flags).output().unwrap()
-}
+use crate::scrape::{METRICS, Scrape};
+use crate::waiting::{PATIENCE, wait_for, wait_until};
 
 /// The exit code and the JSON report.
 fn report(bootstrap: &str) -> (i32, Value) {
-    let output = status(bootstrap, &["--json"]);
-    let said = String::from_utf8(output.stderr).unwrap();
-    let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{said}"));
-    (output.status.code().unwrap(), report)
-}
-
-fn text(output: &[u8]) -> String {
-    String::from_utf8(output.to_vec()).unwrap()
+    let ran = ask(bootstrap, "cluster status --json");
+    (ran.code, serde_json::from_str(&ran.out).unwrap_or_else(|_| panic!("{ran:?}")))
 }
 
 fn verdict(report: &Value) -> &str {
@@ -41,23 +28,13 @@ fn groups(report: &Value) -> &[Value] {
     report["groups"].as_array().unwrap()
 }
 
-/// Appends a record to partition 0, whichever node leads it.
-fn produce(nodes: &Nodes, topic: &str) {
-    wait_until("a record is taken", CHANGE_TIMEOUT, || {
-        nodes.all.iter().filter(|node| node.runs()).any(|node| {
-            let mut client = RawClient::connect(&node.address());
-            client.produce(topic, 0, one_record(100)).0 == 0
-        })
-    });
-}
-
 #[test]
 fn a_node_that_dies_is_told_of_and_so_is_its_return() {
-    let mut nodes = Nodes::start(3, &["--metrics", "127.0.0.1:0"]);
+    let mut nodes = Nodes::start(3, &METRICS);
     let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();
     let all = addresses.join(",");
     RawClient::connect(&addresses[0]).create_topic("t", 1, &[]);
-    produce(&nodes, "t");
+    nodes.at_leader(PATIENCE, |client| client.produce("t", 0, one_record(100)).0 == 0);
     let well = "all 3 groups have a leader and a majority; no replica lags";
     let healthy = at_rest(&nodes, &all, well);
     assert_eq!(healthy["healthy"], Value::Bool(true), "{healthy}");
@@ -80,29 +57,27 @@ fn a_node_that_dies_is_told_of_and_so_is_its_return() {
     let others: Vec<String> = others.collect();
     let bootstrap = format!("{},{}", addresses[leader - 1], others.join(","));
     let gone = format!("node {leader} is not reachable; all 3 groups have a leader");
-    wait_until("the others lead", CHANGE_TIMEOUT, || verdict(&report(&all).1).starts_with(&gone));
-    produce(&nodes, "t");
+    wait_until("the others lead", PATIENCE, || verdict(&report(&all).1).starts_with(&gone));
+    nodes.at_leader(PATIENCE, |client| client.produce("t", 0, one_record(100)).0 == 0);
     let lags = |report: &Value| {
         let dead = |group: &Value| group["replicas"][leader - 1].clone();
         groups(report).iter().map(dead).all(|dead| dead["heard"] == false)
             && verdict(report).contains("lag")
     };
-    wait_until("it lags and is silent", CHANGE_TIMEOUT, || lags(&report(&bootstrap).1));
+    wait_until("it lags and is silent", PATIENCE, || lags(&report(&bootstrap).1));
     let lacks = format!("node {leader} lacks ");
-    let mut said = String::new();
     // This holds only while there is no election, so it may take several tries.
-    wait_until("it says so", CHANGE_TIMEOUT, || {
-        let output = status(&bootstrap, &[]);
-        said = text(&output.stdout);
-        let last = said.lines().last().unwrap_or_default();
-        output.status.success() && last.starts_with(&gone) && said.contains(&lacks)
+    let said = wait_for("it says so", PATIENCE, || {
+        let Ran { code, out, .. } = ask(&bootstrap, "cluster status");
+        let last = out.lines().last().unwrap_or_default();
+        (code == 0 && last.starts_with(&gone) && out.contains(&lacks)).then_some(out)
     });
     let line = said.lines().find(|line| line.contains(&addresses[leader - 1])).unwrap();
     assert!(line.contains("not reachable") && line.contains("refused"), "{said}");
     assert!(said.contains("(silent)"), "{said}");
 
     nodes.all[leader - 1].restart();
-    wait_until("all is well again", CHANGE_TIMEOUT, || verdict(&report(&all).1) == well);
+    wait_until("all is well again", PATIENCE, || verdict(&report(&all).1) == well);
     let (_, back) = report(&all);
     for (group, before) in groups(&back).iter().zip(groups(&healthy)) {
         let committed = |group: &Value| group["committed"].as_i64().unwrap();
@@ -117,7 +92,7 @@ fn a_node_that_dies_is_told_of_and_so_is_its_return() {
 /// nodes' metrics agree. On a busy machine there may be an election now and then, after which
 /// leadership returns.
 fn at_rest(nodes: &Nodes, bootstrap: &str, well: &str) -> Value {
-    let by = Instant::now() + CHANGE_TIMEOUT;
+    let by = Instant::now() + PATIENCE;
     loop {
         let (code, told) = report(bootstrap);
         let mut leaders = groups(&told).iter().zip(1..);
@@ -171,11 +146,12 @@ fn without_a_majority_it_names_the_groups_and_fails() {
     let last = nodes.all[2].address();
     nodes.all[0].kill();
     nodes.all[1].kill();
-    let without = |output: &Output| text(&output.stderr).contains("3 of 3 groups without a leader");
-    wait_until("nobody leads", CHANGE_TIMEOUT, || without(&status(&last, &[])));
-    let output = status(&last, &[]);
-    let (told, said) = (text(&output.stdout), text(&output.stderr));
-    assert_eq!(output.status.code(), Some(1), "{told}{said}");
+    let status = || ask(&last, "cluster status");
+    wait_until("nobody leads", PATIENCE, || {
+        status().err.contains("3 of 3 groups without a leader")
+    });
+    let Ran { code, out: told, err: said } = status();
+    assert_eq!(code, 1, "{told}{said}");
     assert_eq!(said.lines().count(), 1, "{said}");
     assert!(said.contains("(0, 1, 2): nodes 1, 2 are not reachable"), "{said}");
     assert!(told.contains("none") && told.contains("not reachable"), "{told}");
@@ -184,14 +160,14 @@ fn without_a_majority_it_names_the_groups_and_fails() {
     nodes.all[0].spawn();
     nodes.all[1].spawn();
     let well = "all 3 groups have a leader and a majority; no replica lags";
-    wait_until("all is well again", CHANGE_TIMEOUT, || {
-        status(&last, &["--json"]).status.success() && verdict(&self::report(&last).1) == well
+    wait_until("all is well again", PATIENCE, || {
+        ask(&last, "cluster status --json").is_ok() && verdict(&self::report(&last).1) == well
     });
 }
 
 #[test]
 fn a_lone_node_is_its_own_majority() {
-    let broker = Broker::start(2, &["--segment-bytes", "32MiB"]);
+    let broker = Broker::small(2, &[]);
     for shard in 0..2 {
         let (code, report) = report(&broker.shard_address(shard));
         let well = "all 2 groups have a leader and a majority; no replica lags";

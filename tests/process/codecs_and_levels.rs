@@ -1,14 +1,12 @@
 //! Tests every codec and every acknowledgement level with librdkafka.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rdkafka::client::ClientContext;
-use rdkafka::message::{DeliveryResult, Message};
-use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
+use rdkafka::producer::Producer;
 
-use crate::broker::{Broker, wait_until};
-use crate::records::{config, create_topic, read_partition, watermarks};
+use crate::broker::Broker;
+use crate::records::{Ledger, create_topic, producer, read_partition, send, watermarks};
+use crate::waiting::wait_until;
 
 const PARTITIONS: i32 = 4;
 const RECORDS: usize = 40;
@@ -16,48 +14,21 @@ const RECORDS: usize = 40;
 const CODECS: [&str; 4] = ["none", "gzip", "snappy", "lz4"];
 const LEVELS: [&str; 7] = ["0", "1", "all", "2", "3", "4", "5"];
 
-/// Keeps what was acknowledged: each record's partition, offset and value.
-#[derive(Clone, Default)]
-struct Acknowledged(Arc<Mutex<Vec<(i32, i64, String)>>>);
-
-impl ClientContext for Acknowledged {}
-
-impl ProducerContext for Acknowledged {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        let message = result.as_ref().unwrap_or_else(|(error, _)| panic!("not delivered: {error}"));
-        let value = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
-        self.0.lock().unwrap().push((message.partition(), message.offset(), value));
-    }
-}
-
 /// Sends a few records to each partition and waits until all are acknowledged. Returns them in the
 /// order in which they were sent.
-fn send(
-    bootstrap: &str,
-    topic: &str,
-    settings: &[(&str, &str)],
-    label: &str,
-) -> Vec<(i32, i64, String)> {
-    let acknowledged = Acknowledged::default();
-    let mut config = config(bootstrap);
-    config.set("linger.ms", "5");
-    for (key, value) in settings {
-        config.set(*key, *value);
-    }
-    let producer: ThreadedProducer<Acknowledged> =
-        config.create_with_context(acknowledged.clone()).unwrap();
+fn send_all(bootstrap: &str, settings: &[(&str, &str)], label: &str) -> Vec<(i32, i64, String)> {
+    let ledger = Ledger::default();
+    let producer = producer(bootstrap, &[&[("linger.ms", "5")], settings].concat(), &ledger);
     for number in 0..RECORDS {
         for partition in 0..PARTITIONS {
             // Some of these values compress well, some hardly, some not at all.
             let value = format!("{label}/{partition}/{number}/{}", "so long ".repeat(number * 5));
-            let record = BaseRecord::<(), str>::to(topic).partition(partition).payload(&value);
-            producer.send(record).map_err(|(error, _)| error).unwrap();
+            send(&producer, "all", partition, &value);
         }
     }
     producer.flush(Duration::from_secs(60)).unwrap();
-    let mut acknowledged = std::mem::take(&mut *acknowledged.0.lock().unwrap());
+    ledger.assert_no_failure();
+    let mut acknowledged = std::mem::take(&mut *ledger.acknowledged.lock().unwrap());
     // Deliveries are reported on two threads, the producer's own and this one, so they may be out
     // of order.
     let number = |value: &str| value.split('/').nth(2).and_then(|it| it.parse::<usize>().ok());
@@ -67,7 +38,7 @@ fn send(
 
 #[test]
 fn every_codec_at_every_level_comes_back_as_it_was_sent() {
-    let broker = Broker::start(2, &["--segment-bytes", "32MiB"]);
+    let broker = Broker::small(2, &[]);
     let bootstrap = broker.address();
     create_topic(&bootstrap, "all", PARTITIONS);
     let mut expected = vec![Vec::new(); PARTITIONS as usize];
@@ -83,7 +54,7 @@ fn every_codec_at_every_level_comes_back_as_it_was_sent() {
     }
     for settings in plans {
         let label = format!("{settings:?}");
-        let acknowledged = send(&bootstrap, "all", &settings, &label);
+        let acknowledged = send_all(&bootstrap, &settings, &label);
         rounds += 1;
         let end = (rounds * RECORDS) as i64;
         assert_eq!(acknowledged.len(), RECORDS * PARTITIONS as usize, "{label}");
@@ -111,7 +82,7 @@ fn every_codec_at_every_level_comes_back_as_it_was_sent() {
 
 #[test]
 fn a_partition_lives_on_one_shard_and_the_other_says_so() {
-    let broker = Broker::start(2, &["--segment-bytes", "32MiB"]);
+    let broker = Broker::small(2, &[]);
     create_topic(&broker.address(), "placed", PARTITIONS);
     let mut served = Vec::new();
     for shard in 0..2 {

@@ -7,17 +7,19 @@ mod groups;
 use std::fs::File;
 use std::io::Write;
 use std::ops::Range;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::broker::{Scratch, kill_with_test, wait_until};
+use crate::broker::{Scratch, kill_with_test};
 use crate::group_members::PATIENCE;
+use crate::program::{HUTONG, Process};
+use crate::waiting::wait_until;
 
 /// A command that runs, with its output in files.
 pub struct Tool {
-    child: Child,
+    child: Process,
     dir: Scratch,
 }
 
@@ -30,16 +32,16 @@ impl Tool {
     fn start_into(bootstrap: &str, line: &str, output: Option<Stdio>) -> Tool {
         let dir = Scratch::new();
         let file = |name| File::create(dir.path.join(name)).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+        let mut command = Command::new(HUTONG);
         command.args(line.split_whitespace()).args(["--bootstrap", bootstrap]);
         command.stdin(Stdio::piped()).stdout(output.unwrap_or(file("out").into()));
         kill_with_test(command.stderr(file("err")));
-        Tool { child: command.spawn().unwrap(), dir }
+        Tool { child: Process(command.spawn().unwrap()), dir }
     }
 
     fn feed(&mut self, input: impl AsRef<[u8]>) -> &mut Tool {
         // A command that refuses its input doesn't read the rest.
-        let _ = self.child.stdin.as_mut().unwrap().write_all(input.as_ref());
+        let _ = self.child.0.stdin.as_mut().unwrap().write_all(input.as_ref());
         self
     }
 
@@ -57,22 +59,15 @@ impl Tool {
 
     /// Ends the input, expects this exit code, and returns the output.
     pub fn ends_with(&mut self, code: i32) -> String {
-        drop(self.child.stdin.take());
-        wait_until("the command ends", PATIENCE, || self.child.try_wait().unwrap().is_some());
-        assert_eq!(self.child.wait().unwrap().code(), Some(code), "{}", self.said());
+        drop(self.child.0.stdin.take());
+        wait_until("the command ends", PATIENCE, || self.child.0.try_wait().unwrap().is_some());
+        assert_eq!(self.child.0.wait().unwrap().code(), Some(code), "{}", self.said());
         self.printed()
     }
 
     fn interrupt(&mut self) -> String {
-        kill(Pid::from_raw(self.child.id() as i32), Signal::SIGINT).unwrap();
+        kill(Pid::from_raw(self.child.0.id() as i32), Signal::SIGINT).unwrap();
         self.ends_with(0)
-    }
-}
-
-impl Drop for Tool {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

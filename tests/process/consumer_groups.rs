@@ -1,60 +1,32 @@
 //! Tests consumer groups with real consumers, while the broker and members are killed.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::time::Instant;
 
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
-use rdkafka::topic_partition_list::Offset;
+use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::producer::Producer;
 
-use crate::broker::{Broker, wait_until};
+use crate::broker::Broker;
 use crate::group_members::{
     GROUP, Member, MemberProcess, PARTITIONS, PATIENCE, Protocol, Seen, TOPIC, share,
 };
 use crate::nodes::Nodes;
-use crate::raw::RawClient;
-use crate::records::{config, create_topic};
+use crate::program::ask;
+use crate::records::{IDEMPOTENT, Ledger, config, create_topic, producer, send};
+use crate::waiting::wait_until;
 
 fn produce(bootstrap: &str, from: usize, to: usize) {
-    let producer: ThreadedProducer<rdkafka::producer::DefaultProducerContext> = config(bootstrap)
-        .set("enable.idempotence", "true")
-        .set("message.timeout.ms", "300000")
-        .create()
-        .unwrap();
+    let producer = producer(bootstrap, &IDEMPOTENT, &Ledger::default());
     for number in from..to {
-        let (payload, partition) = (number.to_string(), (number as i32) % PARTITIONS);
-        let record = BaseRecord::<(), str>::to(TOPIC).partition(partition).payload(&payload);
-        producer.send(record).map_err(|(error, _)| error).unwrap();
+        send(&producer, TOPIC, number as i32 % PARTITIONS, &number.to_string());
     }
     producer.flush(PATIENCE).unwrap();
 }
 
 fn committed(bootstrap: &str) -> Vec<i64> {
-    let consumer: BaseConsumer = config(bootstrap).set("group.id", GROUP).create().unwrap();
-    let mut list = rdkafka::TopicPartitionList::new();
-    for partition in 0..PARTITIONS {
-        list.add_partition(TOPIC, partition);
-    }
-    let until = Instant::now() + PATIENCE;
-    let offsets = loop {
-        match consumer.committed_offsets(list.clone(), PATIENCE) {
-            // Leadership may just be moving, as after a node's return.
-            Err(KafkaError::MetadataFetch(RDKafkaErrorCode::NotCoordinator))
-                if Instant::now() < until => {}
-            offsets => break offsets.unwrap(),
-        }
-    };
-    let offset = |element: rdkafka::topic_partition_list::TopicPartitionListElem<'_>| match element
-        .offset()
-    {
-        Offset::Offset(offset) => offset,
-        _ => -1,
-    };
-    offsets.elements().into_iter().map(offset).collect()
+    crate::records::committed(bootstrap, GROUP, TOPIC, PARTITIONS)
 }
 
 fn wait_until_committed(bootstrap: &str, offset: i64) {
@@ -84,6 +56,17 @@ fn shorten_sessions(bootstrap: &str, broker: i32) {
     });
 }
 
+/// Starts two members, and waits until they have read and committed the first 300 records.
+fn two_members(bootstrap: &str, protocol: Protocol) -> (Seen, [Member; 2]) {
+    produce(bootstrap, 0, 300);
+    let seen = Seen::default();
+    let members = [(); 2].map(|()| Member::start(bootstrap, protocol, &seen));
+    wait_until("two members share", PATIENCE, || share(&members.each_ref()));
+    wait_until("all is read", PATIENCE, || seen.has_all(300));
+    wait_until_committed(bootstrap, 50);
+    (seen, members)
+}
+
 #[test]
 fn members_share_and_go_on_while_the_broker_and_members_are_killed() {
     share_and_go_on(Protocol::Classic);
@@ -95,21 +78,14 @@ fn members_of_the_new_protocol_share_and_go_on_as_well() {
 }
 
 fn share_and_go_on(protocol: Protocol) {
-    let mut broker = Broker::start(2, &["--segment-bytes", "32MiB"]);
+    let mut broker = Broker::small(2, &[]);
     let bootstrap = broker.address();
     create_topic(&bootstrap, TOPIC, PARTITIONS);
     shorten_sessions(&bootstrap, 0);
-    produce(&bootstrap, 0, 300);
-    let seen = Seen::default();
-    let first = Member::start(&bootstrap, protocol, &seen);
-    let second = Member::start(&bootstrap, protocol, &seen);
-    wait_until("two members share", PATIENCE, || share(&[&first, &second]));
-    wait_until("all is read", PATIENCE, || seen.has_all(300));
-    wait_until_committed(&bootstrap, 50);
+    let (seen, [first, second]) = two_members(&bootstrap, protocol);
 
     // Committed offsets are back after the restart, and the members go on by themselves.
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     assert_eq!(committed(&bootstrap), vec![50; 6], "committed offsets are back after a kill");
     produce(&bootstrap, 300, 600);
     wait_until("all is read after a kill", PATIENCE, || seen.has_all(600));
@@ -141,28 +117,17 @@ fn share_and_go_on(protocol: Protocol) {
     drop((first, third));
 
     the_command_line_sees_it(&broker, protocol);
-    assert!(broker.stop().0.success());
-    broker.restart();
+    broker.stop_and_restart();
     assert_eq!(committed(&bootstrap), vec![20; 6], "a stop keeps what was set");
-}
-
-fn hutong(broker: &Broker, args: &[&str]) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_hutong"))
-        .args(args)
-        .args(["--bootstrap", &broker.address()])
-        .output()
-        .unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8(text).unwrap())
 }
 
 /// Checks what `hutong group` says about the group after all members have left.
 fn the_command_line_sees_it(broker: &Broker, protocol: Protocol) {
-    let list = || hutong(broker, &["group", "list"]).1;
+    let group = |line: &str| ask(&broker.address(), &format!("group {line}"));
     wait_until("the group is empty", PATIENCE, || {
-        list().lines().any(|line| line.starts_with(GROUP) && line.contains("Empty"))
+        group("list").out.lines().any(|line| line.starts_with(GROUP) && line.contains("Empty"))
     });
-    let (_, described) = hutong(broker, &["group", "describe", GROUP, "--json"]);
+    let described = group(&format!("describe {GROUP} --json")).said();
     let described: serde_json::Value = serde_json::from_str(&described).unwrap();
     let kind = if protocol == Protocol::Classic { "classic" } else { "consumer" };
     assert_eq!(described[0]["type"], kind, "{described}");
@@ -170,24 +135,20 @@ fn the_command_line_sees_it(broker: &Broker, protocol: Protocol) {
     assert_eq!(partitions.len(), PARTITIONS as usize, "{described}");
     assert!(partitions.iter().all(|p| p["lag"] == 0 && p["committed"] == 250), "{described}");
 
-    let reset = ["group", "reset-offsets", GROUP, "--topic", TOPIC, "--to-offset", "20"];
-    let (done, said) = hutong(broker, &reset);
-    assert!(done && said.contains("nothing was changed"), "{said}");
+    let reset = format!("reset-offsets {GROUP} --topic {TOPIC} --to-offset 20");
+    group(&reset).expect(0, "nothing was changed");
     assert_eq!(committed(&broker.address()), vec![250; 6], "a dry run changes nothing");
-    let (done, said) = hutong(broker, &[&reset[..], &["--execute"]].concat());
-    assert!(done && said.contains("6 offsets of group group set"), "{said}");
+    group(&format!("{reset} --execute")).expect(0, "6 offsets of group group set");
     assert_eq!(committed(&broker.address()), vec![20; 6]);
 
-    let (done, said) = hutong(broker, &["group", "describe", "nobody"]);
-    assert!(!done && said.contains("there is no such group"), "{said}");
-    let (done, said) = hutong(broker, &["group", "delete", "nobody"]);
-    assert!(!done && said.contains("can't delete group nobody"), "{said}");
+    group("describe nobody").expect(1, "there is no such group");
+    group("delete nobody").expect(1, "can't delete group nobody");
 }
 
 /// The node that coordinates the group.
 fn coordinator(nodes: &Nodes) -> Option<usize> {
     let node = nodes.all.iter().find(|node| node.runs())?;
-    let (_, described) = hutong(node, &["group", "describe", GROUP, "--json"]);
+    let described = ask(&node.address(), &format!("group describe {GROUP} --json")).said();
     let described: serde_json::Value = serde_json::from_str(&described).ok()?;
     // Nodes are numbered from 1. A broker's id is a thousand times its node's number, plus the
     // shard.
@@ -206,17 +167,10 @@ fn members_of_the_new_protocol_go_on_where_another_node_coordinates() {
 
 fn go_on_elsewhere(protocol: Protocol) {
     let mut nodes = Nodes::start(3, &[]);
-    let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();
-    let bootstrap = addresses.join(",");
-    RawClient::connect(&addresses[0]).create_topic(TOPIC, PARTITIONS, &[]);
+    let bootstrap = nodes.bootstrap();
+    nodes.all[0].with_topic(TOPIC, PARTITIONS, &[]);
     shorten_sessions(&bootstrap, 1000);
-    produce(&bootstrap, 0, 300);
-    let seen = Seen::default();
-    let first = Member::start(&bootstrap, protocol, &seen);
-    let second = Member::start(&bootstrap, protocol, &seen);
-    wait_until("two members share", PATIENCE, || share(&[&first, &second]));
-    wait_until("all is read", PATIENCE, || seen.has_all(300));
-    wait_until_committed(&bootstrap, 50);
+    let (seen, [first, second]) = two_members(&bootstrap, protocol);
     for round in 0..2 {
         wait_until("somebody coordinates", PATIENCE, || coordinator(&nodes).is_some());
         let node = coordinator(&nodes).unwrap();

@@ -3,20 +3,20 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use hutong::kafka::error_code::ErrorCode;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, FetchRequest, GroupId, JoinGroupRequest, MetadataRequest,
-    ProduceRequest,
-};
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::resource::{Resource, getrlimit};
 
-use crate::broker::wait_until;
+use crate::broker::Broker;
 use crate::bystander::Arena;
 use crate::nodes::Nodes;
-use crate::raw::{FETCH, PRODUCE, RawClient, fetch, frame_of, one_record, produce, topic_name};
+use crate::raw::{
+    FETCH, PRODUCE, RawClient, fetch, frame_of, join, one_record, produce, topic_name,
+};
 use crate::scrape::Scrape;
+use crate::waiting::wait_until;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::runtime::host::raise_open_files;
 
 const METADATA: i16 = 12;
 const CROWD: usize = 10_000;
@@ -32,17 +32,12 @@ const JOIN: i16 = 2;
 /// after the other.
 const CONNECTIONS: usize = 100;
 
-/// Raises this process's limit of open files as far as it may. Returns the new limit.
-fn raise_open_files() -> usize {
-    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
-    usize::try_from(hard).unwrap_or(usize::MAX)
-}
-
 #[test]
 fn ten_thousand_connections_that_say_nothing_are_noticed_by_nobody() {
     let arena = Arena::new(&[]);
-    let count = CROWD.min(raise_open_files() - DESCRIPTORS_KEPT);
+    raise_open_files();
+    let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    let count = CROWD.min(limit as usize - DESCRIPTORS_KEPT);
     let before = arena.broker.open_files();
     let rss = arena.broker.rss();
     let began = Instant::now();
@@ -70,8 +65,7 @@ fn ten_thousand_connections_that_say_nothing_are_noticed_by_nobody() {
 #[test]
 fn three_thousand_long_polls_on_one_partition_are_answered_by_one_record() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("polled", 1, &[]);
+    let mut client = arena.broker.with_topic("polled", 1, &[]);
     raise_open_files();
     let mut pollers: Vec<RawClient> = (0..POLLERS).map(|_| arena.client()).collect();
     for poller in &mut pollers {
@@ -82,9 +76,7 @@ fn three_thousand_long_polls_on_one_partition_are_answered_by_one_record() {
     let began = Instant::now();
     assert_eq!(client.produce("polled", 0, one_record(100)), (0, 0));
     for poller in &mut pollers {
-        let answer = poller.try_receive::<FetchRequest>(FETCH, 1).unwrap();
-        let records = answer.responses[0].partitions[0].records.clone().unwrap();
-        assert!(!records.is_empty());
+        assert!(!poller.fetched(1).is_empty());
     }
     println!("{} long polls answered in {:?}", pollers.len(), began.elapsed());
     drop(pollers);
@@ -114,24 +106,22 @@ fn nodes_reach_each_other_however_many_clients_there_are() {
     let mut nodes = Nodes::start(3, &["--connections-max", "1", "--metrics", "127.0.0.1:0"]);
     // One client for each node uses up the limit. More connections that say nothing then find no
     // room.
-    let mut clients: Vec<RawClient> =
-        nodes.all.iter().map(|node| RawClient::connect(&node.address())).collect();
+    let mut clients: Vec<RawClient> = nodes.all.iter().map(Broker::client).collect();
     let metadata = MetadataRequest::default().with_topics(None);
     for client in &mut clients {
         assert!(client.try_call(METADATA, &metadata).is_ok());
     }
-    let silent = nodes.all.iter().map(|node| RawClient::connect(&node.address()));
+    let silent = nodes.all.iter().map(Broker::client);
     let _silent: Vec<RawClient> = silent.collect();
     // The restarted node connects to both others, and neither of them connects to it.
-    nodes.all[0].kill();
-    nodes.all[0].restart();
+    nodes.all[0].kill_and_restart();
     wait_until("all nodes are connected", Duration::from_secs(60), || {
         let connected = |node| Scrape::of(node).sum("hutong_peers_connected", &[]);
         nodes.all.iter().all(|node| connected(node) == 2.0)
     });
     for (node, client) in nodes.all.iter().zip(&mut clients).skip(1) {
         assert!(client.try_call(METADATA, &metadata).is_ok(), "it was there before");
-        let refused = RawClient::connect(&node.address()).try_call(METADATA, &metadata);
+        let refused = node.client().try_call(METADATA, &metadata);
         assert!(refused.is_err(), "a second client");
     }
 }
@@ -139,12 +129,9 @@ fn nodes_reach_each_other_however_many_clients_there_are() {
 #[test]
 fn readers_that_never_read_are_owed_no_more_than_a_bounded_amount() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("big", 1, &[]);
+    let mut client = arena.broker.with_topic("big", 1, &[]);
     // More records than the cache holds, so that some are read from disk and others from memory.
-    for _ in 0..120 {
-        assert_eq!(client.produce("big", 0, one_record(1 << 20 >> 1)).0, 0);
-    }
+    client.append("big", 0..120, 512 << 10);
     let greedy = |correlation_id, offset| {
         frame_of(FETCH, correlation_id, &fetch("big", 0, offset, 64 << 20, 0))
     };
@@ -173,8 +160,7 @@ fn readers_that_never_read_are_owed_no_more_than_a_bounded_amount() {
 #[test]
 fn ten_thousand_produce_requests_and_a_closed_connection_leave_nothing_behind() {
     let arena = Arena::new(&[]);
-    let mut client = arena.client();
-    client.create_topic("pipelined", 1, &[]);
+    let mut client = arena.broker.with_topic("pipelined", 1, &[]);
     for round in 0..5 {
         let mut hasty = arena.client();
         let mut requests = Vec::new();
@@ -186,8 +172,7 @@ fn ten_thousand_produce_requests_and_a_closed_connection_leave_nothing_behind() 
         // Only in the last round the client waits for its responses, which must come in order.
         if round == 4 {
             for number in 0..PIPELINED {
-                let answer = hasty.try_receive::<ProduceRequest>(PRODUCE, number).unwrap();
-                assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+                assert_eq!(hasty.produced(number).error_code, 0);
             }
         }
     }
@@ -197,14 +182,10 @@ fn ten_thousand_produce_requests_and_a_closed_connection_leave_nothing_behind() 
     arena.finish("pipelined requests");
 }
 
-fn group(name: &str) -> GroupId {
-    GroupId(StrBytes::from_string(name.to_string()))
-}
-
 /// The heartbeat of a member of the new protocol. It joins with epoch 0 and leaves with -1.
-fn heartbeat(name: &str, member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
+fn heartbeat(name: &'static str, member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     let request = ConsumerGroupHeartbeatRequest::default()
-        .with_group_id(group(name))
+        .with_group_id(GroupId(name.into()))
         .with_member_id(StrBytes::from_string(member.to_string()))
         .with_member_epoch(epoch);
     if epoch != 0 {
@@ -257,14 +238,7 @@ fn ten_thousand_members_that_come_and_go_harm_no_other_group() {
 fn ten_thousand_classic_members_that_join_and_vanish_hold_nobody_up_for_long() {
     let arena = Arena::new(&[]);
     raise_open_files();
-    let protocol =
-        JoinGroupRequestProtocol::default().with_name(StrBytes::from_static_str("range"));
-    let join = JoinGroupRequest::default()
-        .with_group_id(group("restless"))
-        .with_session_timeout_ms(6000)
-        .with_rebalance_timeout_ms(10_000)
-        .with_protocol_type(StrBytes::from_static_str("consumer"))
-        .with_protocols(vec![protocol]);
+    let join = join("restless", 6000, 10_000);
     for _ in 0..CROWD / WAVE {
         let mut wave: Vec<RawClient> = (0..WAVE).map(|_| arena.client()).collect();
         wave.iter_mut().for_each(|client| client.send(&frame_of(JOIN, 1, &join)));

@@ -1,20 +1,15 @@
 //! Tests journals that were damaged while the broker was down, before the last checkpoint. A start
 //! doesn't read that part, so readers find the damage.
 
-use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
+use crate::broker::Broker;
+use crate::disk::Place;
+use crate::program::hutong;
+use crate::raw::{KAFKA_STORAGE_ERROR, RawClient};
 use hutong::kafka::record_batch::{Producer, batches, build_batch};
 
-use crate::broker::{Broker, wait_until};
-use crate::raw::RawClient;
-
-const KAFKA_STORAGE_ERROR: i16 = 56;
 const RECORDS: i64 = 40;
-const SEGMENT_BYTES: u64 = 32 << 20;
 /// How long the broker's message about the damage may take on a busy machine.
 const TOLD_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -33,29 +28,6 @@ fn fill(client: &mut RawClient, topics: &[&str]) {
     }
 }
 
-/// The segment of group 0 that contains these bytes, and their place in it.
-fn find(data_dir: &Path, bytes: &[u8]) -> (u64, u64) {
-    for segment in 0.. {
-        let held = fs::read(segment_path(data_dir, segment)).expect("it is in one of them");
-        if let Some(at) = held.windows(bytes.len()).position(|held| held == bytes) {
-            return (segment, at as u64);
-        }
-    }
-    unreachable!("the loop ends by itself")
-}
-
-fn segment_path(data_dir: &Path, segment: u64) -> std::path::PathBuf {
-    data_dir.join(format!("group-0/segment-{segment:020}.journal"))
-}
-
-fn flip(data_dir: &Path, segment: u64, at: u64) {
-    let path = segment_path(data_dir, segment);
-    let file = File::options().read(true).write(true).open(path).unwrap();
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, at).unwrap();
-    file.write_all_at(&[byte[0] ^ 1], at).unwrap();
-}
-
 /// The error of one fetch, and the offsets of all batches that it returned.
 fn fetch(client: &mut RawClient, topic: &str, offset: i64) -> (i16, Vec<i64>) {
     let (error, end, start, records) = client.fetch(topic, 0, offset);
@@ -68,26 +40,25 @@ fn fetch(client: &mut RawClient, topic: &str, offset: i64) -> (i16, Vec<i64>) {
 /// flip. Returns the broker and the entry's position.
 fn damaged(place: impl Fn(u64, u64) -> u64) -> (Broker, u64) {
     // The scrub is off, as it might find the damage before a reader does.
-    let flags = ["--segment-bytes", "32MiB", "--scrub-per-second", "0"];
-    let mut broker = Broker::start(1, &flags);
-    let mut client = RawClient::connect(&broker.address());
+    let mut broker = Broker::small(1, &["--scrub-per-second", "0"]);
+    let mut client = broker.client();
     for topic in ["hurt", "fine"] {
         client.create_topic(topic, 1, &[]);
     }
     fill(&mut client, &["hurt", "fine"]);
     // A stop takes a checkpoint, so the next start reads nothing of what was written up to now.
-    assert!(broker.stop().0.success(), "{}", broker.said());
-    let (segment, at) = find(&broker.data_dir(), value("hurt", 20).as_bytes());
+    broker.stop_cleanly();
+    let Place { path, at } = Place::find(&broker.data_dir(), &value("hurt", 20));
     let entry = at / 4096 * 4096;
-    flip(&broker.data_dir(), segment, place(entry, at));
+    Place { path, at: place(entry, at) }.flip();
     broker.restart();
-    (broker, segment * SEGMENT_BYTES + entry)
+    (broker, entry)
 }
 
 /// Checks what must hold wherever in the entry the damage is. Behind it, the records `from` this
 /// offset on can be read.
 fn check(mut broker: Broker, position: u64, from: i64) {
-    let mut client = RawClient::connect(&broker.address());
+    let mut client = broker.client();
     // Records before the damage are returned. A fetch at the damage gets an error each time.
     assert_eq!(fetch(&mut client, "hurt", 0), (0, (0..20).collect()));
     for _ in 0..3 {
@@ -101,26 +72,21 @@ fn check(mut broker: Broker, position: u64, from: i64) {
         let batch = build_batch(&[(None, b"more")], 1, Producer::NONE);
         assert_eq!(client.produce(topic, 0, batch), (0, RECORDS), "{topic}");
     }
-    let segment = position / SEGMENT_BYTES;
-    let line = format!("group 0: damaged entry in segment {segment} at position {position}:");
-    wait_until("it is told", TOLD_TIMEOUT, || broker.said().contains(&line));
+    let line = format!("group 0: damaged entry in segment 0 at position {position}:");
+    broker.wait_for_line(&line, TOLD_TIMEOUT);
     let said = broker.said();
     assert_eq!(said.matches(&line).count(), 1, "{said}");
     assert!(said.contains("at offset 20 of partition key"), "{said}");
-    assert!(broker.stop().0.success(), "{said}");
-    let mut verify = Command::new(env!("CARGO_BIN_EXE_hutong"));
-    let verify = verify.args(["journal", "verify"]).arg(broker.data_dir()).output().unwrap();
-    let found = String::from_utf8_lossy(&verify.stdout).into_owned()
-        + &String::from_utf8_lossy(&verify.stderr);
-    assert_eq!(verify.status.code(), Some(1), "{found}");
-    assert!(found.contains(&position.to_string()), "{position}: {found}");
+    broker.stop_cleanly();
+    hutong(&["journal", "verify", broker.data_dir().to_str().unwrap()])
+        .expect(1, &position.to_string());
 }
 
 #[test]
 fn a_damaged_record_before_the_checkpoint_is_told_to_its_readers_and_to_nobody_else() {
     let (broker, position) = damaged(|_, value| value + 9);
     // The other topic has records before and behind the damage, and all of them can be read.
-    let mut client = RawClient::connect(&broker.address());
+    let mut client = broker.client();
     assert_eq!(fetch(&mut client, "fine", 0), (0, (0..RECORDS).collect()));
     assert_eq!(fetch(&mut client, "fine", 20), (0, (20..RECORDS).collect()));
     check(broker, position, 21);

@@ -1,7 +1,7 @@
 //! Random numbers that decide what happens next in a test.
 
 /// A sequence of random numbers.
-pub struct Dice(u64);
+pub struct Dice(pub u64);
 
 impl Dice {
     /// Begins with a seed of this run, and prints it.

@@ -1,18 +1,19 @@
 //! Tests the broker under seccomp filters that refuse io_uring, as those of containers do.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
-use hutong::config::allowed_cpus;
 use nix::libc::{self, SYS_io_uring_enter, SYS_io_uring_setup, SYS_sched_setaffinity};
 use nix::sched::sched_getaffinity;
 use nix::unistd::Pid;
 
-use crate::broker::{Broker, Scratch, free_ports, serve, wait_until};
-use crate::raw::{RawClient, batch_of};
+use crate::broker::{Broker, Scratch, free_ports, serve};
+use crate::program::hutong;
+use crate::raw::batch_of;
 use crate::records::read_partition;
 use crate::stops_and_refusals::refusal;
+use crate::waiting::wait_until;
+use hutong::config::allowed_cpus;
 
 const ENOSYS: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
 const EPERM: u32 = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;
@@ -28,10 +29,10 @@ fn without_io_uring_a_node_says_so_once_and_keeps_its_records_through_kills() {
         for part in ["a seccomp filter", "costs more", "allow io_uring_setup"] {
             assert!(lines[0].contains(part), "{said}");
         }
-        RawClient::connect(&broker.address()).create_topic("kept", 1, &[]);
+        broker.with_topic("kept", 1, &[]);
         let mut acknowledged = Vec::new();
         for _ in 0..2 {
-            let mut client = RawClient::connect(&broker.address());
+            let mut client = broker.client();
             for number in 0..50 {
                 let value = format!("{} ", acknowledged.len()).repeat(1 + number * 100);
                 let (error, offset) = client.produce("kept", 0, batch_of(value.as_bytes()));
@@ -43,7 +44,7 @@ fn without_io_uring_a_node_says_so_once_and_keeps_its_records_through_kills() {
             broker.restart();
         }
         assert!(read_partition(&broker.address(), "kept", 0) == acknowledged);
-        assert!(broker.stop().0.success());
+        broker.stop_cleanly();
     });
 }
 
@@ -85,10 +86,8 @@ fn a_node_that_must_use_io_uring_says_what_to_allow_and_makes_no_directory() {
 fn without_io_uring_the_doctor_warns_and_still_measures() {
     under_filter(SYS_io_uring_setup, EPERM, || {
         let scratch = Scratch::new();
-        let mut doctor = Command::new(env!("CARGO_BIN_EXE_hutong"));
-        doctor.args(["doctor", "--json", "--io", "auto"]).arg(&scratch.path);
-        let report: serde_json::Value =
-            serde_json::from_slice(&doctor.output().unwrap().stdout).unwrap();
+        let ran = hutong(&["doctor", "--json", "--io", "auto", scratch.path.to_str().unwrap()]);
+        let report: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
         let checks = report["checks"].as_array().unwrap();
         let find = |name: &str| checks.iter().find(|check| check["name"] == name).expect(name);
         assert_eq!(find("kernel.io_uring")["level"], "warn");
@@ -104,8 +103,7 @@ fn serve_pinned(io: &str) -> Broker {
     let cpu = allowed_cpus().unwrap()[0].to_string();
     let flags = ["--io", io, "--cpus", &cpu, "--segment-bytes", "32MiB", "--groups", "1"];
     let broker = Broker::start_placed(1, &flags);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("served", 1, &[]);
+    let mut client = broker.with_topic("served", 1, &[]);
     assert_eq!(client.produce("served", 0, batch_of(b"one")), (0, 0));
     broker
 }

@@ -3,24 +3,22 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::Duration;
 
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::{GroupId, JoinGroupRequest};
+use kafka_protocol::messages::JoinGroupRequest;
 
-use crate::broker::{Broker, serve, wait_until};
-use crate::raw::{RawClient, frame_of, one_record};
+use crate::broker::{Broker, serve};
+use crate::disk::paths_below;
+use crate::raw::{RawClient, frame_of, join, one_record};
+use crate::waiting::{PATIENCE, wait_until};
 
 const MB: u64 = 1_000_000;
 /// The memory that is allowed for the code of a release build. A debug build has much more.
 const CODE_MB: u64 = 16;
-const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The space that a file or a directory takes, as `du` counts it.
-fn disk_bytes(path: &Path) -> u64 {
-    let inside = fs::read_dir(path).into_iter().flatten().flatten();
-    let own = fs::metadata(path).map_or(0, |told| told.blocks() * 512);
-    own + inside.map(|entry| disk_bytes(&entry.path())).sum::<u64>()
+/// The space that a directory takes, as `du` counts it.
+fn disk_bytes(dir: &Path) -> u64 {
+    let paths = paths_below(dir).into_iter().chain([dir.into()]);
+    paths.map(|path| fs::metadata(path).map_or(0, |told| told.blocks() * 512)).sum()
 }
 
 #[track_caller]
@@ -35,7 +33,7 @@ fn assert_below(broker: &Broker, disk_mb: u64, memory_mb: u64) {
 fn sixteen_shards_stay_small_with_a_few_records_and_after_a_restart() {
     let mut broker = Broker::start(16, &[]);
     assert_below(&broker, 200, 200);
-    RawClient::connect(&broker.address()).create_topic("t", 16, &[]);
+    broker.with_topic("t", 16, &[]);
     for shard in 0..16 {
         let mut client = RawClient::connect(&broker.shard_address(shard));
         let mut taken = 0;
@@ -45,23 +43,20 @@ fn sixteen_shards_stay_small_with_a_few_records_and_after_a_restart() {
         });
     }
     assert_below(&broker, 200, 200);
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     assert_below(&broker, 200, 200);
 }
 
 #[test]
 fn a_new_journal_takes_the_largest_batches_and_ends_up_with_whole_segments() {
     let mut broker = Broker::start(1, &["--segment-bytes", "64MiB"]);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("t", 1, &[("max.message.bytes", "16777216")]);
+    let mut client = broker.with_topic("t", 1, &[("max.message.bytes", "16777216")]);
     let batch = one_record((16 << 20) - 100);
     for offset in 0..2 {
         assert_eq!(client.produce("t", 0, batch.clone()), (0, offset));
         // The journal is growing at this moment.
-        broker.kill();
-        broker.restart();
-        client = RawClient::connect(&broker.address());
+        broker.kill_and_restart();
+        client = broker.client();
     }
     wait_until("it has three segments", PATIENCE, || disk_bytes(&broker.data_dir()) >= 192 << 20);
     for offset in 0..2 {
@@ -74,8 +69,7 @@ fn a_new_journal_takes_the_largest_batches_and_ends_up_with_whole_segments() {
 #[test]
 fn dev_stays_small_when_it_is_used() {
     let broker = Broker::start(1, &["--dev"]);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("t", 100, &[]);
+    let mut client = broker.with_topic("t", 100, &[]);
     let batch = one_record(400_000);
     for partition in 0..100 {
         assert_eq!(client.produce("t", partition, batch.clone()), (0, 0));
@@ -89,14 +83,8 @@ fn dev_stays_small_when_it_is_used() {
 #[test]
 fn with_dev_the_first_member_of_a_group_waits_for_no_second() {
     let broker = Broker::start(1, &["--dev"]);
-    let join = JoinGroupRequest::default()
-        .with_group_id(GroupId("g".into()))
-        .with_session_timeout_ms(30_000)
-        .with_rebalance_timeout_ms(30_000)
-        .with_protocol_type("test".into())
-        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name("p".into())]);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("t", 1, &[]);
+    let join = join("g", 30_000, 30_000).with_protocol_type("test".into());
+    let mut client = broker.with_topic("t", 1, &[]);
     client.send(&[frame_of(3, 1, &join), frame_of(3, 2, &join)].concat());
     let first = client.try_receive::<JoinGroupRequest>(3, 1).unwrap();
     assert_eq!((first.error_code, first.members.len()), (0, 1));
@@ -105,21 +93,20 @@ fn with_dev_the_first_member_of_a_group_waits_for_no_second() {
 #[test]
 fn ephemeral_deletes_its_own_data_and_no_other() {
     let mut broker = Broker::start(1, &["--dev"]);
-    let produce =
-        |broker: &Broker| RawClient::connect(&broker.address()).produce("t", 0, one_record(1));
+    let produce = |broker: &Broker| broker.client().produce("t", 0, one_record(1));
     let names = |broker: &Broker| fs::read_dir(broker.data_dir()).unwrap().count();
-    RawClient::connect(&broker.address()).create_topic("t", 1, &[]);
+    broker.with_topic("t", 1, &[]);
     assert_eq!(produce(&broker), (0, 0));
     broker.stop();
     let before = names(&broker);
 
     broker.restart_with_flags(&["--dev", "--ephemeral"]);
-    RawClient::connect(&broker.address()).create_topic("t", 1, &[]);
+    broker.with_topic("t", 1, &[]);
     assert_eq!((produce(&broker), names(&broker)), ((0, 0), before + 1));
     // A start that fails, here for its port, leaves nothing either.
     let second = serve(&broker.data_dir(), broker.port(), 1).arg("--ephemeral").output().unwrap();
     assert_eq!(second.status.code(), Some(1));
-    assert!(broker.stop().0.success());
+    broker.stop_cleanly();
     assert_eq!(names(&broker), before);
 
     broker.restart_with_flags(&["--dev"]);

@@ -4,22 +4,17 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use kafka_protocol::messages::DeleteRecordsRequest;
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-
-use crate::broker::{Broker, Scratch, wait_until};
-use crate::raw::{RawClient, batch_of, topic_name};
+use crate::broker::{Broker, Scratch};
+use crate::program::system;
+use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, batch_of};
 use crate::scrape::{self, Scrape};
 use crate::skip::or_skip;
+use crate::waiting::wait_until;
 
 const DISK_BYTES: u64 = 300 << 20;
 const BALLAST_BYTES: usize = 120 << 20;
-const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// A small ext4 file system in a file. It is unmounted when this is dropped.
 pub struct SmallDisk {
@@ -39,8 +34,8 @@ impl SmallDisk {
         let file = image.path.join("image");
         File::create(&file).unwrap().set_len(DISK_BYTES).unwrap();
         let file = file.to_str().unwrap();
-        run("mkfs.ext4", &["-q", "-F", "-m", "0", file])?;
-        run("mount", &["-o", "loop", file, mounted.path.to_str().unwrap()])?;
+        system("mkfs.ext4", &["-q", "-F", "-m", "0", file])?;
+        system("mount", &["-o", "loop", file, mounted.path.to_str().unwrap()])?;
         Ok(SmallDisk { mounted, image })
     }
 
@@ -53,18 +48,11 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // A killed broker may hold its files open for a moment. A lazy unmount works all the same.
-        let unmounted = run("umount", &["--lazy", self.mounted.path.to_str().unwrap()]);
+        let unmounted = system("umount", &["--lazy", self.mounted.path.to_str().unwrap()]);
         if let Err(why) = unmounted {
             eprintln!("{} stays mounted: {why}", self.image.path.display());
         }
     }
-}
-
-fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
-    let output = Command::new(program).args(arguments).output();
-    let output = output.map_err(|error| format!("{program}: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() { Ok(()) } else { Err(format!("{program}: {}", said.trim())) }
 }
 
 /// A value of half a megabyte that begins with its number.
@@ -85,8 +73,7 @@ fn a_full_disk_refuses_records_serves_readers_and_takes_records_when_there_is_ro
     drop(file);
     let flags = ["--no-pin", "--segment-bytes", "32MiB", "--metrics", "127.0.0.1:0"];
     let mut broker = Broker::start_in(Scratch::below(&disk.mounted.path), 1, &flags);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("full", 1, &[]);
+    let mut client = broker.with_topic("full", 1, &[]);
 
     let mut end = fill(&mut client, 0);
     println!("the disk is full after {} MB", end / 2);
@@ -94,9 +81,8 @@ fn a_full_disk_refuses_records_serves_readers_and_takes_records_when_there_is_ro
     check(&mut client, 0, end);
 
     // All records are still there after a kill and a restart while the disk is full.
-    broker.kill();
-    broker.restart();
-    let mut client = RawClient::connect(&broker.address());
+    broker.kill_and_restart();
+    let mut client = broker.client();
     check(&mut client, 0, end);
     let (error, _) = client.produce("full", 0, batch_of(&value(end)));
     assert_eq!(error, KAFKA_STORAGE_ERROR, "there is no more room than before");
@@ -107,7 +93,7 @@ fn a_full_disk_refuses_records_serves_readers_and_takes_records_when_there_is_ro
     // First the broker itself frees space, by deleting records. Later the space comes from a file
     // that isn't the broker's.
     let start = end - 10;
-    delete_records(&mut client, start);
+    assert_eq!(client.delete_records(2, "full", start).1, start);
     end = produce_again(&mut client, end);
     check(&mut client, start, end);
     end = fill(&mut client, end);
@@ -128,8 +114,7 @@ fn a_full_disk_gets_emptier_although_each_segment_has_a_record_that_stays() {
     let Some(disk) = SmallDisk::mount() else { return };
     let flags = ["--no-pin", "--segment-bytes", "32MiB"];
     let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("full", 1, &[]);
+    let mut client = broker.with_topic("full", 1, &[]);
     client.create_topic("quiet", 1, &[]);
     // Together, the rounds write more than the disk holds.
     let (mut end, mut quiet) = (0, 0);
@@ -139,11 +124,10 @@ fn a_full_disk_gets_emptier_although_each_segment_has_a_record_that_stays() {
             end = (0..19).fold(end, |end, _| produce_again(&mut client, end));
         }
         end = fill(&mut client, end);
-        delete_records(&mut client, end - 1);
+        assert_eq!(client.delete_records(2, "full", end - 1).1, end - 1);
     }
-    broker.kill();
-    broker.restart();
-    let mut client = RawClient::connect(&broker.address());
+    broker.kill_and_restart();
+    let mut client = broker.client();
     end = produce_again(&mut client, end);
     check(&mut client, end - 2, end);
     for offset in 0..quiet {
@@ -182,16 +166,6 @@ fn append_when_taken(client: &mut RawClient, topic: &str, end: i64, value: &[u8]
         error == 0
     });
     end + 1
-}
-
-fn delete_records(client: &mut RawClient, before: i64) {
-    let partition = DeleteRecordsPartition::default().with_offset(before);
-    let topic = DeleteRecordsTopic::default()
-        .with_name(topic_name("full"))
-        .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let response = client.call(2, &request);
-    assert_eq!(response.topics[0].partitions[0].low_watermark, before);
 }
 
 /// Checks that every record from `start` up to `end` is there.

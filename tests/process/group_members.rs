@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +12,9 @@ use rdkafka::Message;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 
 use crate::broker::kill_with_test;
+use crate::program::Process;
 use crate::records::config;
+use crate::waiting::Background;
 
 /// The topic that all members read.
 pub const TOPIC: &str = "shared";
@@ -82,40 +84,28 @@ impl Seen {
 
 /// A member that reads and commits in a thread of its own until it is dropped.
 pub struct Member {
-    stop: Arc<AtomicBool>,
     owns: Arc<Mutex<BTreeSet<i32>>>,
-    thread: Option<std::thread::JoinHandle<()>>,
+    _thread: Background,
 }
 
 impl Member {
     pub fn start(bootstrap: &str, protocol: Protocol, seen: &Seen) -> Member {
-        let (stop, owns) =
-            (Arc::new(AtomicBool::new(false)), Arc::<Mutex<BTreeSet<i32>>>::default());
-        let (bootstrap, seen) = (bootstrap.to_owned(), seen.clone());
-        let (stopped, owned) = (Arc::clone(&stop), Arc::clone(&owns));
-        let thread = std::thread::spawn(move || {
+        let owns = Arc::<Mutex<BTreeSet<i32>>>::default();
+        let (bootstrap, seen, owned) = (bootstrap.to_owned(), seen.clone(), Arc::clone(&owns));
+        let thread = Background::start(move |goes_on| {
             let consumer = consumer(&bootstrap, protocol);
-            while !stopped.load(Ordering::Relaxed) {
+            while goes_on() {
                 read(&consumer, |number| seen.add(number));
                 let assignment = consumer.assignment().unwrap();
                 *owned.lock().unwrap() =
                     assignment.elements().iter().map(|element| element.partition()).collect();
             }
         });
-        Member { stop, owns, thread: Some(thread) }
+        Member { owns, _thread: thread }
     }
 
     pub fn owns(&self) -> BTreeSet<i32> {
         self.owns.lock().unwrap().clone()
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
     }
 }
 
@@ -124,7 +114,7 @@ const ENVIRONMENT: [&str; 2] = ["HUTONG_TEST_MEMBER", "HUTONG_TEST_MEMBER_PROTOC
 
 /// A member in a process of its own, so that it can be killed.
 pub struct MemberProcess {
-    child: Child,
+    _process: Process,
     has_read: Arc<AtomicBool>,
 }
 
@@ -153,19 +143,12 @@ impl MemberProcess {
                 read.store(true, Ordering::Relaxed);
             }
         });
-        MemberProcess { child, has_read }
+        MemberProcess { _process: Process(child), has_read }
     }
 
     /// Whether it has read anything.
     pub fn has_read(&self) -> bool {
         self.has_read.load(Ordering::Relaxed)
-    }
-}
-
-impl Drop for MemberProcess {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
     }
 }
 

@@ -6,23 +6,22 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::security::scram::{Hash, ScramClient};
-use hutong::security::secret::Secret;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, Scratch, wait_until};
+use crate::broker::{Broker, Scratch};
 use crate::raw::{RawClient, now_ms, one_record};
 use crate::scrape::Scrape;
+use crate::waiting::{PATIENCE, wait_until};
+use hutong::kafka::error_code::ErrorCode;
+use hutong::security::scram::{Hash, ScramClient};
+use hutong::security::secret::Secret;
 
 const PASSWORD: &str = "correct horse";
-const TIMEOUT: Duration = Duration::from_secs(60);
 const SMALL: [&str; 6] =
     ["--segment-bytes", "32MiB", "--journal-sync", "dsync", "--metrics", "127.0.0.1:0"];
 
@@ -59,7 +58,7 @@ fn start(files: &Scratch, keys: Option<&str>) -> Broker {
 }
 
 fn handshake(broker: &Broker, mechanism: &'static str) -> RawClient {
-    let mut client = RawClient::connect(&broker.address());
+    let mut client = broker.client();
     let request = SaslHandshakeRequest::default().with_mechanism(mechanism.into());
     assert_eq!(client.call(1, &request).error_code, 0);
     client
@@ -149,16 +148,16 @@ fn the_audit_log_is_private_and_can_be_rotated_and_has_no_secret() {
     let [new, old] = ["audit", "audit.1"].map(|name| files.path.join(name));
     let read = |path| fs::read_to_string(path).unwrap();
     bearer(&broker, &token).unwrap();
-    wait_until("the login is written", TIMEOUT, || read(&new).contains("alice"));
+    wait_until("the login is written", PATIENCE, || read(&new).contains("alice"));
     fs::rename(&new, &old).unwrap();
     broker.signal(Signal::SIGHUP);
-    wait_until("there is a new file", TIMEOUT, || new.exists());
+    wait_until("there is a new file", PATIENCE, || new.exists());
 
     let (_, forged) = new_key("one");
     assert_eq!(plain(&broker, "admin", "wrong horse").err(), Some(Failure::Refused));
     plain(&broker, "admin", PASSWORD).unwrap();
     assert_eq!(bearer(&broker, &forged), Err(Failure::Refused));
-    assert!(broker.stop().0.success());
+    broker.stop_cleanly();
     assert_eq!(logins_in(&read(&old)), ["User:alice true"]);
     assert_eq!(logins_in(&read(&new))[..2], ["User:admin false", "User:admin true"]);
     assert!(read(&new).contains("signature"));
@@ -208,13 +207,13 @@ fn keys_come_from_a_provider_that_is_down_at_first_and_then_rotates_them() {
     let provider = Provider::start();
     let broker = start(&files, Some(&format!("http://{}/keys", provider.address)));
     plain(&broker, "admin", PASSWORD).unwrap();
-    wait_until("the failure is told", TIMEOUT, || broker.said().contains("answers 503"));
+    broker.wait_for_line("answers 503", PATIENCE);
     assert!(Scrape::of(&broker).sum("hutong_oauth_key_failures_total", &[]) >= 1.0);
 
     let [(old_keys, old), (new_keys, new)] = ["old", "new"].map(new_key);
     *provider.keys.lock().unwrap() = Some(old_keys);
     broker.signal(Signal::SIGHUP);
-    wait_until("the keys are read", TIMEOUT, || broker.said().contains("keys for tokens: 1"));
+    broker.wait_for_line("keys for tokens: 1", PATIENCE);
     bearer(&broker, &old).unwrap();
 
     *provider.keys.lock().unwrap() = Some(new_keys);

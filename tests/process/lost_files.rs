@@ -2,19 +2,16 @@
 //! rest. A node has all of its records then, or says that it hasn't. It never uses an offset twice.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use std::time::Duration;
+use std::path::Path;
 
-use hutong::kafka::record_batch::{Producer, batches, build_batch};
-
-use crate::broker::{Broker, Scratch, wait_until};
+use crate::broker::{Broker, Scratch};
+use crate::disk::{copy, paths_below, remove};
 use crate::nodes::Nodes;
-use crate::raw::RawClient;
+use crate::program::{Ran, hutong};
 use crate::records::{create_topic, read_partition};
 use crate::released::unpack;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::waiting::{LONG_PATIENCE, wait_until};
+use hutong::kafka::record_batch::{Producer, batches, build_batch};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -23,32 +20,13 @@ enum Fault {
     Older,
 }
 
-fn hutong(args: &[&str], dir: &Path) -> (bool, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-    let Output { status, stdout, stderr } = command.args(args).arg(dir).output().unwrap();
-    (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
-}
-
-fn remove(path: &Path) {
-    let _ = fs::remove_dir_all(path).or_else(|_| fs::remove_file(path));
-    assert!(!path.exists());
-}
-
-fn copy(from: &Path, to: &Path) {
-    remove(to);
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-}
-
-/// All files and folders below a directory, relative to it.
-fn paths(top: &Path, below: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(top.join(below)).into_iter().flatten();
-    let found = entries.map(|entry| below.join(entry.unwrap().file_name()));
-    found.flat_map(|path| [paths(top, &path), vec![path]].concat()).collect()
+fn on(dir: &Path, args: &[&str]) -> Ran {
+    hutong(&[args, &[dir.to_str().unwrap()]].concat())
 }
 
 /// Writes a record to both partitions of a node with one shard. Returns their offsets.
 fn produce(broker: &Broker) -> [i64; 2] {
-    let mut client = RawClient::connect(&broker.address());
+    let mut client = broker.client();
     [0, 1].map(|partition| {
         let batch = build_batch(&[(None, b"value")], 1, Producer::NONE);
         let (error, offset) = client.produce("t", partition, batch);
@@ -60,15 +38,14 @@ fn produce(broker: &Broker) -> [i64; 2] {
 /// A node with two groups, and two records in each. `old` gets a copy with one, and `whole` with
 /// both.
 fn filled(flags: &[&str], old: &Path, whole: &Path) -> Broker {
-    let mut broker =
-        Broker::start(1, &[&["--groups", "2", "--segment-bytes", "32MiB"], flags].concat());
+    let mut broker = Broker::small(1, &[&["--groups", "2"], flags].concat());
     create_topic(&broker.address(), "t", 2);
     assert_eq!(produce(&broker), [0, 0]);
-    assert!(broker.stop().0.success());
+    broker.stop_cleanly();
     copy(&broker.data_dir(), old);
     broker.restart();
     assert_eq!(produce(&broker), [1, 1]);
-    assert!(broker.stop().0.success());
+    broker.stop_cleanly();
     copy(&broker.data_dir(), whole);
     broker
 }
@@ -79,17 +56,18 @@ fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
     let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
     let mut broker = filled(&["--cluster-level", "2"], &old, &whole);
     let (dir, mut refused) = (broker.data_dir(), Vec::new());
-    for path in paths(&whole, Path::new("")) {
+    for path in paths_below(&whole) {
+        let path = path.strip_prefix(&whole).unwrap();
         for fault in [Fault::Missing, Fault::Empty, Fault::Older] {
             copy(&whole, &dir);
-            remove(&dir.join(&path));
+            remove(&dir.join(path));
             match fault {
                 Fault::Missing => {}
-                Fault::Empty if whole.join(&path).is_dir() => {
-                    fs::create_dir(dir.join(&path)).unwrap()
+                Fault::Empty if whole.join(path).is_dir() => {
+                    fs::create_dir(dir.join(path)).unwrap()
                 }
-                Fault::Empty => fs::write(dir.join(&path), b"").unwrap(),
-                Fault::Older => copy(&old.join(&path), &dir.join(&path)),
+                Fault::Empty => fs::write(dir.join(path), b"").unwrap(),
+                Fault::Older => copy(&old.join(path), &dir.join(path)),
             }
             let what = format!("{} {fault:?}", path.display());
             let said_before = broker.said().len();
@@ -99,12 +77,14 @@ fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
                 refused.push(what);
                 continue;
             }
-            let mut client = RawClient::connect(&broker.address());
+            let mut client = broker.client();
             for partition in [0, 1] {
                 let (error, _, _, records) = client.fetch("t", partition, 1);
                 if error != 0 || batches(&records).count() != 1 {
                     assert!(fault == Fault::Older && what.contains("segment"), "{what}");
-                    wait_until(&what, TIMEOUT, || broker.said()[said_before..].contains("ERROR"));
+                    wait_until(&what, LONG_PATIENCE, || {
+                        broker.said()[said_before..].contains("ERROR")
+                    });
                 }
             }
             assert_eq!(produce(&broker), [2, 2], "{what}");
@@ -125,20 +105,16 @@ fn a_lone_node_goes_on_without_a_folder_once_its_records_are_given_up() {
     let mut broker = filled(&[], &old, &whole);
     let (dir, recover) = (broker.data_dir(), ["cluster", "recover", "--give-up-lost-records"]);
     remove(&dir.join("group-0"));
-    let (is_done, said) = hutong(&recover, &dir);
-    assert!(!is_done && said.contains("group 0, which has the catalog, isn't here"), "{said}");
+    on(&dir, &recover).expect(1, "group 0, which has the catalog, isn't here");
 
     copy(&whole, &dir);
     remove(&dir.join("group-1"));
     assert!(broker.try_start().unwrap_err().contains("'hutong cluster recover'"));
     assert!(!dir.join("group-1").exists(), "it can be moved back");
-    let (is_done, said) = hutong(&["journal", "verify"], &dir);
-    assert!(!is_done && said.contains("group 1: its files are missing"), "{said}");
-    let (is_done, said) = hutong(&recover[..2], &dir);
-    assert!(!is_done && said.contains("group 1: its files") && said.contains(recover[2]), "{said}");
+    on(&dir, &["journal", "verify"]).expect(1, "group 1: its files are missing");
+    assert!(on(&dir, &recover[..2]).expect(1, "group 1: its files").contains(recover[2]));
     assert!(broker.try_start().is_err(), "nothing was given up");
-    let (is_done, said) = hutong(&recover, &dir);
-    assert!(is_done && said.contains("empty: t (partition"), "{said}");
+    on(&dir, &recover).expect(0, "empty: t (partition");
     broker.restart();
     let mut offsets = produce(&broker);
     offsets.sort_unstable();
@@ -147,7 +123,7 @@ fn a_lone_node_goes_on_without_a_folder_once_its_records_are_given_up() {
     broker.kill();
     copy(&whole, &dir);
     copy(&old.join("group-1"), &dir.join("group-1"));
-    assert!(hutong(&recover, &dir).0);
+    on(&dir, &recover).ok();
     broker.restart();
     assert_eq!(produce(&broker).iter().sum::<i64>(), 1 + 2);
 }
@@ -167,24 +143,24 @@ fn a_missing_folder_is_noticed_in_a_directory_without_copies_of_votes() {
 #[test]
 fn a_node_of_a_cluster_is_filled_again_without_any_of_its_folders() {
     let mut nodes = Nodes::start(3, &["--cluster-level", "2"]);
-    let all = nodes.all.iter().map(Broker::address).collect::<Vec<_>>().join(",");
+    let all = nodes.bootstrap();
     create_topic(&all, "t", 3);
     let lines = Scratch::new();
     fs::write(lines.path.join("lines"), "one\ntwo\n").unwrap();
     for partition in ["0", "1", "2"] {
         let command = ["produce", "t", "-p", partition, "--bootstrap", &all];
-        let (is_done, said) = hutong(&command, &lines.path.join("lines"));
-        assert!(is_done, "{said}");
+        on(&lines.path.join("lines"), &command).ok();
     }
     let (emptied, groups) = (&mut nodes.all[0], ["group-0", "group-1", "group-2"]);
     emptied.kill();
     groups.iter().for_each(|group| remove(&emptied.data_dir().join(group)));
     emptied.spawn();
     let count = |node: &Broker, line| node.said().matches(line).count();
-    wait_until("it is filled", TIMEOUT, || count(emptied, "goes on from the snapshot of") >= 3);
+    wait_until("it is filled", LONG_PATIENCE, || {
+        count(emptied, "goes on from the snapshot of") >= 3
+    });
     assert_eq!(count(emptied, "its files are missing"), 3, "{}", emptied.said());
-    emptied.kill();
-    emptied.restart();
+    emptied.kill_and_restart();
     nodes.all[1].kill();
     for partition in 0..3 {
         assert_eq!(read_partition(&all, "t", partition).len(), 2);

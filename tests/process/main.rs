@@ -7,15 +7,18 @@
 mod broker;
 mod bystander;
 mod dice;
+mod disk;
 mod group_members;
 mod network;
 mod nodes;
+mod program;
 mod progress;
 mod raw;
 mod records;
 mod scrape;
 #[path = "../common/skip.rs"]
 mod skip;
+mod waiting;
 
 mod amplifiers;
 mod backup;

@@ -1,45 +1,34 @@
 //! Tests nodes that are added and removed while records are produced and read.
 
-use std::process::{Command, Output};
 use std::time::Duration;
 
-use hutong_load::verify::Running;
-
-use crate::broker::{Broker, Scratch, free_ports, wait_until};
+use crate::broker::{Broker, Scratch, free_ports};
 use crate::nodes::Nodes;
-use crate::progress::wait_for_records;
+use crate::program::{Ran, ask, hutong};
+use crate::progress::{PERSISTENT, finish_whole, start_load, wait_for_records};
 use crate::raw::{RawClient, batch_of};
 use crate::records::read_partition;
+use crate::waiting::{LONG_PATIENCE, wait_for, wait_until};
 
-/// Enough for joining, moving groups and catching up, in a debug build on a busy machine.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
-
-fn cluster(bootstrap: &str, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-    command.arg("cluster").args(arguments).args(["--bootstrap", bootstrap]).output().unwrap()
+fn cluster(bootstrap: &str, arguments: &[&str]) -> Ran {
+    hutong(&[&["cluster"], arguments, &["--bootstrap", bootstrap]].concat())
 }
 
 /// Makes a change that must succeed, and returns the command's output. It tries again, as the
 /// command may fail while leadership moves.
 pub fn changed(bootstrap: &str, arguments: &[&str]) -> String {
-    let mut told = None;
-    wait_until("the cluster is changed", CHANGE_TIMEOUT, || {
-        let output = cluster(bootstrap, arguments);
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        let is_done = output.status.success();
+    wait_for("the cluster is changed", LONG_PATIENCE, || {
+        let ran = cluster(bootstrap, arguments);
         let passes = ["has no leader yet", "has no controller at the moment"];
-        let again = passes.iter().any(|passes| said.contains(passes));
-        assert!(is_done || again, "{arguments:?}: {said}");
-        told = is_done.then(|| String::from_utf8(output.stdout).unwrap());
-        is_done
-    });
-    told.expect("it was just changed")
+        let again = !ran.is_ok() && passes.iter().any(|passes| ran.err.contains(passes));
+        (!again).then(|| ran.ok())
+    })
 }
 
 fn refused(bootstrap: &str, arguments: &[&str]) -> String {
-    let output = cluster(bootstrap, arguments);
-    assert_eq!(output.status.code(), Some(1), "{arguments:?}");
-    String::from_utf8(output.stderr).unwrap()
+    let ran = cluster(bootstrap, arguments);
+    assert_eq!(ran.code, 1, "{arguments:?}");
+    ran.err
 }
 
 /// A new, empty node that is to join the cluster. It is given the addresses of all nodes that there
@@ -50,21 +39,13 @@ pub fn newcomer(nodes: &Nodes) -> Broker {
     Broker::member(nodes.all.len(), &ports).with_flags(&["--join"])
 }
 
-fn start_load(brokers: &str) -> Running {
-    let line = format!(
-        "--brokers {brokers} --partitions 6 --producers 2 --consumers 1 --rate 1000 --acks all \
-         --idempotent --duration 1h --request-timeout 1s --delivery-timeout 10m"
-    );
-    Running::start(line.split(' ')).unwrap()
-}
-
 #[test]
 fn a_balance_waits_for_its_level_and_shows_what_it_moves() {
     let nodes = Nodes::start(3, &["--cluster-level", "2"]);
     let all = nodes.all[0].address();
     assert!(refused(&all, &["balance"]).contains("raise it with 'hutong cluster upgrade'"));
     changed(&all, &["transfer", "1", "1", "--wait", "0"]);
-    wait_until("the level rises", CHANGE_TIMEOUT, || cluster(&all, &["upgrade"]).status.success());
+    wait_until("the level rises", LONG_PATIENCE, || cluster(&all, &["upgrade"]).is_ok());
     let moves = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
                  1      1 -> 2        1, 2, 3\n\n1 leader and 0 replicas";
     let shown = changed(&all, &["balance", "--dry-run"]);
@@ -77,16 +58,14 @@ fn a_balance_waits_for_its_level_and_shows_what_it_moves() {
 #[test]
 fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     let mut nodes = Nodes::start(3, &[]);
-    let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();
-    let all = addresses.join(",");
-    let running = start_load(&all);
+    let all = nodes.bootstrap();
+    let flags = "--partitions 6 --producers 2 --consumers 1 --rate 1000 --acks all";
+    let running = start_load(&all, &format!("{flags} {PERSISTENT}"));
     wait_for_records(&running, 500);
 
     let mut node = newcomer(&nodes);
     node.spawn();
-    wait_until("it says what it waits for", CHANGE_TIMEOUT, || {
-        node.said().contains("node 4 is not of this cluster yet")
-    });
+    node.wait_for_line("node 4 is not of this cluster yet", LONG_PATIENCE);
     // A node that waits to be added can be stopped like any other.
     let (_, took) = node.stop();
     assert!(took < Duration::from_secs(30), "{took:?}");
@@ -94,13 +73,13 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     let named = format!("4@{}", node.address());
     let told = changed(&all, &["add", &named]);
     assert!(told.ends_with("done: it has its groups\n"), "{told}");
-    wait_until("it serves", CHANGE_TIMEOUT, || node.said().contains("hutong ready: node 4"));
+    node.wait_for_line("hutong ready: node 4", LONG_PATIENCE);
     assert!(refused(&all, &["add", &named]).contains("node 4 is in the cluster already"));
     wait_for_records(&running, 500);
 
     let told = changed(&all, &["remove", "2"]);
     assert!(told.contains("node 2 is of the cluster no more"), "{told}");
-    wait_until("it lets go of its groups", CHANGE_TIMEOUT, || {
+    wait_until("it lets go of its groups", LONG_PATIENCE, || {
         (0..3).all(|group| nodes.all[1].data_dir().join(format!("group-{group}/gone")).exists())
     });
     nodes.all[1].stop();
@@ -112,36 +91,23 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     wait_for_records(&running, 500);
     nodes.all[0].spawn();
     wait_for_records(&running, 500);
-    running.stop_sending();
-    let report = running.finish().unwrap();
-    assert!(report.is_clean(), "{report}");
-    assert_eq!(report.acknowledged, report.sent, "no record is left without an outcome");
-    assert_eq!(report.read, report.sent);
-}
-
-/// The addresses of the nodes that run.
-pub fn addresses_of_running(nodes: &Nodes) -> String {
-    let running = nodes.all.iter().filter(|node| node.runs());
-    running.map(Broker::address).collect::<Vec<_>>().join(",")
+    finish_whole(running);
 }
 
 #[test]
 fn nodes_are_replaced_until_none_of_the_first_is_left_and_one_more_joins() {
     let mut nodes = Nodes::start(3, &[]);
-    let all = addresses_of_running(&nodes);
-    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
-    wait_until("a record is taken", CHANGE_TIMEOUT, || {
-        let mut clients = nodes.all.iter().map(|node| RawClient::connect(&node.address()));
-        clients.any(|mut client| client.produce("t", 0, batch_of(b"kept")).0 == 0)
-    });
+    let all = nodes.bootstrap();
+    nodes.all[0].with_topic("t", 1, &[]);
+    nodes.at_leader(LONG_PATIENCE, |client| client.produce("t", 0, batch_of(b"kept")).0 == 0);
     assert_eq!(read_partition(&all, "t", 0), [(0, "kept".to_string())]);
     for number in 4..=7 {
         let mut node = newcomer(&nodes);
         node.spawn();
         let named = format!("{number}@{}", node.address());
-        changed(&addresses_of_running(&nodes), &["add", &named]);
+        changed(&nodes.bootstrap(), &["add", &named]);
         let ready = format!("hutong ready: node {number}");
-        wait_until("it serves", CHANGE_TIMEOUT, || node.said().contains(&ready));
+        node.wait_for_line(&ready, LONG_PATIENCE);
         nodes.all.push(node);
         if number < 7 {
             let gone = number - 3;
@@ -157,20 +123,16 @@ fn nodes_are_replaced_until_none_of_the_first_is_left_and_one_more_joins() {
     let last = &mut nodes.all[6];
     last.stop();
     last.restart();
-    assert_eq!(read_partition(&addresses_of_running(&nodes), "t", 0), [(0, "kept".to_string())]);
+    assert_eq!(read_partition(&nodes.bootstrap(), "t", 0), [(0, "kept".to_string())]);
 }
 
 #[test]
 fn the_last_node_becomes_a_cluster_of_its_own_and_another_one_joins_it() {
     let mut nodes = Nodes::start(3, &[]);
-    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    nodes.all[0].with_topic("t", 1, &[]);
     nodes.all[1].kill();
     // With this node down, an acknowledged record is on both others.
-    wait_until("a record is taken", CHANGE_TIMEOUT, || {
-        let running = nodes.all.iter().filter(|node| node.runs());
-        let mut clients = running.map(|node| RawClient::connect(&node.address()));
-        clients.any(|mut client| client.produce("t", 0, batch_of(b"kept")).0 == 0)
-    });
+    nodes.at_leader(LONG_PATIENCE, |client| client.produce("t", 0, batch_of(b"kept")).0 == 0);
     nodes.all[2].kill();
     let (dir, address) = (nodes.all[0].data_dir(), nodes.all[0].address());
     let recover = ["recover", dir.to_str().unwrap(), "--give-up-other-nodes"];
@@ -212,7 +174,7 @@ fn a_backup_that_has_got_more_nodes_since_its_first_start_is_not_new() {
 #[test]
 fn a_node_that_has_moved_is_found_by_those_who_were_started_as_before() {
     let mut nodes = Nodes::start(3, &[]);
-    let all = addresses_of_running(&nodes);
+    let all = nodes.bootstrap();
     let (of_first, of_second) = (nodes.all[0].address(), nodes.all[1].address());
     let nobody = format!("2@127.0.0.1:{}", free_ports(1));
     let said = refused(&all, &["add", &nobody]);
@@ -225,7 +187,7 @@ fn a_node_that_has_moved_is_found_by_those_who_were_started_as_before() {
     let address = nodes.all[1].address();
     changed(&nodes.all[0].address(), &["add", &format!("2@{address}")]);
     let port = nodes.all[1].port().to_string();
-    wait_until("it is kept where it is", CHANGE_TIMEOUT, || {
+    wait_until("it is kept where it is", LONG_PATIENCE, || {
         let known = std::fs::read_to_string(nodes.all[0].data_dir().join("nodes.json"));
         known.is_ok_and(|known| known.contains(&port))
     });
@@ -238,15 +200,12 @@ fn a_node_that_has_moved_is_found_by_those_who_were_started_as_before() {
 #[test]
 fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
     let mut nodes = Nodes::start(3, &[]);
-    let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();
-    let all = addresses.join(",");
-    let mut create = Command::new(env!("CARGO_BIN_EXE_hutong"));
-    create.args(["topic", "create", "single", "--partitions", "3", "--replication-factor", "1"]);
-    let made = create.args(["--bootstrap", &addresses[0]]).output().unwrap();
-    let told = String::from_utf8(made.stdout).unwrap();
+    let all = nodes.bootstrap();
+    let create = "topic create single --partitions 3 --replication-factor 1";
+    let told = ask(&nodes.all[0].address(), create).out;
     assert_eq!(told, "topic single created with 3 partitions of 1 replica\n");
     let has = |node: &Broker, group: u32| node.data_dir().join(format!("group-{group}")).exists();
-    wait_until("each node has one of the groups made for it", CHANGE_TIMEOUT, || {
+    wait_until("each node has one of the groups made for it", LONG_PATIENCE, || {
         (3..6).all(|group| nodes.all.iter().filter(|node| has(node, group)).count() == 1)
             && nodes.all.iter().all(|node| (3..6).filter(|group| has(node, *group)).count() == 1)
     });
@@ -259,7 +218,7 @@ fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
     assert!(told.ends_with("done: it leads it\n"), "{told}");
     assert!(refused(&all, &["transfer", "1", "9"]).contains("node 9 doesn't hold group 1"));
 
-    RawClient::connect(&addresses[1]).create_topic("t", 1, &[]);
+    nodes.all[1].with_topic("t", 1, &[]);
     // The two wiped nodes would be a majority of the three, and would have none of the data.
     for node in &mut nodes.all[1..] {
         node.kill();
@@ -267,10 +226,10 @@ fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
     }
     nodes.all[1..].iter_mut().for_each(Broker::spawn);
     for (number, node) in (2..).zip(&mut nodes.all[1..]) {
-        wait_until("it ends", CHANGE_TIMEOUT, || node.ended().is_some());
+        wait_until("it ends", LONG_PATIENCE, || node.ended().is_some());
         assert_eq!(node.ended().unwrap().code(), Some(1));
         let why = format!("node {number} comes with another data directory");
-        wait_until("it says why", CHANGE_TIMEOUT, || node.said().contains(&why));
+        node.wait_for_line(&why, LONG_PATIENCE);
         assert_eq!(node.said().matches("hutong ready").count(), 1, "{}", node.said());
     }
 }
@@ -278,13 +237,13 @@ fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
 #[test]
 fn changes_that_overtake_each_other_are_all_made() {
     let nodes = Nodes::start(3, &[]);
-    let all = addresses_of_running(&nodes);
+    let all = nodes.bootstrap();
     std::thread::scope(|scope| {
         for _ in 0..6 {
             scope.spawn(|| changed(&all, &["add-groups", "1"]));
         }
     });
-    wait_until("each node has six more groups", CHANGE_TIMEOUT, || {
+    wait_until("each node has six more groups", LONG_PATIENCE, || {
         nodes.all.iter().all(|node| node.data_dir().join("group-8").exists())
     });
 }

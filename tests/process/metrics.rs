@@ -3,41 +3,39 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
-use hutong::kafka::record_batch::{self, build_batch};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{ApiVersionsRequest, GroupId, OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::producer::Producer;
 
-use crate::broker::{Broker, Scratch, serve, wait_until};
+use crate::broker::{Broker, Scratch, serve};
 use crate::nodes::Nodes;
+use crate::program::{Ran, ask, hutong};
 use crate::raw::{RawClient, create_topic, frame_around, one_record};
 use crate::records;
-use crate::scrape::{Scrape, exchange, get, metrics_address};
+use crate::records::{Ledger, producer, send};
+use crate::scrape::{METRICS, Scrape, exchange, get, metrics_address};
 use crate::tls::Ca;
+use crate::waiting::{PATIENCE, wait_until};
+use hutong::kafka::record_batch::{self, build_batch};
 
 const RECORDS: usize = 1000;
 const PARTITIONS: i32 = 4;
 
 fn start(shards: u16) -> Broker {
-    Broker::start(shards, &["--metrics", "127.0.0.1:0", "--segment-bytes", "32MiB"])
+    Broker::small(shards, &METRICS)
 }
 
 fn produce_and_read(broker: &Broker, topic: &str) {
     let bootstrap = broker.address();
     records::create_topic(&bootstrap, topic, PARTITIONS);
-    let producer: BaseProducer =
-        records::config(&bootstrap).set("linger.ms", "1").create().unwrap();
+    let producer = producer(&bootstrap, &[("linger.ms", "1")], &Ledger::default());
     for number in 0..RECORDS {
-        let payload = format!("record {number}");
-        let record: BaseRecord<'_, (), str> =
-            BaseRecord::to(topic).partition(number as i32 % PARTITIONS).payload(&payload);
-        producer.send(record).unwrap();
+        send(&producer, topic, number as i32 % PARTITIONS, &format!("record {number}"));
     }
     producer.flush(Duration::from_secs(60)).unwrap();
     let read = (0..PARTITIONS).map(|p| records::read_partition(&bootstrap, topic, p).len());
@@ -102,8 +100,7 @@ fn what_was_sent_is_what_is_counted() {
 #[test]
 fn what_one_client_does_is_counted_to_the_byte() {
     let broker = start(1);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("exact", 1, &[]);
+    let mut client = broker.with_topic("exact", 1, &[]);
     let mut bytes = 0;
     for size in [10, 200, 3000] {
         let batch = one_record(size);
@@ -132,29 +129,19 @@ fn what_one_client_does_is_counted_to_the_byte() {
     assert_eq!(sum("hutong_errors_total"), 0.0);
 }
 
-/// Runs `hutong topic` with these words, and returns what it prints.
-fn topic_command(broker: &Broker, words: &str) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-    command.arg("topic").args(words.split(' ')).args(["--bootstrap", &broker.address()]);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
-
 #[test]
 fn the_size_of_a_topic_follows_its_compaction() {
     let broker = start(1);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("prices", 1, &[("segment.ms", "1"), ("retention.ms", "-1")]);
+    let mut client = broker.with_topic("prices", 1, &[("segment.ms", "1"), ("retention.ms", "-1")]);
     let batch = |key| build_batch(&[(key, &[7; 100])], 1, record_batch::Producer::NONE);
     let (keyless, keyed) = (batch(None), batch(Some(&b"tea"[..])));
     for batch in [&keyless, &keyed, &keyed] {
         assert_eq!(client.produce("prices", 0, batch.clone()).0, 0);
     }
-    let described = topic_command(&broker, "describe prices");
+    let described = ask(&broker.address(), "topic describe prices").ok();
     let size = format!("  {} B", keyless.len() + 2 * keyed.len());
     assert_eq!(described.matches(&size).count(), 2, "topic and partition: {described}");
-    let said = topic_command(&broker, "alter prices --config cleanup.policy=compact");
+    let said = ask(&broker.address(), "topic alter prices --config cleanup.policy=compact").ok();
     assert!(said.contains("records without a key will vanish"), "{said}");
     wait_until("one record is left", Duration::from_secs(120), || {
         let told = Scrape::of(&broker);
@@ -168,7 +155,7 @@ fn the_size_of_a_topic_follows_its_compaction() {
     for name in ["dense_files", "dense_bytes", "settled_bytes_total", "compacted_bytes_total"] {
         assert!(told.sum(&format!("hutong_group_{name}"), &[]) > 0.0, "{name}");
     }
-    let described = topic_command(&broker, "describe prices --json");
+    let described = ask(&broker.address(), "topic describe prices --json").ok();
     let described: serde_json::Value = serde_json::from_str(&described).unwrap();
     assert_eq!(described[0]["bytes"], keyed.len());
 }
@@ -176,8 +163,7 @@ fn the_size_of_a_topic_follows_its_compaction() {
 #[test]
 fn errors_are_counted_by_api_and_name() {
     let broker = start(1);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("there", 1, &[]);
+    let mut client = broker.with_topic("there", 1, &[]);
     for _ in 0..3 {
         client.produce("missing", 0, one_record(10));
     }
@@ -187,8 +173,8 @@ fn errors_are_counted_by_api_and_name() {
     client.fetch("there", 0, 1000);
     client.call(5, &create_topic("there", 1, &[]));
     // After each of these two requests the broker closes the connection.
-    RawClient::connect(&broker.address()).send(&[0x7f; 100]);
-    let mut unknown = RawClient::connect(&broker.address());
+    broker.client().send(&[0x7f; 100]);
+    let mut unknown = broker.client();
     unknown.send(&frame_around(999, 0, false, b""));
     unknown.answer();
     wait_until("all is counted", Duration::from_secs(30), || {
@@ -234,8 +220,7 @@ fn commit(client: &mut RawClient, group: &str, topic: &'static str, partitions: 
 fn a_wide_consumer_group_is_told_and_hides_no_other() {
     const WIDE: i32 = 10_001;
     let broker = start(1);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("wide", WIDE, &[]);
+    let mut client = broker.with_topic("wide", WIDE, &[]);
     for partition in [0, WIDE - 1] {
         assert_eq!(client.produce("wide", partition, one_record(10)).0, 0);
     }
@@ -258,11 +243,9 @@ fn a_wide_consumer_group_is_told_and_hides_no_other() {
 /// partitions that the group reads.
 #[test]
 fn lag_has_partitions_in_it_that_the_coordinator_does_not_hold() {
-    const PATIENCE: Duration = Duration::from_secs(60);
     const WIDTH: i32 = 8;
-    let nodes = Nodes::start(4, &["--metrics", "127.0.0.1:0"]);
-    let connect = |node: &Broker| RawClient::connect(&node.address());
-    let mut clients: Vec<RawClient> = nodes.all.iter().map(connect).collect();
+    let nodes = Nodes::start(4, &METRICS);
+    let mut clients: Vec<RawClient> = nodes.all.iter().map(Broker::client).collect();
     clients[0].create_topic("spread", WIDTH, &[]);
     let mut anywhere = |what: &str, is_done: &dyn Fn(&mut RawClient) -> bool| {
         wait_until(what, PATIENCE, || clients.iter_mut().any(is_done));
@@ -297,7 +280,7 @@ fn the_documents_name_what_there_is() {
     flags.extend(["--listeners", "PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:0"]);
     flags.extend(["--ssl-certificate", &own.certificate, "--ssl-key", &own.key]);
     let broker = Broker::start(1, &flags);
-    let mut client = RawClient::connect(&broker.address());
+    let mut client = broker.client();
     client.produce("missing", 0, one_record(10));
     // There are metrics of consumer groups only with a group, and of compaction with such a topic.
     client.create_topic("read", 1, &[("cleanup.policy", "compact")]);
@@ -384,8 +367,7 @@ fn bad_manners_at_the_metrics_port_harm_nobody() {
     }
     let told = Scrape::of(&broker);
     assert!(told.sum("process_open_fds", &[]) < 100.0, "connections are bounded");
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("fine", 1, &[]);
+    let mut client = broker.with_topic("fine", 1, &[]);
     assert_eq!(client.produce("fine", 0, one_record(10)), (0, 0));
     // The oldest connections were closed to make room.
     let mut first = crowd.swap_remove(0);
@@ -404,9 +386,9 @@ fn an_address_that_cannot_be_had_is_told_in_a_sentence() {
         ("192.0.2.1:1", 1, ["192.0.2.1:1", "assign", "--metrics"]),
     ] {
         let mut command = serve(&scratch.path.join("data"), 0, 1);
-        let output = command.args(["--no-pin", "--metrics", address]).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{said}");
+        let ran = Ran::of(command.args(["--no-pin", "--metrics", address]));
+        assert_eq!(ran.code, code, "{ran:?}");
+        let said = ran.err;
         let last = said.lines().last().unwrap();
         assert!(last.starts_with("hutong: "), "{said}");
         assert!(parts.iter().all(|part| last.contains(part)), "{said}");
@@ -420,10 +402,7 @@ fn top_shows_what_goes_on() {
     let address = metrics_address(&broker);
     let top = |flags: &[&str]| {
         let command = ["top", &address, "--once", "--interval", "0.1"];
-        let output = Command::new(env!("CARGO_BIN_EXE_hutong")).args(command).args(flags).output();
-        let output = output.unwrap();
-        assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+        hutong(&[&command, flags].concat()).ok()
     };
     let text = top(&[]);
     for word in

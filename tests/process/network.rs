@@ -11,14 +11,14 @@ use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-use crate::broker::wait_until;
+use crate::program::system;
 use crate::skip::or_skip;
+use crate::waiting::wait_until;
 
 /// The network lies in addresses that are reserved for documentation (RFC 5737). Each wire has four
 /// of them: the network's own, the test's end, the node's end, and broadcast.
@@ -159,12 +159,7 @@ fn connect(node: usize) -> Result<Namespace, String> {
 }
 
 fn ip(line: &str) -> Result<(), String> {
-    let output = Command::new("ip").args(line.split(' ')).output();
-    let output = output.map_err(|error| format!("ip can't be run: {error}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(format!("ip {line}: {}", String::from_utf8_lossy(&output.stderr).trim())),
-    }
+    system("ip", &Vec::from_iter(line.split(' ')))
 }
 
 #[test]

@@ -3,10 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::broker::{Broker, PORT_TRIES, free_ports, wait_until};
-
-/// Debug builds are slow, and other tests use the same CPUs.
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
+use crate::broker::{Broker, PORT_TRIES, free_ports};
+use crate::raw::RawClient;
+use crate::waiting::{LONG_PATIENCE, wait_until};
 
 /// The nodes of a cluster, with one shard each. The node at index i has the id i + 1.
 pub struct Nodes {
@@ -31,7 +30,7 @@ impl Nodes {
             all.iter().enumerate().for_each(|(number, node)| fill(number, &node.data_dir()));
             all.iter_mut().for_each(Broker::spawn);
             let mut taken = false;
-            wait_until("all nodes serve", READY_TIMEOUT, || {
+            wait_until("all nodes serve", LONG_PATIENCE, || {
                 let said = all.iter().map(Broker::said);
                 let said: Vec<String> = said.collect();
                 taken = said.iter().any(|said| said.contains("the port is in use"));
@@ -43,4 +42,22 @@ impl Nodes {
         }
         panic!("found no free ports");
     }
+
+    /// The addresses of the nodes that run, separated by commas.
+    pub fn bootstrap(&self) -> String {
+        bootstrap_of(&self.all)
+    }
+
+    /// Repeats `act` on each node that runs, until it succeeds on the one that leads.
+    pub fn at_leader(&self, timeout: Duration, mut act: impl FnMut(&mut RawClient) -> bool) {
+        wait_until("the leader answers", timeout, || {
+            self.all.iter().filter(|node| node.runs()).any(|node| act(&mut node.client()))
+        });
+    }
+}
+
+/// The addresses of those of the nodes that run, separated by commas.
+pub fn bootstrap_of(nodes: &[Broker]) -> String {
+    let running = nodes.iter().filter(|node| node.runs());
+    running.map(Broker::address).collect::<Vec<_>>().join(",")
 }

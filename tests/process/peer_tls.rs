@@ -1,27 +1,24 @@
 //! Tests mutual TLS between nodes: who counts as a node, and how a running cluster turns it on.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use crate::broker::{Broker, Scratch, wait_until};
+use crate::broker::{Broker, Scratch};
+use crate::disk::Place;
 use crate::nodes::Nodes;
-use crate::raw::{RawClient, numbered};
+use crate::program::ask;
+use crate::raw::numbered;
+use crate::repair::{RECORDS, lose_checkpoints, value};
 use crate::scrape::Scrape;
-use crate::tls::{
-    Ca, Issued, PATIENCE, assert_no_start, assert_refused, connect, ssl_flags, wait_for_line,
-};
+use crate::tls::{Ca, Issued, assert_no_start, assert_refused, connect, ssl_flags};
+use crate::waiting::{PATIENCE, wait_until};
 use hutong::kafka::record_batch::batches;
 use hutong::model::ids::NodeId;
 use hutong::runtime::node_connection::{Dialer, NodeConnection};
 use hutong::runtime::tls::client::{ClientStream, ClientTls};
 use hutong::shard::peers::hello::Hello;
-
-/// More than may be in flight, so that the first ones are known to have been on disk.
-const RECORDS: i64 = 110;
 
 fn peer_flags<'a>(ca: &'a Ca, own: &'a Issued) -> [&'a str; 6] {
     ["--peer-ca", ca.path(), "--peer-certificate", &own.certificate, "--peer-key", &own.key]
@@ -37,28 +34,16 @@ fn visit(node: &Broker, tls: Option<ClientTls>) -> anyhow::Result<NodeConnection
     NodeConnection::open_by(&dialer(tls), "127.0.0.1", node.port(), "", PATIENCE)
 }
 
-fn value(number: i64) -> String {
-    format!("record {number:03} {}", "filling ".repeat(100))
-}
-
-/// Repeats `act` on each running node until it succeeds on the leader.
-fn at_leader(nodes: &Nodes, mut act: impl FnMut(&mut RawClient) -> bool) {
-    wait_until("the leader answers", PATIENCE, || {
-        let mut running = nodes.all.iter().filter(|node| node.runs());
-        running.any(|node| act(&mut RawClient::connect(&node.address())))
-    });
-}
-
 fn write(nodes: &Nodes, numbers: Range<i64>) {
     for number in numbers {
         let batch = numbered(value(number).as_bytes(), number);
-        at_leader(nodes, |client| client.produce("t", 0, batch.clone()).0 == 0);
+        nodes.at_leader(PATIENCE, |client| client.produce("t", 0, batch.clone()).0 == 0);
     }
 }
 
 fn assert_kept(nodes: &Nodes, count: i64) {
     let mut next = 0;
-    at_leader(nodes, |client| {
+    nodes.at_leader(PATIENCE, |client| {
         let records = client.fetch("t", 0, next).3;
         for (range, _) in batches(&records) {
             assert!(String::from_utf8_lossy(&records[range]).contains(&value(next)), "{next}");
@@ -70,17 +55,8 @@ fn assert_kept(nodes: &Nodes, count: i64) {
 
 /// Damages a record of a node that is down, so that its next start finds that.
 fn damage(node: &Broker, number: i64) {
-    let wanted = value(number);
-    let found = (0..3).find_map(|group| {
-        let dir = node.data_dir().join(format!("group-{group}"));
-        let path = dir.join(format!("segment-{:020}.journal", 0));
-        let held = fs::read(&path).ok()?;
-        let at = held.windows(wanted.len()).take(1 << 20).position(|it| it == wanted.as_bytes())?;
-        Some((dir, path, at as u64))
-    });
-    let (dir, path, at) = found.expect("the node has the record");
-    File::options().write(true).open(path).unwrap().write_all_at(b"?", at).unwrap();
-    let _ = fs::remove_file(dir.join("checkpoint"));
+    Place::find(&node.data_dir(), &value(number)).flip();
+    lose_checkpoints(node);
 }
 
 #[test]
@@ -89,12 +65,12 @@ fn a_running_cluster_turns_tls_on_node_by_node() {
     let ca = Ca::new(&dir.path, "nodes");
     let own = ca.issue("node");
     let mut nodes = Nodes::start(3, &[]);
-    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    nodes.all[0].with_topic("t", 1, &[]);
     let mut written = 0;
     for step in ["accept", "required"] {
         // Lower ids dial higher ones. So the middle node meets the former setting in both roles.
         for number in [1, 0, 2] {
-            assert!(nodes.all[number].stop().0.success());
+            nodes.all[number].stop_cleanly();
             // This record needs both other nodes, whose settings may differ.
             write(&nodes, written..written + 1);
             written += 1;
@@ -118,11 +94,11 @@ fn a_follower_catches_up_on_more_than_the_leaders_cache_holds() {
     let own = ca.issue("node");
     let more = ["--journal-cache", "8MiB", "--metrics", "127.0.0.1:0"];
     let mut nodes = Nodes::start(3, &[&peer_flags(&ca, &own)[..], &more].concat());
-    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    nodes.all[0].with_topic("t", 1, &[]);
     nodes.all[2].kill();
     for number in 0..COUNT {
         let batch = numbered(value(number).repeat(1200).as_bytes(), number);
-        at_leader(&nodes, |client| client.produce("t", 0, batch.clone()).0 == 0);
+        nodes.at_leader(PATIENCE, |client| client.produce("t", 0, batch.clone()).0 == 0);
     }
     // From now on, a majority needs the node that lags.
     nodes.all[1].kill();
@@ -142,7 +118,7 @@ fn damaged_nodes_repair_each_other_and_answer_no_stranger() {
     let own = ca.issue("node");
     // Of two nodes, both have each acknowledged record.
     let mut nodes = Nodes::start(2, &peer_flags(&ca, &own));
-    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    nodes.all[0].with_topic("t", 1, &[]);
     write(&nodes, 0..RECORDS);
     nodes.all.iter_mut().for_each(Broker::kill);
     damage(&nodes.all[0], 12);
@@ -150,7 +126,7 @@ fn damaged_nodes_repair_each_other_and_answer_no_stranger() {
 
     let waits = &mut nodes.all[0];
     waits.spawn();
-    wait_for_line(waits, "this node takes part in nothing before");
+    waits.wait_for_line("this node takes part in nothing before", PATIENCE);
     visit(waits, Some(ca.client(Some(&own)).as_node())).unwrap();
     assert!(visit(waits, None).is_err());
     assert!(visit(waits, Some(ca.client(None))).is_err());
@@ -158,7 +134,7 @@ fn damaged_nodes_repair_each_other_and_answer_no_stranger() {
     assert!(visit(waits, Some(ca.client(Some(&other.issue("foreign"))).as_node())).is_err());
 
     nodes.all[1].restart();
-    nodes.all.iter().for_each(|node| wait_for_line(node, "are whole again"));
+    nodes.all.iter().for_each(|node| node.wait_for_line("are whole again", PATIENCE));
     assert_kept(&nodes, RECORDS);
 }
 
@@ -171,9 +147,7 @@ fn a_node_that_has_seen_acls_starts_only_if_it_requires_certificates() {
     let mut nodes = Nodes::start(2, &flags);
     let node = &mut nodes.all[1];
     let switch_and_kill = |node: &mut Broker, verb: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-        command.args(["acl", verb, "--bootstrap", &node.address()]);
-        wait_until(verb, PATIENCE, || command.output().unwrap().status.success());
+        wait_until(verb, PATIENCE, || ask(&node.address(), &format!("acl {verb}")).is_ok());
         let mark = node.data_dir().join("acls-on");
         wait_until("the node has noted it", PATIENCE, || mark.exists() == (verb == "enable"));
         node.kill();
@@ -181,7 +155,7 @@ fn a_node_that_has_seen_acls_starts_only_if_it_requires_certificates() {
     };
     switch_and_kill(node, "enable");
     node.spawn();
-    wait_for_line(node, "this node's cluster has ACLs");
+    node.wait_for_line("this node's cluster has ACLs", PATIENCE);
     wait_until("it ends", PATIENCE, || node.ended().is_some());
     node.kill();
 
@@ -228,7 +202,7 @@ fn the_certificate_of_a_client_never_makes_a_node() {
 
     fs::copy(ca.path(), clients.path()).unwrap();
     node.signal(Signal::SIGHUP);
-    wait_for_line(node, "keeps the old certificates: the nodes' CA");
+    node.wait_for_line("keeps the old certificates: the nodes' CA", PATIENCE);
 }
 
 #[test]
@@ -241,7 +215,7 @@ fn neither_a_ticket_nor_a_hello_gets_the_place_of_a_node() {
     let with_ticket = ca.client(None);
     let _takes_the_place = connect(&node, &with_ticket).unwrap();
     assert!(visit(&node, Some(ca.client(None))).is_err());
-    wait_for_line(&node, "turned a client away");
+    node.wait_for_line("turned a client away", PATIENCE);
     assert_refused(visit(&node, Some(with_ticket.as_node())), "requires a client certificate");
     visit(&node, Some(ca.client(Some(&own)).as_node())).unwrap();
 }

@@ -2,28 +2,35 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::{Producer, build_batch};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest, RequestHeader,
-    ResponseHeader, TopicName,
+    BrokerId, CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, GroupId, JoinGroupRequest,
+    ListOffsetsRequest, ProduceRequest, RequestHeader, ResponseHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
-use crate::broker::wait_until;
+use crate::waiting::wait_until;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::{Producer, build_batch};
 
 /// The version of Produce that this client uses.
 pub const PRODUCE: i16 = 9;
 /// The version of Fetch that this client uses: the last one that names topics instead of giving
 /// their ids.
 pub const FETCH: i16 = 12;
+pub const KAFKA_STORAGE_ERROR: i16 = 56;
 /// How long an answer may take before the test fails.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -123,14 +130,9 @@ impl<S: Read + Write> RawClient<S> {
         None
     }
 
-    /// Makes a topic. Panics if that fails.
+    /// Makes a topic. Leadership may just be moving, as after a start: then it tries again.
     pub fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
-        self.create(&create_topic(name, partitions, configs));
-    }
-
-    /// Like `create_topic`. Leadership may just be moving, as after a start: then it tries again.
-    pub fn create(&mut self, request: &CreateTopicsRequest) {
-        let mut asked = false;
+        let (request, mut asked) = (&create_topic(name, partitions, configs), false);
         wait_until("the topic is made", ANSWER_TIMEOUT, || {
             let response = self.call(5, request);
             let topic = &response.topics[0];
@@ -149,6 +151,37 @@ impl<S: Read + Write> RawClient<S> {
         let response = self.call(PRODUCE, &produce(topic, partition, -1, batch));
         let partition = &response.responses[0].partition_responses[0];
         (partition.error_code, partition.base_offset)
+    }
+
+    /// Appends a record of this size for each of these offsets of partition 0.
+    #[track_caller]
+    pub fn append(&mut self, topic: &str, offsets: Range<i64>, value_bytes: usize) {
+        for offset in offsets {
+            assert_eq!(self.produce(topic, 0, one_record(value_bytes)), (0, offset));
+        }
+    }
+
+    /// Reads the response to a Produce request that was sent earlier. Returns its only partition.
+    pub fn produced(&mut self, correlation_id: i32) -> PartitionProduceResponse {
+        let mut response = self.try_receive::<ProduceRequest>(PRODUCE, correlation_id).unwrap();
+        response.responses[0].partition_responses.remove(0)
+    }
+
+    /// Reads the response to a Fetch request that was sent earlier. Returns its records.
+    pub fn fetched(&mut self, correlation_id: i32) -> Bytes {
+        let mut response = self.try_receive::<FetchRequest>(FETCH, correlation_id).unwrap();
+        response.responses[0].partitions.remove(0).records.unwrap()
+    }
+
+    /// Deletes records of partition 0. Returns the error code and the low watermark.
+    pub fn delete_records(&mut self, version: i16, topic: &str, before: i64) -> (i16, i64) {
+        let topic = DeleteRecordsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![DeleteRecordsPartition::default().with_offset(before)]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]);
+        let response = self.call(version, &request.with_timeout_ms(30_000));
+        let partition = &response.topics[0].partitions[0];
+        (partition.error_code, partition.low_watermark)
     }
 
     /// Fetches a partition from an offset. Returns the error code, high watermark, log start and
@@ -258,6 +291,16 @@ pub fn list_offsets(topic: &str, partition: i32, timestamp: i64) -> ListOffsetsR
     let topic =
         ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
     ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic])
+}
+
+/// The first request of a member of the classic protocol.
+pub fn join(group: &'static str, session_ms: i32, rebalance_ms: i32) -> JoinGroupRequest {
+    JoinGroupRequest::default()
+        .with_group_id(GroupId(group.into()))
+        .with_session_timeout_ms(session_ms)
+        .with_rebalance_timeout_ms(rebalance_ms)
+        .with_protocol_type("consumer".into())
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name("range".into())])
 }
 
 /// A batch of one record, whose value has this many bytes.

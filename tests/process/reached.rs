@@ -3,58 +3,50 @@
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv6Addr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use kafka_protocol::messages::MetadataRequest;
 use nix::sys::resource::{Resource, setrlimit};
 
-use crate::broker::{PORT_TRIES, Scratch, free_ports, kill_with_test, serve, wait_until};
+use crate::broker::{PORT_TRIES, Scratch, free_ports, kill_with_test, serve};
+use crate::program::{HUTONG, Process};
 use crate::raw::{RawClient, one_record};
 use crate::skip::or_skip;
+use crate::waiting::wait_until;
 
 const METADATA: i16 = 12;
 
-/// A broker that runs until this is dropped.
-struct Served(Child);
-
-impl Served {
-    /// Starts a broker on free ports. `command` is given the first of them.
-    fn start(shards: u16, command: impl Fn(u16) -> Command) -> (Served, u16) {
-        for _ in 0..PORT_TRIES {
-            let port = free_ports(shards);
-            let mut child = command(port).spawn().unwrap();
-            let mut lines =
-                BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-            let served = Served(child);
-            if lines.any(|line| line.starts_with("hutong ready:")) {
-                // A full pipe would block the broker, so a thread reads the rest of its output.
-                std::thread::spawn(move || lines.count());
-                return (served, port);
-            }
+/// Starts a broker on free ports. `command` is given the first of them.
+fn start(shards: u16, command: impl Fn(u16) -> Command) -> (Process, u16) {
+    for _ in 0..PORT_TRIES {
+        let port = free_ports(shards);
+        let mut child = command(port).spawn().unwrap();
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let served = Process(child);
+        if lines.any(|line| line.starts_with("hutong ready:")) {
+            // A full pipe would block the broker, so a thread reads the rest of its output.
+            std::thread::spawn(move || lines.count());
+            return (served, port);
         }
-        panic!("it doesn't start");
     }
+    panic!("it doesn't start");
 }
 
-impl Drop for Served {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// The command for a broker with two shards, whose addresses are in these flags.
+fn two_shards(scratch: &Scratch, flags: &str) -> Command {
+    let mut command = Command::new(HUTONG);
+    command.args(["serve", "--shards", "2", "--no-pin", "--segment-bytes", "32MiB"]);
+    command.args(flags.split(' ')).arg("--data-dir").arg(scratch.path.join("data"));
+    kill_with_test(command.stderr(Stdio::piped()));
+    command
 }
 
 #[test]
 fn both_loopback_addresses_lead_to_it_and_clients_are_told_what_is_advertised() {
     let scratch = Scratch::new();
-    let (_served, port) = Served::start(2, |port| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-        let peers = format!("0@127.0.0.1:{port}");
-        command.args(["serve", "--peers", &peers, "--advertise", "outside:19092", "--shards", "2"]);
-        command.args(["--no-pin", "--segment-bytes", "32MiB", "--data-dir"]);
-        command.arg(scratch.path.join("data")).stderr(Stdio::piped());
-        kill_with_test(&mut command);
-        command
+    let (_served, port) = start(2, |port| {
+        two_shards(&scratch, &format!("--peers 0@127.0.0.1:{port} --advertise outside:19092"))
     });
     let mut addresses = vec![format!("127.0.0.1:{port}")];
     if or_skip("IPv6", TcpListener::bind((Ipv6Addr::LOCALHOST, 0))).is_some() {
@@ -72,15 +64,10 @@ fn both_loopback_addresses_lead_to_it_and_clients_are_told_what_is_advertised() 
 fn clients_are_told_the_addresses_of_the_listener_that_they_came_by() {
     let scratch = Scratch::new();
     // Two ports for each of the listeners.
-    let (_served, port) = Served::start(4, |port| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
-        let listeners = format!("inside://127.0.0.1:{port},OUTSIDE://:{}", port + 2);
-        command.args(["serve", "--shards", "2", "--no-pin", "--segment-bytes", "32MiB"]);
-        command.args(["--listeners", &listeners, "--advertised-listeners", "OUTSIDE://b1:443"]);
-        command.args(["--listener-security-protocol-map", "INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT"]);
-        command.arg("--data-dir").arg(scratch.path.join("data")).stderr(Stdio::piped());
-        kill_with_test(&mut command);
-        command
+    let (_served, port) = start(4, |port| {
+        let listeners = format!("--listeners inside://127.0.0.1:{port},OUTSIDE://:{}", port + 2);
+        let map = "--listener-security-protocol-map INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT";
+        two_shards(&scratch, &format!("{listeners} --advertised-listeners OUTSIDE://b1:443 {map}"))
     });
     let inside =
         [(String::from("127.0.0.1"), i32::from(port)), ("127.0.0.1".into(), i32::from(port) + 1)];
@@ -103,7 +90,7 @@ fn clients_are_told_the_addresses_of_the_listener_that_they_came_by() {
 fn clients_leave_it_the_files_that_it_needs() {
     const FILES: u64 = 400;
     let scratch = Scratch::new();
-    let (mut served, port) = Served::start(1, |port| {
+    let (mut served, port) = start(1, |port| {
         let mut command = serve(&scratch.path.join("data"), port, 1);
         command.args(["--no-pin", "--segment-bytes", "32MiB"]);
         // SAFETY: between fork and exec only one system call is made.
@@ -118,9 +105,7 @@ fn clients_leave_it_the_files_that_it_needs() {
     let crowd: Vec<TcpStream> = (0..FILES).map(|_| TcpStream::connect(&address).unwrap()).collect();
     // The records fill several segments. The broker must open a file for each, although the crowd
     // wants all descriptors.
-    for offset in 0..200 {
-        assert_eq!(client.produce("t", 0, one_record(512 << 10)), (0, offset));
-    }
+    client.append("t", 0..200, 512 << 10);
     assert!(served.0.try_wait().unwrap().is_none(), "it runs");
     drop(crowd);
     wait_until("there is room again", Duration::from_secs(20), || {

@@ -13,16 +13,13 @@ use futures_lite::future::block_on;
 use rdkafka::Message;
 use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
-use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::{BorrowedMessage, Headers};
-use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use serde::Deserialize;
 
 use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
-use crate::records::{config, consumer, watermarks_of};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::records::{committed, config, consumer, watermarks_of};
+use crate::waiting::PATIENCE;
 
 /// What a data directory holds, as the release that wrote it reported it.
 #[derive(Deserialize)]
@@ -63,6 +60,18 @@ pub fn unpack(archive: &str, data_dir: &Path) {
     assert!(tar.wait().unwrap().success());
 }
 
+/// Starts a lone node on its data directory of ff60e78.
+pub fn lone_node_of_ff60e78(shards: u16, flags: &[&str]) -> Broker {
+    let dir = Scratch::new();
+    unpack("ff60e78/lone.tar.zst", &dir.path.join("data"));
+    Broker::start_in(dir, shards, &[&["--no-pin"], flags].concat())
+}
+
+/// The same for three nodes.
+pub fn three_nodes_of_ff60e78(flags: &[&str]) -> Nodes {
+    Nodes::start_on(3, flags, |at, dir| unpack(&format!("ff60e78/node-{}.tar.zst", at + 1), dir))
+}
+
 fn text(bytes: Option<&[u8]>) -> Option<String> {
     bytes.map(|bytes| bytes.iter().map(|byte| char::from(*byte)).collect())
 }
@@ -79,7 +88,7 @@ fn check_records(bootstrap: &str, expected: &Partition) {
     let consumer = consumer(bootstrap, topic, *partition);
     let found = watermarks_of(&consumer, topic, *partition);
     assert_eq!(found, (*start, *end), "{topic}/{partition}");
-    let by = Instant::now() + TIMEOUT;
+    let by = Instant::now() + PATIENCE;
     for wanted in records {
         let message = loop {
             assert!(Instant::now() < by, "{topic}/{partition} ends before offset {}", wanted.0);
@@ -92,21 +101,13 @@ fn check_records(bootstrap: &str, expected: &Partition) {
 }
 
 fn check_group(bootstrap: &str, group: &str, expected: &[i64]) {
-    let consumer: BaseConsumer = config(bootstrap).set("group.id", group).create().unwrap();
-    let mut places = TopicPartitionList::new();
-    places.add_partition_range("orders", 0, expected.len() as i32 - 1);
-    let found = consumer.committed_offsets(places, TIMEOUT).unwrap();
-    let wanted = expected.iter().map(|offset| match offset {
-        0.. => Offset::Offset(*offset),
-        _ => Offset::Invalid,
-    });
-    let found: Vec<Offset> = found.elements().iter().map(|place| place.offset()).collect();
-    assert_eq!(found, wanted.collect::<Vec<_>>(), "{group}");
+    let wanted = Vec::from_iter(expected.iter().map(|offset| (*offset).max(-1)));
+    assert_eq!(committed(bootstrap, group, "orders", wanted.len() as i32), wanted, "{group}");
 }
 
 fn check_settings(bootstrap: &str, topic: &str, expected: &BTreeMap<String, String>) {
     let admin: AdminClient<DefaultClientContext> = config(bootstrap).create().unwrap();
-    let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
+    let options = AdminOptions::new().request_timeout(Some(PATIENCE));
     let named = [ResourceSpecifier::Topic(topic)];
     let described = admin.describe_configs(&named, &options);
     let described = block_on(described).unwrap().remove(0).unwrap();
@@ -128,20 +129,15 @@ pub fn check(bootstrap: &str, expected: &str) {
 
 #[test]
 fn a_lone_nodes_directory_of_ff60e78_opens_whole() {
-    let dir = Scratch::new();
-    unpack("ff60e78/lone.tar.zst", &dir.path.join("data"));
-    let mut broker = Broker::start_in(dir, 2, &["--no-pin"]);
+    let mut broker = lone_node_of_ff60e78(2, &[]);
     check(&broker.address(), "ff60e78/lone.json.gz");
     // This release must also open what it has itself written there.
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     check(&broker.address(), "ff60e78/lone.json.gz");
 }
 
 #[test]
 fn three_nodes_directories_of_ff60e78_open_whole() {
-    let nodes = Nodes::start_on(3, &[], |number, data_dir| {
-        unpack(&format!("ff60e78/node-{}.tar.zst", number + 1), data_dir);
-    });
+    let nodes = three_nodes_of_ff60e78(&[]);
     check(&nodes.all[0].address(), "ff60e78/three.json.gz");
 }

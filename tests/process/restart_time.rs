@@ -21,19 +21,16 @@ const WINDOW: i32 = 8;
 #[test]
 fn a_gibibyte_of_journal_is_ready_again_soon_after_a_kill_and_after_a_stop() {
     let mut broker = Broker::start(1, &[]);
-    let mut client = RawClient::connect(&broker.address());
-    client.create_topic("much", 1, &[]);
+    let mut client = broker.with_topic("much", 1, &[]);
     let began = Instant::now();
-    fill(&mut client);
+    pipeline(&mut client, &[produce("much", 0, -1, one_record((1 << 20) - 200))], BATCHES, WINDOW);
     println!("{BATCHES} MB in {:?}; {} MB resident", began.elapsed(), broker.rss() >> 20);
-    broker.kill();
-    let after_kill = broker.restart();
-    client = RawClient::connect(&broker.address());
+    let after_kill = broker.kill_and_restart();
+    client = broker.client();
     assert_eq!(client.offset("much", 0, -1), i64::from(BATCHES));
     assert_eq!(client.fetch("much", 0, 0).0, 0);
-    assert!(broker.stop().0.success());
-    let after_stop = broker.restart();
-    client = RawClient::connect(&broker.address());
+    let after_stop = broker.stop_and_restart();
+    client = broker.client();
     assert_eq!(client.offset("much", 0, -1), i64::from(BATCHES));
     assert_eq!(client.produce("much", 0, one_record(10)), (0, i64::from(BATCHES)));
     println!(
@@ -75,8 +72,7 @@ fn ten_gibibytes_of_records_are_ready_again_in_two_seconds_after_a_kill() {
     println!("{} GiB in {wrote:.1?}; {} MB resident", ten_batches() >> 14, broker.rss() >> 20);
     let mut worst = Duration::ZERO;
     for _ in 0..RESTARTS {
-        broker.kill();
-        let ready = broker.restart();
+        let ready = broker.kill_and_restart();
         clients = [0, 1].map(|shard| RawClient::connect(&broker.shard_address(shard)));
         assert_eq!(ten_ends(&mut clients), ends);
         println!("ready {ready:.2?} after a kill");
@@ -108,29 +104,18 @@ fn fill_ten(client: &mut RawClient) {
     let batch = one_record((64 << 10) - 80);
     let requests: Vec<_> =
         places.into_iter().map(|(t, p)| produce(t, p, -1, batch.clone())).collect();
-    let (window, half) = (16 * WINDOW, ten_batches() / 2);
-    for number in 0..half + window {
-        if number >= window {
-            let answer = client.try_receive::<ProduceRequest>(PRODUCE, number - window).unwrap();
-            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-        }
-        if number < half {
-            let request = &requests[number as usize % requests.len()];
-            client.stream.write_all(&frame_of(PRODUCE, number, request)).unwrap();
-        }
-    }
+    pipeline(client, &requests, ten_batches() / 2, 16 * WINDOW);
 }
 
-/// Appends large batches, with a few requests in flight at a time.
-fn fill(client: &mut RawClient) {
-    let request = produce("much", 0, -1, one_record((1 << 20) - 200));
-    for number in 0..BATCHES + WINDOW {
-        if number >= WINDOW {
-            let answer = client.try_receive::<ProduceRequest>(PRODUCE, number - WINDOW).unwrap();
-            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+/// Sends `count` requests, which it takes from `requests` in turn. `window` of them are in flight.
+fn pipeline(client: &mut RawClient, requests: &[ProduceRequest], count: i32, window: i32) {
+    for number in 0..count + window {
+        if number >= window {
+            assert_eq!(client.produced(number - window).error_code, 0);
         }
-        if number < BATCHES {
-            client.stream.write_all(&frame_of(PRODUCE, number, &request)).unwrap();
+        if number < count {
+            let request = &requests[number as usize % requests.len()];
+            client.stream.write_all(&frame_of(PRODUCE, number, request)).unwrap();
         }
     }
 }
@@ -157,19 +142,17 @@ fn a_fresh_broker_is_ready_soon_and_takes_little_while_nothing_happens() {
 
 #[test]
 fn a_hundred_thousand_partitions_are_there_again_after_a_kill() {
-    let mut broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
-    let mut client = RawClient::connect(&broker.address());
+    let mut broker = Broker::small(1, &[]);
+    let mut client = broker.client();
     let last = 99_999;
     client.create_topic("wide", last + 1, &[]);
     assert_eq!(client.produce("wide", last, one_record(10)), (0, 0));
-    broker.kill();
-    let after_kill = broker.restart();
-    client = RawClient::connect(&broker.address());
+    let after_kill = broker.kill_and_restart();
+    client = broker.client();
     assert_eq!(client.produce("wide", last, one_record(10)), (0, 1));
     assert_eq!(client.produce("wide", 0, one_record(10)), (0, 0));
-    assert!(broker.stop().0.success(), "{}", broker.said());
-    let after_stop = broker.restart();
-    client = RawClient::connect(&broker.address());
+    let after_stop = broker.stop_and_restart();
+    client = broker.client();
     assert_eq!(client.offset("wide", last, -1), 2);
     println!(
         "ready with {} partitions: {after_kill:?} after a kill, {after_stop:?} after a stop; {} MB \

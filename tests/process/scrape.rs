@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use crate::broker::Broker;
 
+/// The flags with which a broker serves its metrics.
+pub const METRICS: [&str; 2] = ["--metrics", "127.0.0.1:0"];
+
 /// A page of metrics that was found to be valid.
 #[derive(Debug, Default)]
 pub struct Scrape {

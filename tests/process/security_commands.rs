@@ -4,17 +4,17 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use hutong::cli::client::Connection;
-use hutong::cli::login::Login;
 use kafka_protocol::messages::MetadataRequest;
 use serde_json::{Value, json};
 
 use crate::broker::{Broker, Scratch, free_ports};
+use crate::program::{HUTONG, Ran};
+use hutong::cli::client::Connection;
+use hutong::cli::login::Login;
 
-const HUTONG: &str = env!("CARGO_BIN_EXE_hutong");
 const ADMIN: &str = "--ssl-ca ca.crt --user admin --password-file admin.txt";
 const ANN: &str = "--ssl-ca ca.crt --user ann --password-file ann.txt";
 /// Each command gets this on its standard input, so it is the password of new users.
@@ -35,8 +35,7 @@ impl Site {
         tool.ok("cert create-node . --host 127.0.0.1");
         fs::write(dir.path.join("admin.txt"), "admin's password\r\n").unwrap();
         fs::write(dir.path.join("ann.txt"), PIPED).unwrap();
-        let mut flags =
-            format!("{flags} --segment-bytes 32MiB --listeners {protocol}://127.0.0.1:{{port}}");
+        let mut flags = format!("{flags} --listeners {protocol}://127.0.0.1:{{port}}");
         if protocol.ends_with("SSL") {
             flags += " --ssl-certificate ./node.crt --ssl-key ./node.key";
         }
@@ -45,10 +44,7 @@ impl Site {
         }
         let place = format!("{}/", dir.path.display());
         let flags: Vec<_> = flags.split_whitespace().map(|it| it.replace("./", &place)).collect();
-        Site {
-            broker: Broker::start(1, &flags.iter().map(String::as_str).collect::<Vec<_>>()),
-            dir,
-        }
+        Site { broker: Broker::small(1, &Vec::from_iter(flags.iter().map(String::as_str))), dir }
     }
 
     fn tool<'a>(&'a self, login: &'a str) -> Tool<'a> {
@@ -73,26 +69,21 @@ impl Tool<'_> {
         Tool { dir, bootstrap: String::new(), login: "" }
     }
 
-    /// Returns all that the command has printed.
-    fn run(&self, line: &str, code: i32) -> String {
+    fn run(&self, line: &str) -> Ran {
         let (input, mut pipe) = std::io::pipe().unwrap();
         pipe.write_all(PIPED.as_bytes()).unwrap();
         drop(pipe);
-        let output = Command::new(HUTONG)
-            .args(line.split_whitespace().chain(self.login.split_whitespace()))
-            .current_dir(self.dir)
-            .env_clear()
-            .env("HUTONG_BOOTSTRAP", &self.bootstrap)
-            .stdin(input)
-            .output()
-            .unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{line} {}: {said}", self.login);
-        said
+        // This shows which command has failed.
+        println!("{line} {}", self.login);
+        let mut command = Command::new(HUTONG);
+        command.args(line.split_whitespace().chain(self.login.split_whitespace()));
+        command.current_dir(self.dir).env_clear().env("HUTONG_BOOTSTRAP", &self.bootstrap);
+        Ran::of(command.stdin(input))
     }
 
+    /// Returns all that the command has printed.
     fn ok(&self, line: &str) -> String {
-        self.run(line, 0)
+        self.run(line).expect(0, "")
     }
 
     fn json(&self, line: &str) -> Value {
@@ -100,13 +91,11 @@ impl Tool<'_> {
     }
 
     fn says(&self, line: &str, part: &str) {
-        let said = self.ok(line);
-        assert!(said.contains(part), "{line}: {said}");
+        self.run(line).expect(0, part);
     }
 
     fn fails(&self, line: &str, part: &str) {
-        let said = self.run(line, 1);
-        assert!(said.contains(part) && said.lines().count() == 1, "{line} {}: {said}", self.login);
+        self.run(line).expect_line(1, part);
     }
 }
 
@@ -122,17 +111,11 @@ fn the_first_lines_of_the_security_page_work_as_written() {
     let programs = Path::new(HUTONG).parent().unwrap().display();
     let dir = Scratch::new();
     // `timeout` ends the whole process group, also if the tests are interrupted.
-    let output = Command::new("timeout")
-        .args(["120", "bash", "-e", "-o", "pipefail", "-c", &script])
-        .current_dir(&dir.path)
-        .env_clear()
-        .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()))
-        .stdin(Stdio::null())
-        .output()
-        .unwrap();
-    let said = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
-    assert!(output.status.success(), "{said}");
-    assert!(said.contains("ACLs are on") && said.contains("ACLs added"), "{said}");
+    let mut shell = Command::new("timeout");
+    shell.args(["120", "bash", "-e", "-o", "pipefail", "-c", &script]).current_dir(&dir.path);
+    shell.env_clear().env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
+    let said = Ran::of(&mut shell).expect(0, "ACLs are on");
+    assert!(said.contains("ACLs added"), "{said}");
     let ordinary = said.lines().filter(|line| line.contains("  no  "));
     assert_eq!(ordinary.count(), 2, "two users beside the first: {said}");
 }
@@ -212,7 +195,7 @@ fn users_are_made_changed_and_deleted() {
     admin.ok("user create ann --super --iterations 4096");
     admin.fails("user create User:ann --new-password-file admin.txt", "exists");
     admin.ok("user create ann --new-password-file admin.txt --if-not-exists");
-    admin.run("user create a;User:b --super", 2);
+    admin.run("user create a;User:b --super").expect(2, "");
     for mechanism in ["scram-sha-256", "scram-sha-512", "plain"] {
         let users = ann.json(&format!("user list --sasl-mechanism {mechanism}"));
         assert_eq!(

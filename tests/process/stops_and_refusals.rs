@@ -5,9 +5,11 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::broker::{Broker, Scratch, free_ports, serve, wait_until};
+use crate::broker::{Broker, Scratch, free_ports, serve};
+use crate::program::HUTONG;
 use crate::raw::{RawClient, batch_of};
 use crate::records::read_partition;
+use crate::waiting::wait_until;
 
 /// More time than the broker allows itself, as other tests use the same machine.
 const STOP_MAX: Duration = Duration::from_secs(5);
@@ -16,7 +18,7 @@ const REFUSAL_MAX: Duration = Duration::from_secs(20);
 
 #[test]
 fn sigterm_in_the_middle_of_a_load_ends_well_and_keeps_what_was_acknowledged() {
-    let mut broker = Broker::start(2, &["--segment-bytes", "32MiB", "--groups", "2"]);
+    let mut broker = Broker::small(2, &["--groups", "2"]);
     let bootstrap = broker.address();
     RawClient::connect(&bootstrap).create_topic("load", 2, &[]);
     let acknowledged = Mutex::new(vec![Vec::new(); 2]);
@@ -63,7 +65,7 @@ fn load(address: &str, acknowledged: &Mutex<Vec<Vec<(i64, String)>>>) {
 
 #[test]
 fn an_idle_broker_stops_at_once() {
-    let mut broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
+    let mut broker = Broker::small(1, &[]);
     let (status, took) = broker.stop();
     assert_eq!(status.code(), Some(0), "{}", broker.said());
     assert!(took < STOP_MAX, "{took:?}");
@@ -71,13 +73,13 @@ fn an_idle_broker_stops_at_once() {
 
 #[test]
 fn a_second_process_on_the_same_directory_is_refused_by_name() {
-    let broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
+    let broker = Broker::small(1, &[]);
     let mut second = serve(&broker.data_dir(), free_ports(1), 1);
     let said = refusal(second.arg("--no-pin"), 1);
     let dir = broker.data_dir().canonicalize().unwrap();
     assert!(said.contains(dir.to_str().unwrap()) && said.contains("in use"), "{said}");
     // The first broker isn't disturbed.
-    RawClient::connect(&broker.address()).create_topic("still-there", 1, &[]);
+    broker.with_topic("still-there", 1, &[]);
 }
 
 #[test]
@@ -137,7 +139,7 @@ fn settings_that_cannot_be_meant_are_one_sentence_and_code_2() {
     ];
     for (settings, flags, parts) in cases {
         std::fs::write(&file, settings).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+        let mut command = Command::new(HUTONG);
         command.arg("serve").args(*flags);
         // If a bug lets the broker start, it must not write into the source tree.
         command.current_dir(&scratch.path).stderr(Stdio::piped()).stdout(Stdio::null());
@@ -151,8 +153,8 @@ fn settings_that_cannot_be_meant_are_one_sentence_and_code_2() {
 
 #[test]
 fn a_directory_of_another_node_is_refused_and_its_sizes_stay_what_they_were() {
-    let mut broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
-    assert!(broker.stop().0.success());
+    let mut broker = Broker::small(1, &[]);
+    broker.stop_cleanly();
     let mut command = serve(&broker.data_dir(), broker.port(), 1);
     let said = refusal(command.args(["--no-pin", "--node-id", "7"]), 1);
     assert!(said.contains("node"), "{said}");

@@ -8,23 +8,21 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest, ProduceRequest};
+use kafka_protocol::messages::ApiVersionsRequest;
 use nix::sys::signal::Signal;
 
+use crate::broker::{Broker, Scratch, free_ports};
+use crate::raw::{
+    Answer, FETCH, PRODUCE, RawClient, batch_of, fetch, frame_of, one_record, produce,
+};
+use crate::scrape::{METRICS, Scrape};
+use crate::waiting::{PATIENCE, wait_until};
+use certificates::write;
 use hutong::limits::{UNAUTHENTICATED_FRAME_BYTES_MAX, UNAUTHENTICATED_MAX};
 use hutong::runtime::host::raise_open_files;
 use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls, is_tls_record};
 
-use crate::broker::{Broker, Scratch, free_ports, wait_until};
-use crate::raw::{
-    Answer, FETCH, PRODUCE, RawClient, batch_of, fetch, frame_of, one_record, produce,
-};
-use crate::scrape::Scrape;
-use certificates::write;
 pub use certificates::{Ca, Issued};
-
-/// Enough for anything here, in a debug build on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The flags for one listener with TLS.
 pub fn ssl_flags(own: &Issued) -> Vec<&str> {
@@ -33,7 +31,7 @@ pub fn ssl_flags(own: &Issued) -> Vec<&str> {
 }
 
 fn start(own: &Issued, more: &[&str]) -> Broker {
-    Broker::start(1, &[&ssl_flags(own), &["--segment-bytes", "32MiB"][..], more].concat())
+    Broker::small(1, &[&ssl_flags(own), more].concat())
 }
 
 /// Connects, and waits for a first answer. Only that shows whether the broker takes the client.
@@ -50,10 +48,6 @@ pub fn connect(broker: &Broker, tls: &ClientTls) -> anyhow::Result<RawClient<Cli
 pub fn assert_refused<T>(result: anyhow::Result<T>, words: &str) {
     let said = format!("{:#}", result.err().expect("it is refused"));
     assert!(said.contains(words), "{said}");
-}
-
-pub fn wait_for_line(broker: &Broker, words: &str) {
-    wait_until(words, PATIENCE, || broker.said().contains(words));
 }
 
 /// Checks that a node with these flags doesn't start, and says these words.
@@ -80,8 +74,7 @@ fn frames_of_all_sizes_pass_in_both_directions() {
     let request = |(id, batch)| frame_of(PRODUCE, id, &produce("t", 0, -1, batch));
     client.send(&(0..).zip(batches.clone()).map(request).collect::<Vec<_>>().concat());
     for id in 0..batches.len() as i32 {
-        let response = client.try_receive::<ProduceRequest>(PRODUCE, id).unwrap();
-        assert_eq!(response.responses[0].partition_responses[0].base_offset, i64::from(id));
+        assert_eq!(client.produced(id).base_offset, i64::from(id));
     }
 
     // The responses are more than the sockets hold, so the broker has to wait within a record.
@@ -92,10 +85,8 @@ fn frames_of_all_sizes_pass_in_both_directions() {
     }
     assert_eq!(client.produce("t", 0, one_record(1)).0, 0);
     for (id, batch) in (0..).zip(&batches) {
-        let response = reader.try_receive::<FetchRequest>(FETCH, id).unwrap();
-        let records = response.responses[0].partitions[0].records.as_ref().unwrap();
         // The first bytes have the offset and the leader's epoch.
-        assert!(records[16..batch.len()] == batch[16..], "batch {id}");
+        assert!(reader.fetched(id)[16..batch.len()] == batch[16..], "batch {id}");
     }
 
     // A record that doesn't open ends only its own connection.
@@ -109,15 +100,18 @@ fn both_sides_are_told_when_tls_meets_plain_text() {
     let dir = Scratch::new();
     let ca = Ca::new(&dir.path, "ca");
     let secured = start(&ca.issue("node"), &[]);
-    let (mut client, mut answer) = (RawClient::connect(&secured.address()), Vec::new());
+    let (mut client, mut answer) = (secured.client(), Vec::new());
     client.send(&frame_of(0, 0, &ApiVersionsRequest::default()));
     client.stream.read_to_end(&mut answer).unwrap();
     assert!(is_tls_record(&answer), "{answer:?}");
-    wait_for_line(&secured, "listener SSL (SSL) closed a connection of 127.0.0.1: it speaks plain");
+    secured.wait_for_line(
+        "listener SSL (SSL) closed a connection of 127.0.0.1: it speaks plain",
+        PATIENCE,
+    );
 
-    let plain = Broker::start(1, &["--segment-bytes", "32MiB"]);
+    let plain = Broker::small(1, &[]);
     assert_refused(connect(&plain, &ca.client(None)), "does that listener expect plain text?");
-    wait_for_line(&plain, "(PLAINTEXT) closed a connection of 127.0.0.1: it speaks TLS");
+    plain.wait_for_line("(PLAINTEXT) closed a connection of 127.0.0.1: it speaks TLS", PATIENCE);
 }
 
 #[test]
@@ -139,11 +133,11 @@ fn a_client_needs_a_valid_certificate_that_the_rules_give_a_name() {
         }
     };
     refuses_all(&broker);
-    wait_for_line(&broker, "of 127.0.0.1: its certificate expired at");
+    broker.wait_for_line("of 127.0.0.1: its certificate expired at", PATIENCE);
     assert_refused(connect(&broker, &ca.client(None)), "requires a client certificate");
     let alice = ca.client(Some(&ca.issue("app-alice")));
     connect(&broker, &alice).unwrap().create_topic("t", 1, &[]);
-    wait_for_line(&broker, "User:ALICE");
+    broker.wait_for_line("User:ALICE", PATIENCE);
     assert!(!connect(&broker, &alice).unwrap().stream.is_resumed());
 
     broker.kill();
@@ -161,14 +155,14 @@ fn certificates_are_swapped_while_the_node_runs() {
     let broker = start(&own, &[]);
     let reload = |words| {
         broker.signal(Signal::SIGHUP);
-        wait_for_line(&broker, words);
+        broker.wait_for_line(words, PATIENCE);
     };
-    wait_for_line(&broker, "node.crt expired at");
+    broker.wait_for_line("node.crt expired at", PATIENCE);
     assert_refused(connect(&broker, &old.client(None)), "its certificate expired at");
 
     // This change is found without a signal.
     old.issue_for("node", &["elsewhere.example"], 3);
-    wait_for_line(&broker, "node.crt expires at");
+    broker.wait_for_line("node.crt expires at", PATIENCE);
     assert_refused(connect(&broker, &old.client(None)), "but for [elsewhere.example]");
     let any_host = |ca: &Ca| {
         ClientTls::new(&ClientSettings { skips_host_check: true, ..ca.settings(None) }).unwrap()
@@ -223,11 +217,11 @@ fn silent_strangers_make_room_for_clients() {
     let ca = Ca::new(&dir.path, "ca");
     let broker = start(&ca.issue("node"), &[]);
     let mut known = connect(&broker, &ca.client(None)).unwrap();
-    let mut oldest = RawClient::connect(&broker.address());
+    let mut oldest = broker.client();
     let _crowd: Vec<TcpStream> =
         (0..UNAUTHENTICATED_MAX).map(|_| TcpStream::connect(broker.address()).unwrap()).collect();
     assert_eq!(oldest.answer(), Answer::Closed);
-    wait_for_line(&broker, "connections are in their handshake or login");
+    broker.wait_for_line("connections are in their handshake or login", PATIENCE);
     connect(&broker, &ca.client(None)).unwrap();
     known.create_topic("t", 1, &[]);
 }
@@ -237,10 +231,10 @@ fn silent_strangers_make_room_for_clients() {
 fn a_handshake_has_ten_seconds_however_busy_the_client_is() {
     let dir = Scratch::new();
     let ca = Ca::new(&dir.path, "ca");
-    let broker = start(&ca.issue("node"), &["--metrics", "127.0.0.1:0"]);
+    let broker = start(&ca.issue("node"), &METRICS);
     let mut known = connect(&broker, &ca.client(None)).unwrap();
     let began = Instant::now();
-    let [mut silent, mut slow] = [(); 2].map(|()| RawClient::connect(&broker.address()));
+    let [mut silent, mut slow] = [(); 2].map(|()| broker.client());
     // This announces a record of 16 KiB, which never gets complete.
     slow.send(&[0x16, 3, 1, 0x40, 0]);
     wait_until("the slow one is closed", PATIENCE, || {
@@ -264,7 +258,7 @@ fn large_frames_need_a_login_where_the_listener_has_one() {
     let mut stranger = connect(&broker, &ca.client(None)).unwrap();
     stranger.send(&(UNAUTHENTICATED_FRAME_BYTES_MAX as u32 + 1).to_be_bytes());
     assert_eq!(stranger.answer(), Answer::Closed);
-    wait_for_line(&broker, "before its login, a frame of");
+    broker.wait_for_line("before its login, a frame of", PATIENCE);
 
     let properties = format!(
         "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\nsasl.username=admin\n\

@@ -12,11 +12,12 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::broker::{Broker, Scratch, wait_until};
+use crate::broker::Broker;
 use crate::console::{Tool, consume, produce, run};
 use crate::group_members::PATIENCE;
-use crate::records::{config, consumer, create_topic};
-use crate::released::{check, unpack};
+use crate::records::{config, consumer, create_topic, member, places};
+use crate::released::{check, lone_node_of_ff60e78};
+use crate::waiting::wait_until;
 
 /// It has a partition on each of two shards. So one of them is away from any transaction's
 /// coordinator.
@@ -24,7 +25,7 @@ const TOPIC: &str = "t";
 const GROUP: &str = "readers";
 
 fn start(flags: &[&str]) -> (Broker, String) {
-    let broker = Broker::start(2, &[&["--segment-bytes", "32MiB"], flags].concat());
+    let broker = Broker::small(2, flags);
     let at = broker.address();
     create_topic(&at, TOPIC, 2);
     (broker, at)
@@ -86,13 +87,7 @@ impl Writer {
 }
 
 fn place(offset: i64) -> TopicPartitionList {
-    let mut list = TopicPartitionList::new();
-    list.add_partition_offset(TOPIC, 0, Offset::Offset(offset)).unwrap();
-    list
-}
-
-fn member(at: &str) -> BaseConsumer {
-    config(at).set("group.id", GROUP).create().unwrap()
+    places(TOPIC, [(0, Offset::Offset(offset))])
 }
 
 /// The group's offset of partition 0, once no transaction may change it.
@@ -127,7 +122,7 @@ fn assert_refused(at: &str, line: &str, part: &str) {
 #[test]
 fn records_and_offsets_count_if_committed_and_not_if_aborted_or_fenced() {
     let (_broker, at) = &start(&[]);
-    let (old, member) = (Writer::new(at, "writer"), &member(at));
+    let (old, member) = (Writer::new(at, "writer"), &member(at, GROUP));
     old.begin("first").stage(member, 1).commit();
     assert_eq!(offset(member), Offset::Offset(1));
     old.begin("aborted").stage(member, 2).abort();
@@ -147,21 +142,19 @@ fn open_transactions_outlive_a_kill_and_a_stop() {
     let (broker, at) = &mut start(&[]);
     let [kept, lost] = ["kept", "lost"].map(|id| Writer::new(at, id));
     kept.begin("aborted").abort();
-    kept.begin("before").stage(&member(at), 7);
+    kept.begin("before").stage(&member(at, GROUP), 7);
     lost.begin("lost");
     produce(at, "t -p 0", "plain\n");
     produce(at, "t -p 1", "plain\n");
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     assert_eq!(consume(at, TOPIC), "");
     kept.send("after").commit();
 
     // This time the state comes from checkpoints, and not from the journals.
-    assert!(broker.stop().0.success());
-    broker.restart();
+    broker.stop_and_restart();
     assert_committed(at, &["before"]);
     assert_eq!(consume(at, TOPIC), "before\nbefore\n");
-    assert_eq!(offset(&member(at)), Offset::Offset(7));
+    assert_eq!(offset(&member(at, GROUP)), Offset::Offset(7));
     Writer::new(at, "lost");
     lost.assert_fenced();
     assert_committed(at, &["before", "plain", "after"]);
@@ -174,7 +167,7 @@ fn the_first_start_on_a_copy_fences_its_producers() {
     let old = Writer::new(at, "writer");
     old.begin("first").commit();
     old.begin("open");
-    assert!(broker.stop().0.success());
+    broker.stop_cleanly();
     std::fs::write(broker.data_dir().join("copy"), "").unwrap();
     broker.restart();
     produce(at, "t -p 0", "plain\n");
@@ -185,9 +178,7 @@ fn the_first_start_on_a_copy_fences_its_producers() {
 
 #[test]
 fn a_node_of_ff60e78_offers_transactions_after_its_upgrade_and_not_before() {
-    let dir = Scratch::new();
-    unpack("ff60e78/lone.tar.zst", &dir.path.join("data"));
-    let mut broker = Broker::start_in(dir, 2, &["--no-pin"]);
+    let mut broker = lone_node_of_ff60e78(2, &[]);
     let at = &broker.address();
     create_topic(at, TOPIC, 2);
     let refusal = Writer::try_new(at, "writer").err().expect("it is refused").to_string();
@@ -199,8 +190,7 @@ fn a_node_of_ff60e78_offers_transactions_after_its_upgrade_and_not_before() {
     let writer = Writer::new(at, "writer");
     writer.begin("aborted").abort();
     writer.begin("committed").commit();
-    broker.kill();
-    broker.restart();
+    broker.kill_and_restart();
     assert_committed(at, &["committed"]);
     check(at, "ff60e78/lone.json.gz");
 }

@@ -1,27 +1,21 @@
 //! Tests that a cluster rises from one level to the next while clients notice nothing, and what a
 //! data directory says to a release that can't read it.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
-use hutong_load::verify::Running;
 use serde_json::Value;
 
-use crate::broker::{Broker, wait_until};
+use crate::broker::Broker;
+use crate::disk::paths_below;
 use crate::nodes::Nodes;
-use crate::progress::wait_for_records;
+use crate::program::{ask, hutong};
+use crate::progress::{PERSISTENT, finish_whole, start_load, wait_for_records};
+use crate::waiting::{LONG_PATIENCE, wait_until};
 
 /// How many records must be acknowledged and read between two events in the cluster.
 const RECORDS: u64 = 1_000;
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-fn hutong(args: &[&str]) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_hutong")).args(args).output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8(said).unwrap())
-}
 
 fn facts(data_dir: &Path) -> Value {
     serde_json::from_slice(&fs::read(data_dir.join("hutong.json")).unwrap()).unwrap()
@@ -30,11 +24,8 @@ fn facts(data_dir: &Path) -> Value {
 #[test]
 fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_there() {
     let mut nodes = Nodes::start(3, &["--cluster-level", "1"]);
-    let addresses: Vec<String> = nodes.all.iter().map(Broker::address).collect();
-    let all = addresses.join(",");
-    let line = ["--brokers", &all, "--partitions", "3", "--rate", "2000", "--duration", "1h"];
-    let more = ["--request-timeout", "1s", "--delivery-timeout", "10m", "--idempotent"];
-    let running = Running::start(line.into_iter().chain(more)).unwrap();
+    let all = nodes.bootstrap();
+    let running = start_load(&all, &format!("--partitions 3 --rate 2000 {PERSISTENT}"));
     wait_for_records(&running, RECORDS);
     // At this level an earlier release can still open the data directory, so its facts must look as
     // that release wrote them.
@@ -42,17 +33,16 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
         let facts = facts(&node.data_dir());
         assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(2), &Value::Null));
     }
-    let (_, said) = hutong(&["cluster", "status", "--bootstrap", &all]);
+    let said = ask(&all, "cluster status").said();
     assert!(said.contains("level 1\n") && said.contains("'hutong cluster upgrade'"), "{said}");
 
     nodes.all[2].kill();
-    let (is_done, said) = hutong(&["cluster", "upgrade", "--bootstrap", &all]);
-    assert!(!is_done && said.contains("node 3 can't be reached"), "{said}");
+    ask(&all, "cluster upgrade").expect(1, "node 3 can't be reached");
     nodes.all[2].restart();
     // The upgrade fails until the restarted node is connected to all others.
-    wait_until("the level rises", TIMEOUT, || {
-        let (is_done, said) = hutong(&["cluster", "upgrade", "--bootstrap", &all]);
-        is_done && said.contains("the cluster is at level 3")
+    wait_until("the level rises", LONG_PATIENCE, || {
+        let ran = ask(&all, "cluster upgrade");
+        ran.is_ok() && ran.out.contains("the cluster is at level 3")
     });
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
@@ -60,22 +50,18 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     }
     wait_for_records(&running, RECORDS);
     for node in &mut nodes.all {
-        assert!(node.stop().0.success());
-        node.restart();
+        node.stop_and_restart();
         wait_for_records(&running, RECORDS);
     }
-    let (_, said) = hutong(&["cluster", "status", "--bootstrap", &all]);
+    let said = ask(&all, "cluster status").said();
     assert!(said.contains("level 3\n") && !said.contains("hutong cluster upgrade"), "{said}");
-    running.stop_sending();
-    let report = running.finish().unwrap();
-    assert!(report.is_clean(), "{report}");
-    assert_eq!((report.acknowledged, report.read), (report.sent, report.sent), "{report}");
+    finish_whole(running);
 }
 
 #[test]
 fn a_directory_of_a_later_release_is_refused_and_left_as_it_was() {
-    let mut broker = Broker::start(1, &["--segment-bytes", "32MiB"]);
-    assert!(broker.stop().0.success());
+    let mut broker = Broker::small(1, &[]);
+    broker.stop_cleanly();
     let dir = broker.data_dir();
     let mut later = facts(&dir);
     later["level"] = Value::from(900);
@@ -85,9 +71,7 @@ fn a_directory_of_a_later_release_is_refused_and_left_as_it_was() {
     let shown = dir.to_str().unwrap();
     for command in [&["serve", "--no-pin", "--data-dir", shown][..], &["journal", "verify", shown]]
     {
-        let (is_done, said) = hutong(command);
-        let why = "is at level 900, which release";
-        assert!(!is_done && said.contains(why), "{said}");
+        let said = hutong(command).expect(1, "is at level 900, which release");
         assert!(said.contains("start it with release 9.0.0 (abc), or with a later one"), "{said}");
         assert_eq!(said.lines().filter(|it| !it.contains("runs on epoll")).count(), 1, "{said}");
     }
@@ -95,18 +79,8 @@ fn a_directory_of_a_later_release_is_refused_and_left_as_it_was() {
 }
 
 /// The files below a directory, with their sizes and when they were last written.
-fn listed(dir: &Path) -> Vec<String> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => files.extend(listed(&path)),
-            false => {
-                let facts = path.metadata().unwrap();
-                files.push(format!("{path:?} {} {:?}", facts.len(), facts.modified().unwrap()));
-            }
-        }
-    }
-    files.sort_unstable();
-    files
+fn listed(dir: &Path) -> BTreeSet<String> {
+    let files = paths_below(dir).into_iter().map(|path| (path.metadata().unwrap(), path));
+    let files = files.filter(|(facts, _)| !facts.is_dir());
+    files.map(|(it, path)| format!("{path:?} {} {:?}", it.len(), it.modified().unwrap())).collect()
 }

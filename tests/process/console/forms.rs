@@ -8,6 +8,7 @@ use nix::libc;
 
 use super::*;
 use crate::broker::Broker;
+use crate::program::hutong;
 use crate::records::read_partition;
 
 /// One broker serves all of these, because its start takes longer than they do.
@@ -32,7 +33,7 @@ fn a_typed_line_reaches_a_waiting_consumer(at: &str) {
     wait_until("it waits", PATIENCE, || consumer.said().contains("doesn't exist yet"));
     let mut producer = Tool::start(at, "produce typed -p 1 --print-offsets");
     producer.feed("a\n").wait_for_lines(1);
-    let line = BufReader::new(consumer.child.stdout.take().unwrap()).lines().next();
+    let line = BufReader::new(consumer.child.0.stdout.take().unwrap()).lines().next();
     assert_eq!(line.unwrap().unwrap(), "a");
     // Its pipe is closed now, as by `head -1`.
     consumer.ends_with(0);
@@ -168,8 +169,7 @@ fn terminal() -> (File, File) {
 fn each_command_gets_a_man_page() {
     let scratch = Scratch::new();
     let dir = scratch.path.join("man1");
-    let output = Command::new(env!("CARGO_BIN_EXE_hutong")).arg("man").arg(&dir).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    hutong(&["man", dir.to_str().unwrap()]).ok();
     let page = |name| std::fs::read_to_string(dir.join(name)).unwrap();
     assert!(page("hutong.1").contains(r"hutong\-consume(1)"));
     assert!(page("hutong-topic-create.1").contains(r"\-\-bootstrap"));

@@ -25,7 +25,7 @@ fn only_what_is_written_out_is_committed() {
     produce(at, "t -p 0", keyed(0..50_000));
     // Nobody empties this pipe, so the command is stuck in a write when it is interrupted.
     let mut stuck = Tool::start_into(at, &line, Some(Stdio::piped()));
-    let (mut pipe, mut printed) = (stuck.child.stdout.take().unwrap(), String::new());
+    let (mut pipe, mut printed) = (stuck.child.0.stdout.take().unwrap(), String::new());
     (&mut pipe).take(100_000).read_to_string(&mut printed).unwrap();
     stuck.interrupt();
     pipe.read_to_string(&mut printed).unwrap();

@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use super::PAGE;
 use super::browser::{Browser, column, hutong};
-use crate::broker::{Broker, Scratch, wait_until};
+use crate::broker::{Broker, Scratch};
 use crate::network::Network;
 use crate::nodes::Nodes;
-use crate::tls::{Ca, PATIENCE};
+use crate::tls::Ca;
+use crate::waiting::{PATIENCE, wait_until};
 
 fn with_page(flags: &str) -> Vec<&str> {
     flags.split_whitespace().chain(PAGE).collect()

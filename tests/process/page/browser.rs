@@ -4,9 +4,10 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::broker::{Broker, wait_until};
+use crate::broker::Broker;
+use crate::program::{HUTONG, Ran};
 use crate::scrape::exchange;
-use crate::tls::PATIENCE;
+use crate::waiting::{PATIENCE, wait_for, wait_until};
 
 /// One tab of a browser.
 pub struct Browser {
@@ -36,12 +37,7 @@ impl Browser {
 
     /// Like `send`, but waits while the cluster is busy.
     pub fn insist(&self, method: &str, path: &str, body: &str) -> (u16, String) {
-        let mut answer = Default::default();
-        wait_until(path, PATIENCE, || {
-            answer = self.send(method, path, body);
-            answer.0 != 503
-        });
-        answer
+        wait_for(path, PATIENCE, || Some(self.send(method, path, body)).filter(|it| it.0 != 503))
     }
 
     pub fn status(&self, path: &str) -> u16 {
@@ -73,11 +69,11 @@ pub fn column(list: &Value, field: &str) -> Value {
 /// Runs a command against a broker, until the cluster is ready for it.
 pub fn hutong(broker: &Broker, line: &str) {
     wait_until(line, PATIENCE, || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hutong"));
+        let mut command = Command::new(HUTONG);
         command.args(line.split_whitespace()).env("HUTONG_BOOTSTRAP", broker.address());
-        let output = command.output().unwrap();
-        eprint!("{}", String::from_utf8_lossy(&output.stderr));
-        assert_ne!(output.status.code(), Some(2), "{line}");
-        output.status.success()
+        let ran = Ran::of(&mut command);
+        eprint!("{}", ran.err);
+        assert_ne!(ran.code, 2, "{line}");
+        ran.is_ok()
     });
 }

@@ -7,23 +7,22 @@ use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 
 use bytes::Bytes;
-use hutong::kafka::record_batch::{Producer, build_batch};
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::SyncGroupRequest;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use kafka_protocol::messages::{GroupId, JoinGroupRequest, SyncGroupRequest};
 use serde_json::json;
 
-use crate::broker::{Broker, free_ports, wait_until};
-use crate::raw::{RawClient, now_ms, one_record};
+use crate::broker::{Broker, free_ports};
+use crate::raw::{RawClient, join, now_ms, one_record};
 use crate::scrape::exchange;
-use crate::tls::PATIENCE;
+use crate::waiting::{PATIENCE, wait_until};
 use browser::{Browser, column, hutong};
+use hutong::kafka::record_batch::{Producer, build_batch};
 
 const PAGE: [&str; 2] = ["--page", "127.0.0.1:0"];
 
 fn start(flags: &[&str]) -> (Broker, Browser, RawClient) {
     let broker = Broker::start(1, &[&PAGE, flags].concat());
-    let (browser, client) = (Browser::at(&broker), RawClient::connect(&broker.address()));
+    let (browser, client) = (Browser::at(&broker), broker.client());
     (broker, browser, client)
 }
 
@@ -86,12 +85,7 @@ fn groups_have_their_lag_and_an_assignment_that_lies_does_no_harm() {
     hutong(&broker, "consume t --group g --count 2");
     assert_eq!(column(&browser.get("groups")["rows"], "lag"), json!([3]));
 
-    let join = JoinGroupRequest::default()
-        .with_group_id(GroupId("g".into()))
-        .with_session_timeout_ms(120_000)
-        .with_rebalance_timeout_ms(120_000)
-        .with_protocol_type("consumer".into())
-        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name("range".into())]);
+    let join = join("g", 120_000, 120_000);
     let joined = client.call(3, &join);
     let billions_of_topics = SyncGroupRequestAssignment::default()
         .with_member_id(joined.member_id.clone())

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use super::SMALL_JOURNAL;
 use super::files::{first_segment, wait_until_trimmed};
 use super::stream::{COMPACTED, Client, SEGMENT, Stream, under_load};
-use super::{SMALL_JOURNAL, hutong};
 use crate::broker::{Broker, Scratch};
-use crate::membership::addresses_of_running;
 use crate::nodes::Nodes;
+use crate::program::hutong;
 
 /// Copies the last node until it has trimmed its journal during so many backups, and starts these.
 fn back_up_under_load(nodes: usize, backups: usize) {
     let nodes = Nodes::start(nodes, &SMALL_JOURNAL);
-    let (all, node) = (addresses_of_running(&nodes), nodes.all.last().unwrap());
+    let (all, node) = (nodes.bootstrap(), nodes.all.last().unwrap());
     let client = &mut Client::new(&all);
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
     let plain = Stream::plain(client, "plain", &[]);
@@ -30,8 +30,7 @@ fn back_up_under_load(nodes: usize, backups: usize) {
             });
             tries.expect("the journal is trimmed during a backup")
         });
-        let (code, said) = hutong(&["journal", "verify", dir.path.join("data").to_str().unwrap()]);
-        assert_eq!(code, 0, "{said}");
+        hutong(&["journal", "verify", dir.path.join("data").to_str().unwrap()]).ok();
         let id = nodes.all.len().to_string();
         let copy = Broker::start_in(dir, 1, &["--no-pin", "--node-id", &id]);
         let client = &mut Client::new(&copy.address());
@@ -50,9 +49,7 @@ fn back_up(node: &Broker, bootstrap: &str) -> Scratch {
     let dir = Scratch::new();
     let (from, to) = (node.data_dir(), dir.path.join("data"));
     let (from, to) = (from.to_str().unwrap(), to.to_str().unwrap());
-    let (code, said) = hutong(&["backup", from, to, "--bootstrap", bootstrap]);
-    assert!(code == 0 && said.contains(" dense file"), "{said}");
-    print!("{said}");
+    print!("{}", hutong(&["backup", from, to, "--bootstrap", bootstrap]).expect(0, " dense file"));
     dir
 }
 

@@ -2,16 +2,15 @@
 
 use std::fs;
 
-use hutong::kafka::record_batch::{Producer, build_batch};
-
 use super::files::wait_until_trimmed;
 use super::stream::{Client, SEGMENT, Stream};
-use super::{PATIENCE, SMALL_JOURNAL, assert_whole, hutong, lone_node_that};
-use crate::broker::{Broker, Scratch, wait_until};
+use super::{PATIENCE, SMALL_JOURNAL, assert_whole, lone_node_that};
+use crate::broker::{Broker, Scratch};
 use crate::full_disk::SmallDisk;
-use crate::raw::{RawClient, now_ms};
-
-const KAFKA_STORAGE_ERROR: i16 = 56;
+use crate::program::ask;
+use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, now_ms};
+use crate::waiting::wait_until;
+use hutong::kafka::record_batch::{Producer, build_batch};
 
 fn put(client: &mut RawClient, key: &str, value: &[u8]) -> i16 {
     let batch = build_batch(&[(Some(key.as_bytes()), value)], now_ms(), Producer::NONE);
@@ -30,8 +29,7 @@ fn files_with(node: &Broker, byte: u8) -> Vec<String> {
 fn a_deadline_takes_a_replaced_value_out_of_segments_that_were_used_again() {
     const SECRET: u8 = 0xA7;
     let mut node = lone_node_that(true);
-    let mut client = RawClient::connect(&node.address());
-    client.create_topic("state", 1, &[("cleanup.policy", "compact")]);
+    let mut client = node.with_topic("state", 1, &[("cleanup.policy", "compact")]);
     // Each segment is mostly secret, so it is copied, and its file is used again.
     for _ in 0..4 * 64 {
         assert_eq!(put(&mut client, "customer", &[SECRET; 512 << 10]), 0);
@@ -42,14 +40,13 @@ fn a_deadline_takes_a_replaced_value_out_of_segments_that_were_used_again() {
     wait_until_trimmed(&node, 2);
     assert_eq!(put(&mut client, "customer", b"forgotten"), 0);
     assert!(files_with(&node, SECRET).len() > 2);
-    let alter = ["topic", "alter", "state", "--config", "max.compaction.lag.ms=1000"];
-    assert_eq!(hutong(&[&alter[..], &["--bootstrap", &node.address()]].concat()).0, 0);
+    ask(&node.address(), "topic alter state --config max.compaction.lag.ms=1000").ok();
     wait_until("the value has left the disk", PATIENCE, || files_with(&node, SECRET).is_empty());
     node.kill();
     assert_whole(&node);
     node.restart();
     plain.check(&mut Client::new(&node.address()));
-    let (_, _, _, records) = RawClient::connect(&node.address()).fetch("state", 0, 0);
+    let (_, _, _, records) = node.client().fetch("state", 0, 0);
     assert!(records.ends_with(b"forgotten\0") && records.len() < 100);
 }
 
@@ -61,7 +58,7 @@ fn a_partition_is_compacted_on_a_disk_without_room_for_a_second_copy() {
     let Some(disk) = SmallDisk::mount() else { return };
     let flags = [&SMALL_JOURNAL[..], &["--no-pin", "--segment-bytes", "32MiB"]].concat();
     let node = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
-    let mut client = RawClient::connect(&node.address());
+    let mut client = node.client();
     let settings = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.2")];
     client.create_topic("state", 1, &settings);
     for number in 0..6 * KEYS {

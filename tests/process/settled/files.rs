@@ -5,25 +5,18 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::PathBuf;
 
+use super::PATIENCE;
+use crate::broker::Broker;
+use crate::disk::{numbered_files, segments};
+use crate::waiting::wait_until;
 use hutong::dense::{Block, Directory};
 use hutong::model::ids::{CATALOG_GROUP, DenseId};
 
-use super::PATIENCE;
-use crate::broker::{Broker, wait_until};
-
 const PAGE: u64 = 4096;
-
-fn entries(node: &Broker) -> impl Iterator<Item = fs::DirEntry> {
-    fs::read_dir(node.data_dir().join("group-0")).unwrap().map(Result::unwrap)
-}
 
 /// The numbers of the files whose names begin and end like this, in order.
 pub fn numbers(node: &Broker, begin: &str, end: &str) -> Vec<u32> {
-    let number = |name: &str| name.strip_prefix(begin)?.strip_suffix(end)?.parse().ok();
-    let mut all: Vec<u32> =
-        entries(node).filter_map(|it| number(it.file_name().to_str()?)).collect();
-    all.sort_unstable();
-    all
+    numbered_files(&node.data_dir(), 0, begin, end)
 }
 
 /// The numbers of the dense files.
@@ -33,7 +26,7 @@ pub fn dense(node: &Broker) -> Vec<u32> {
 
 /// The number of the oldest segment.
 pub fn first_segment(node: &Broker) -> u32 {
-    numbers(node, "segment-", ".journal").first().copied().unwrap_or(0)
+    segments(&node.data_dir(), 0).first().copied().unwrap_or(0)
 }
 
 /// Waits until this many segments are gone. Their records are only in dense files then.
@@ -43,7 +36,8 @@ pub fn wait_until_trimmed(node: &Broker, segments: u32) {
 
 /// The disk space of the files whose names begin like this.
 pub fn space(node: &Broker, begin: &str) -> u64 {
-    let named = entries(node).filter(|it| it.file_name().to_string_lossy().starts_with(begin));
+    let files = fs::read_dir(node.data_dir().join("group-0")).unwrap().map(Result::unwrap);
+    let named = files.filter(|it| it.file_name().to_string_lossy().starts_with(begin));
     named.filter_map(|it| it.metadata().ok()).map(|it| it.blocks() * 512).sum()
 }
 

@@ -3,8 +3,8 @@
 use super::files::{first_segment, space, wait_until_trimmed};
 use super::stream::{COMPACTED, Client, SEGMENT, Stream};
 use super::{PATIENCE, assert_whole, lone_node};
-use crate::broker::wait_until;
 use crate::records::read_partition;
+use crate::waiting::wait_until;
 
 #[test]
 fn settled_records_are_found_byte_for_byte_by_offset_and_by_time_also_after_restarts() {
@@ -28,10 +28,9 @@ fn settled_records_are_found_byte_for_byte_by_offset_and_by_time_also_after_rest
         }
     };
     check();
-    node.kill();
-    node.restart();
+    node.kill_and_restart();
     check();
-    assert!(node.stop().0.success());
+    node.stop_cleanly();
     assert_whole(&node);
     node.restart();
     check();
@@ -52,8 +51,7 @@ fn a_quiet_topic_takes_the_space_of_its_records_and_not_that_of_its_neighbours()
     wait_until("only the quiet topic's 800 kB are left of three segments", PATIENCE, || {
         first_segment(&node) >= 3 && space(&node, "dense-") < 1_000_000
     });
-    node.kill();
-    node.restart();
+    node.kill_and_restart();
     quiet.check(client);
     let start = busy.offset_at(client, -2);
     assert!(busy.read(client, start).into_iter().eq(start..busy.end()));

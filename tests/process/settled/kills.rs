@@ -7,7 +7,7 @@ use super::stream::{COMPACTED, Client, SEGMENT, Stream, under_load};
 use super::{PATIENCE, SMALL_JOURNAL, assert_whole, lone_node};
 use crate::broker::Broker;
 use crate::dice::Dice;
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, bootstrap_of};
 
 /// How often a lone node is killed, unless HUTONG_SETTLE_KILLS says otherwise.
 const KILLS: usize = 4;
@@ -30,7 +30,7 @@ fn wait_for_steps(node: &mut Broker, steps: usize) {
 }
 
 fn kill_at_random(nodes: &mut [Broker], kills: usize) {
-    let addresses = nodes.iter().map(Broker::address).collect::<Vec<_>>().join(",");
+    let addresses = bootstrap_of(nodes);
     let client = &mut Client::new(&addresses);
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
     let plain = Stream::plain(client, "plain", &[]);

@@ -6,14 +6,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kafka_protocol::messages::FetchRequest;
-
 use super::PATIENCE;
 use super::files::wait_until_trimmed;
 use super::stream::{COMPACTED, Client, PER_BATCH, Stream};
-use crate::broker::{Broker, wait_until};
+use crate::broker::Broker;
 use crate::raw::{FETCH, RawClient, fetch, frame_of};
 use crate::skip::or_skip;
+use crate::waiting::wait_until;
 
 const TOPICS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -80,11 +79,7 @@ fn a_node_takes_settles_compacts_and_serves_more_than_its_memory_limit() {
     }
     std::thread::scope(|scope| {
         for mut client in crowd {
-            scope.spawn(move || {
-                let response = client.try_receive::<FetchRequest>(FETCH, 1).unwrap();
-                let records = response.responses[0].partitions[0].records.as_ref();
-                assert!(records.is_some_and(|records| !records.is_empty()));
-            });
+            scope.spawn(move || assert!(!client.fetched(1).is_empty()));
         }
     });
     wait_until("values are compacted away", PATIENCE, || {
@@ -94,8 +89,7 @@ fn a_node_takes_settles_compacts_and_serves_more_than_its_memory_limit() {
     assert_eq!(node.ended(), None);
 
     // A start reads the journal since the last checkpoint, and must fit as well.
-    node.kill();
-    node.restart();
+    node.kill_and_restart();
     streams[0].check(client);
     node.kill();
     node.restart_without_cgroup();

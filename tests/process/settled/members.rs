@@ -3,17 +3,16 @@
 use super::files::{first_segment, wait_until_trimmed};
 use super::stream::{COMPACTED, Client, SEGMENT, Stream};
 use super::{PATIENCE, SMALL_JOURNAL, leave_alone};
-use crate::broker::{Broker, wait_until};
-use crate::membership::{addresses_of_running, changed, newcomer};
+use crate::broker::Broker;
+use crate::membership::{changed, newcomer};
 use crate::nodes::Nodes;
-use crate::scrape::Scrape;
-
-const METRICS: [&str; 2] = ["--metrics", "127.0.0.1:0"];
+use crate::scrape::{METRICS, Scrape};
+use crate::waiting::wait_until;
 
 #[test]
 fn a_node_that_was_away_gets_what_was_settled_meanwhile_and_serves_it_alone() {
     let mut nodes = Nodes::start(3, &[&SMALL_JOURNAL[..], &METRICS].concat());
-    let client = &mut Client::new(&addresses_of_running(&nodes));
+    let client = &mut Client::new(&nodes.bootstrap());
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
     let plain = Stream::plain(client, "plain", &[]);
     keyed.send(client, 50);
@@ -61,7 +60,7 @@ fn a_new_node_gets_settled_and_compacted_records_and_serves_them_alone() {
 #[ignore = "it waits for several rounds of compaction"]
 fn what_was_deleted_while_a_node_was_away_does_not_come_back_with_it() {
     let mut nodes = Nodes::start(3, &[&SMALL_JOURNAL[..], &METRICS].concat());
-    let client = &mut Client::new(&addresses_of_running(&nodes));
+    let client = &mut Client::new(&nodes.bootstrap());
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
     let plain = Stream::plain(client, "plain", &[]);
     keyed.send(client, 100);

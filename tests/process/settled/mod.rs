@@ -16,12 +16,12 @@ mod rot;
 mod tools;
 mod upgraded;
 
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::broker::Broker;
+use crate::program::{Ran, hutong};
 
 /// Work is planned only every ten seconds, and the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -38,28 +38,20 @@ fn lone_node_that(keeps: bool) -> Broker {
     Broker::start(1, &[&SMALL_JOURNAL[..], &more].concat())
 }
 
-/// Runs a command. Returns its exit code and all that it has printed.
-fn hutong(args: &[&str]) -> (i32, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_hutong")).args(args).output().unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    (output.status.code().unwrap(), said)
-}
-
 /// Runs a command of `hutong journal` on a node that doesn't run.
-fn journal(node: &Broker, command: &str, more: &[&str]) -> (i32, String) {
+fn journal(node: &Broker, command: &str, more: &[&str]) -> Ran {
     hutong(&[&["journal", command, node.data_dir().to_str().unwrap()], more].concat())
 }
 
 /// Like `journal`. Returns the report about the first group.
 fn journal_json(node: &Broker, command: &str, more: &[&str]) -> (i32, Value) {
-    let (code, said) = journal(node, command, &[more, &["--json"]].concat());
-    let mut report: Value = serde_json::from_str(&said).unwrap_or_else(|_| panic!("{said}"));
-    (code, report["groups"][0].take())
+    let ran = journal(node, command, &[more, &["--json"]].concat());
+    let mut report: Value = serde_json::from_str(&ran.said()).unwrap_or_else(|_| panic!("{ran:?}"));
+    (ran.code, report["groups"][0].take())
 }
 
 fn assert_whole(node: &Broker) {
-    let (code, said) = journal(node, "verify", &[]);
-    assert_eq!(code, 0, "{said}");
+    journal(node, "verify", &[]).ok();
 }
 
 /// Kills all nodes, and starts one of them as a cluster of its own. It can ask nobody for records.
@@ -67,8 +59,6 @@ fn leave_alone(nodes: &mut [Broker], last: usize) {
     nodes.iter_mut().for_each(Broker::kill);
     assert_whole(&nodes[last]);
     let dir = nodes[last].data_dir();
-    let (code, said) =
-        hutong(&["cluster", "recover", dir.to_str().unwrap(), "--give-up-other-nodes"]);
-    assert_eq!(code, 0, "{said}");
+    hutong(&["cluster", "recover", dir.to_str().unwrap(), "--give-up-other-nodes"]).ok();
     nodes[last].restart();
 }

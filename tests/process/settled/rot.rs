@@ -3,9 +3,8 @@
 use super::files::{DenseFile, Harm, dense, wait_until_trimmed};
 use super::stream::{Client, PER_BATCH, SEGMENT, Stream};
 use super::{PATIENCE, SMALL_JOURNAL, assert_whole, journal, leave_alone, lone_node_that};
-use crate::broker::wait_until;
-use crate::membership::addresses_of_running;
 use crate::nodes::Nodes;
+use crate::waiting::wait_until;
 
 fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
     let mut node = lone_node_that(keeps);
@@ -49,7 +48,7 @@ fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
 #[ignore = "the node is started again for each part"]
 fn rot_in_any_part_of_a_dense_file_and_a_lost_file_are_repaired_from_another_node() {
     let mut nodes = Nodes::start(3, &SMALL_JOURNAL);
-    let client = &mut Client::new(&addresses_of_running(&nodes));
+    let client = &mut Client::new(&nodes.bootstrap());
     let plain = Stream::plain(client, "plain", &[]);
     plain.send(client, 2 * SEGMENT);
     nodes.all.iter().for_each(|node| wait_until_trimmed(node, 1));
@@ -65,7 +64,7 @@ fn rot_in_any_part_of_a_dense_file_and_a_lost_file_are_repaired_from_another_nod
         println!("{harm:?}");
         let file = DenseFile::oldest(node);
         file.harm(harm);
-        assert_eq!(journal(node, "verify", &[]).0, 1);
+        assert_eq!(journal(node, "verify", &[]).code, 1);
         wait_until("all files are whole", PATIENCE, || {
             let before = dense(node);
             node.restart();
@@ -73,7 +72,7 @@ fn rot_in_any_part_of_a_dense_file_and_a_lost_file_are_repaired_from_another_nod
                 dense(node) != before && (harm == Harm::Lost || !file.path.exists())
             });
             node.kill();
-            journal(node, "verify", &[]).0 == 0
+            journal(node, "verify", &[]).code == 0
         });
     }
     leave_alone(&mut nodes.all, 2);
@@ -96,7 +95,7 @@ fn a_lone_node_serves_no_rot_in_any_part_of_a_dense_file() {
 fn a_rotten_block_that_a_consumer_asks_for_is_fetched_from_another_node() {
     let flags = [&SMALL_JOURNAL[..], &["--scrub-per-second", "0"]].concat();
     let nodes = Nodes::start(3, &flags);
-    let client = &mut Client::new(&addresses_of_running(&nodes));
+    let client = &mut Client::new(&nodes.bootstrap());
     let plain = Stream::plain(client, "plain", &[]);
     plain.send(client, 2 * SEGMENT);
     nodes.all.iter().for_each(|node| wait_until_trimmed(node, 1));

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 use kafka_protocol::protocol::Request;
 use kafka_protocol::records::RecordBatchDecoder;
 
 use super::PATIENCE;
-use crate::broker::wait_until;
 use crate::raw::{self, FETCH, PRODUCE, RawClient, now_ms};
+use crate::waiting::wait_until;
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 
 /// The records of a batch.
 pub const PER_BATCH: i64 = 50;
@@ -41,7 +41,8 @@ impl Client {
 
     fn call<R: Request>(
         &mut self,
-        (version, request): (i16, &R),
+        version: i16,
+        request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> R::Response {
         let passing = [
@@ -80,7 +81,7 @@ impl Stream {
     /// Makes a topic for batches of 200 kB.
     pub fn plain(client: &mut Client, topic: &'static str, settings: &[(&str, &str)]) -> Stream {
         let request = raw::create_topic(topic, 1, settings);
-        let made = client.call((5, &request), |it| it.topics[0].error_code).topics.remove(0);
+        let made = client.call(5, &request, |it| it.topics[0].error_code).topics.remove(0);
         assert!([0, ErrorCode::TOPIC_ALREADY_EXISTS.0].contains(&made.error_code), "{made:?}");
         // Each record is a millisecond later than the one before, and none lies in the future.
         Stream { topic, is_keyed: false, began_ms: now_ms() - 86_400_000, end: AtomicI64::new(0) }
@@ -131,7 +132,7 @@ impl Stream {
         for _ in 0..batches {
             let request = raw::produce(self.topic, 0, -1, self.batch(self.end()));
             let response = client
-                .call((PRODUCE, &request), |it| it.responses[0].partition_responses[0].error_code);
+                .call(PRODUCE, &request, |it| it.responses[0].partition_responses[0].error_code);
             let told = &response.responses[0].partition_responses[0];
             assert_eq!((told.error_code, told.base_offset), (0, self.end()), "{}", self.topic);
             self.end.fetch_add(PER_BATCH, Ordering::Relaxed);
@@ -141,7 +142,7 @@ impl Stream {
     /// The offset for a timestamp: -2 is the log start, -1 the end.
     pub fn offset_at(&self, client: &mut Client, timestamp: i64) -> i64 {
         let request = raw::list_offsets(self.topic, 0, timestamp);
-        let response = client.call((4, &request), |it| it.topics[0].partitions[0].error_code);
+        let response = client.call(4, &request, |it| it.topics[0].partitions[0].error_code);
         let told = &response.topics[0].partitions[0];
         assert_eq!(told.error_code, 0, "{} at {timestamp}", self.topic);
         told.offset
@@ -157,7 +158,7 @@ impl Stream {
     pub fn fetch(&self, client: &mut Client, offset: i64) -> Option<Vec<i64>> {
         let request = raw::fetch(self.topic, 0, offset, 1 << 20, 30_000);
         let mut response =
-            client.call((FETCH, &request), |it| it.responses[0].partitions[0].error_code);
+            client.call(FETCH, &request, |it| it.responses[0].partitions[0].error_code);
         let told = response.responses[0].partitions.remove(0);
         if told.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0 {
             return None;
@@ -254,7 +255,16 @@ pub fn under_load<T>(
                 std::thread::sleep(pause);
             }
         });
-        let _ends_in_any_case = crate::kills::SetOnDrop(&ends);
+        let _ends_in_any_case = SetOnDrop(&ends);
         work()
     })
+}
+
+/// Tells a thread to end, also if an assertion fails.
+struct SetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }

@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use super::files::{DenseFile, Harm, dense, first_segment, wait_until_trimmed};
 use super::stream::{Client, PER_BATCH, SEGMENT, Stream, under_load};
-use super::{PATIENCE, SMALL_JOURNAL, hutong, journal, journal_json, lone_node_that};
-use crate::broker::{Broker, Scratch, wait_until};
-use crate::membership::addresses_of_running;
+use super::{PATIENCE, SMALL_JOURNAL, journal, journal_json, lone_node_that};
+use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
+use crate::program::{Ran, hutong};
+use crate::waiting::wait_until;
 
 #[test]
 fn dense_files_are_listed_and_counted_and_damage_in_any_part_is_named() {
@@ -29,10 +30,10 @@ fn list_count_and_harm(keeps: bool) {
     let plain = Stream::plain(client, "plain", &[]);
     plain.send(client, 1);
     let earlier = Scratch::new();
-    assert_eq!(back_up(&node.data_dir(), &earlier).0, 0);
+    back_up(&node.data_dir(), &earlier).ok();
     plain.send(client, 2 * SEGMENT);
     wait_until_trimmed(&node, 1);
-    assert!(node.stop().0.success());
+    node.stop_cleanly();
     let file = DenseFile::oldest(&node);
     assert_eq!(file.directory.class.is_kept(), keeps);
     check_shown(&node, &file);
@@ -49,8 +50,8 @@ fn list_count_and_harm(keeps: bool) {
         if matches!(harm, Harm::Batch | Harm::Footers) {
             let offsets = format!("offsets {first} to {last} of plain-0");
             let number = file.directory.file.to_string();
-            let (code, said) = journal(&node, "inspect", &["--group", "0", "--blocks", &number]);
-            assert!(code == 1 && said.contains(&format!("MISSING: {offsets}")), "{said}");
+            journal(&node, "inspect", &["--group", "0", "--blocks", &number])
+                .expect(1, &format!("MISSING: {offsets}"));
             assert_not_copied(&node.data_dir(), &offsets);
         }
         file.restore();
@@ -61,14 +62,13 @@ fn list_count_and_harm(keeps: bool) {
     assert_not_copied(&earlier.path, "and its journal ends at 50");
 }
 
-fn back_up(from: &Path, to: &Scratch) -> (i32, String) {
+fn back_up(from: &Path, to: &Scratch) -> Ran {
     hutong(&["backup", from.to_str().unwrap(), to.path.to_str().unwrap()])
 }
 
 fn assert_not_copied(from: &Path, why: &str) {
     let to = Scratch::new();
-    let (code, said) = back_up(from, &to);
-    assert!(code == 1 && said.contains(why), "{said}");
+    back_up(from, &to).expect(1, why);
     assert_eq!(to.path.read_dir().unwrap().count(), 0);
 }
 
@@ -93,25 +93,24 @@ fn check_shown(node: &Broker, file: &DenseFile) {
     let first = &group["blocks"][0];
     let batch_bytes = first["bytes"].as_i64().unwrap() / first["batches"].as_i64().unwrap();
     assert_eq!(partition["settled_bytes"], count("batches") * batch_bytes);
-    let said = journal(node, "inspect", &asked).1 + &journal(node, "verify", &[]).1;
+    let said = journal(node, "inspect", &asked).said() + &journal(node, "verify", &[]).said();
     for part in ["DENSE FILE", "plain-0: offsets 0 to ", "  settled: dense files "] {
         assert!(said.contains(part), "{part}: {said}");
     }
-    let (code, said) = journal(node, "inspect", &["--group", "0", "--blocks", "999"]);
-    assert!(code == 2 && said.contains("has no dense file 999"), "{said}");
+    journal(node, "inspect", &["--group", "0", "--blocks", "999"])
+        .expect(2, "has no dense file 999");
 }
 
 #[test]
 #[ignore = "it writes more than a gigabyte"]
 fn nodes_that_trim_their_journals_while_they_are_compared_do_not_differ() {
     let nodes = Nodes::start(3, &SMALL_JOURNAL);
-    let all = addresses_of_running(&nodes);
+    let all = nodes.bootstrap();
     let plain = Stream::plain(&mut Client::new(&all), "plain", &[]);
     let (one, other) = (nodes.all[0].address(), nodes.all[1].address());
     under_load(&all, &[&plain], Duration::ZERO, || {
         wait_until("many segments are trimmed", PATIENCE, || {
-            let (code, said) = hutong(&["journal", "verify", "--node", &one, "--against", &other]);
-            assert_eq!(code, 0, "{said}");
+            hutong(&["journal", "verify", "--node", &one, "--against", &other]).ok();
             first_segment(&nodes.all[0]) >= 12
         });
     });

@@ -3,13 +3,15 @@
 
 use super::files::{dense, first_segment, wait_until_trimmed};
 use super::stream::{COMPACTED, Client, SEGMENT, Stream};
-use super::{PATIENCE, assert_whole, hutong};
-use crate::broker::{Broker, Scratch, wait_until};
-use crate::nodes::Nodes;
-use crate::released::{check, unpack};
+use super::{PATIENCE, assert_whole};
+use crate::broker::Broker;
+use crate::nodes::bootstrap_of;
+use crate::program::{ask, hutong};
+use crate::released::{check, lone_node_of_ff60e78, three_nodes_of_ff60e78};
+use crate::waiting::wait_until;
 
 fn upgrade(nodes: &mut [Broker], groups: usize, expected: &str) {
-    let all = nodes.iter().map(Broker::address).collect::<Vec<_>>().join(",");
+    let all = bootstrap_of(nodes);
     let client = &mut Client::new(&all);
     let keyed = Stream::keyed(client, "keyed", &[]);
     keyed.send(client, 100);
@@ -20,18 +22,14 @@ fn upgrade(nodes: &mut [Broker], groups: usize, expected: &str) {
     let settings = COMPACTED.map(|(name, value)| format!("--config={name}={value}"));
     let mut alter = vec!["topic", "alter", "keyed", "--bootstrap", &all];
     alter.extend(settings.iter().map(String::as_str));
-    let (code, said) = hutong(&alter);
-    assert!(code != 0 && said.contains("hutong cluster upgrade"), "{said}");
+    hutong(&alter).expect(1, "hutong cluster upgrade");
     check(&all, expected);
     for node in nodes.iter() {
         assert_eq!((dense(node), first_segment(node)), (vec![], 0));
     }
 
-    let succeeds = |args: &[&str]| hutong(args).0 == 0;
-    wait_until("the level rises", PATIENCE, || {
-        succeeds(&["cluster", "upgrade", "--bootstrap", &all])
-    });
-    wait_until("the policy changes", PATIENCE, || succeeds(&alter));
+    wait_until("the level rises", PATIENCE, || ask(&all, "cluster upgrade").is_ok());
+    wait_until("the policy changes", PATIENCE, || hutong(&alter).is_ok());
     nodes.iter().for_each(|node| wait_until_trimmed(node, 1));
     keyed.wait_until_compacted(client);
     for node in nodes {
@@ -45,17 +43,13 @@ fn upgrade(nodes: &mut [Broker], groups: usize, expected: &str) {
 
 #[test]
 fn a_lone_node_of_ff60e78_settles_and_compacts_after_its_upgrade_and_not_before() {
-    let dir = Scratch::new();
-    unpack("ff60e78/lone.tar.zst", &dir.path.join("data"));
-    let node = Broker::start_in(dir, 1, &["--no-pin", "--journal-bytes", "32MiB"]);
+    let node = lone_node_of_ff60e78(1, &["--journal-bytes", "32MiB"]);
     upgrade(&mut [node], 2, "ff60e78/lone.json.gz");
 }
 
 #[test]
 #[ignore = "it fills nine journals"]
 fn three_nodes_of_ff60e78_settle_and_compact_after_their_upgrade_and_not_before() {
-    let mut nodes = Nodes::start_on(3, &["--journal-bytes", "32MiB"], |number, data_dir| {
-        unpack(&format!("ff60e78/node-{}.tar.zst", number + 1), data_dir);
-    });
+    let mut nodes = three_nodes_of_ff60e78(&["--journal-bytes", "32MiB"]);
     upgrade(&mut nodes.all, 3, "ff60e78/three.json.gz");
 }

@@ -5,9 +5,6 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls};
-use hutong::runtime::tls::pem::Pem;
-use hutong::runtime::tls::provider;
 use nix::sys::signal::Signal;
 use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
 use rcgen::date_time_ymd;
@@ -18,11 +15,14 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::certificates::{trusting, write};
-use super::{Ca, Issued, PATIENCE, assert_no_start, assert_refused, connect, start, wait_for_line};
+use super::{Ca, Issued, assert_no_start, assert_refused, connect, start};
 use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
 use crate::page::browser::Browser;
-use crate::raw::RawClient;
+use crate::waiting::PATIENCE;
+use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls};
+use hutong::runtime::tls::pem::Pem;
+use hutong::runtime::tls::provider;
 
 fn joined(dir: &Scratch, name: &str, files: &[&str]) -> String {
     let texts: Vec<String> = files.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
@@ -77,7 +77,7 @@ fn a_converted_keystore_has_its_certificates_in_any_order() {
     let expired = store("next.pem", &between.issue_for("node", &["old"], -1));
     fs::rename(expired, &stored.certificate).unwrap();
     broker.signal(Signal::SIGHUP);
-    wait_for_line(&broker, "store.pem is only valid from");
+    broker.wait_for_line("store.pem is only valid from", PATIENCE);
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_client_certificate_in_the_trust_file_counts_as_itself() {
     let broker = start(&ca.issue("node"), &flags);
     let is_audited = |why: &str| {
         let line = format!(r#""action":"certificate","ok":false,"reason":"{why}"#);
-        wait_for_line(&broker, &line);
+        broker.wait_for_line(&line, PATIENCE);
     };
 
     // Everybody may know a certificate. Only its key proves who the client is.
@@ -105,7 +105,7 @@ fn a_client_certificate_in_the_trust_file_counts_as_itself() {
     is_audited("its certificate isn't signed by");
     assert!(!broker.said().contains("User:CN=ann"));
     connect(&broker, &ca.client(Some(&ann))).unwrap();
-    wait_for_line(&broker, "User:CN=ann");
+    broker.wait_for_line("User:CN=ann", PATIENCE);
     for (own, why) in [
         (Some(&unlisted), "its certificate is that of a CA"),
         (Some(&old), "its certificate expired at 2001-02-03"),
@@ -138,7 +138,7 @@ fn a_node_certificate_in_the_trust_file_counts_as_itself() {
     let file = &own.certificate;
     let nodes =
         Nodes::start(2, &["--peer-ca", file, "--peer-certificate", file, "--peer-key", &own.key]);
-    RawClient::connect(&nodes.all[0].address()).create_topic("t", 1, &[]);
+    nodes.all[0].with_topic("t", 1, &[]);
 }
 
 #[test]

@@ -1,16 +1,17 @@
 //! Tests what the commands, the metrics and the page make of transactions.
 
-use std::process::Command;
-
 use rdkafka::producer::Producer;
 use serde_json::{Value, json};
 
-use super::{Writer, assert_committed, assert_refused, member, start};
-use crate::broker::{Broker, wait_until};
+use super::{GROUP, Writer, assert_committed, assert_refused, start};
+use crate::broker::Broker;
 use crate::console::{Tool, consume, produce, run};
 use crate::group_members::PATIENCE;
 use crate::page::browser::{Browser, column};
-use crate::scrape::{Scrape, metrics_address};
+use crate::program::hutong;
+use crate::records::member;
+use crate::scrape::{METRICS, Scrape, metrics_address};
+use crate::waiting::wait_until;
 
 fn json_of(at: &str, line: &str) -> Value {
     serde_json::from_str(&run(at, &format!("{line} --json"))).unwrap()
@@ -18,13 +19,6 @@ fn json_of(at: &str, line: &str) -> Value {
 
 fn listed(at: &str, filters: &str) -> Value {
     column(&json_of(at, &format!("transaction list {filters}")), "transactional_id")
-}
-
-/// The output of a command that takes no `--bootstrap`, and must succeed.
-fn output(args: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_hutong")).args(args).output().unwrap();
-    assert!(output.status.success(), "{args:?}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Compares words, whatever the widths of the columns are.
@@ -35,7 +29,7 @@ fn assert_shows(text: &str, part: &str) {
 
 #[test]
 fn an_operator_finds_open_transactions_and_aborts_them() {
-    let (broker, at) = &start(&["--metrics", "127.0.0.1:0"]);
+    let (broker, at) = &start(&METRICS);
     let [done, first, second] = ["done", "first", "second"].map(|id| Writer::new(at, id));
     done.begin("early").commit();
     assert_committed(at, &["early"]);
@@ -45,8 +39,8 @@ fn an_operator_finds_open_transactions_and_aborts_them() {
     check_numbers(broker, [3, 2, 0, 1, 0]);
     let address = metrics_address(broker);
     let top = ["top", "--once", "--interval", "0.1", &address, "--json"];
-    assert_shows(&output(&top[..5]), "TIME-OUTS/S 3 2 ");
-    let told = &serde_json::from_str::<Value>(&output(&top)).unwrap()["transactions"];
+    assert_shows(&hutong(&top[..5]).ok(), "TIME-OUTS/S 3 2 ");
+    let told = &serde_json::from_str::<Value>(&hutong(&top).ok()).unwrap()["transactions"];
     assert!(told["open"] == 2 && told["oldest_open_seconds"].as_f64() > Some(0.0), "{told}");
 
     for (line, part) in [
@@ -107,7 +101,7 @@ fn check_numbers(broker: &Broker, expected: [u32; 5]) {
 #[test]
 fn readers_leave_out_what_is_not_committed_and_say_what_they_wait_for() {
     let (broker, at) = &mut start(&["--page", "127.0.0.1:0"]);
-    let (writer, member) = (Writer::new(at, "writer"), &member(at));
+    let (writer, member) = (Writer::new(at, "writer"), &member(at, GROUP));
     // Each value is its own offset. The markers are at 1, 3 and 6.
     writer.begin("0").stage(member, 1).commit();
     writer.begin("2").abort();
@@ -147,8 +141,8 @@ fn check_page(browser: &Browser) {
 }
 
 fn check_journal(dir: &str) {
-    output(&["journal", "verify", dir]);
-    let entries = output(&["journal", "inspect", dir, "--entries"]);
+    hutong(&["journal", "verify", dir]).ok();
+    let entries = hutong(&["journal", "inspect", dir, "--entries"]).ok();
     for part in ["commit marker at 1", "abort marker at 3", "transaction writer: "] {
         assert_shows(&entries, part);
     }
