@@ -148,10 +148,6 @@ const FUNCTION_LINES_MAX: usize = 70;
 const LINE_CHARS_MAX: usize = 100;
 const CIRCLE_FILES_MAX: usize = 8;
 
-/// Crates that may have larger circles of imports, with the reason.
-const LARGE_CIRCLES: &[(&str, &str)] =
-    &[("tools/sim/src/lib.rs", "the world holds the clients and faults, which all act on it")];
-
 /// Files that may be longer, with the reason. It is better to split a file than to add a line here.
 const LONG_FILES: &[(&str, &str)] = &[];
 
@@ -214,11 +210,8 @@ fn imports_go_only_where_the_table_allows() {
 fn circles_of_imports_are_small() {
     let mut broken = Vec::new();
     for lib in ["src", "tools"].into_iter().flat_map(|folder| files(folder, "/lib.rs")) {
-        if !LARGE_CIRCLES.iter().any(|(path, _)| *path == lib) {
-            let large =
-                circles::of_crate(&lib).into_iter().filter(|it| it.len() > CIRCLE_FILES_MAX);
-            broken.extend(large.map(|circle| format!("{circle:?}")));
-        }
+        let large = circles::of_crate(&lib).into_iter().filter(|it| it.len() > CIRCLE_FILES_MAX);
+        broken.extend(large.map(|circle| format!("{circle:?}")));
     }
     report(&format!("at most {CIRCLE_FILES_MAX} files import each other in a circle"), &broken);
 }

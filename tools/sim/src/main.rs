@@ -154,40 +154,9 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
     let simulated = total.simulated as f64 / 1e9;
     println!(
         "{seeds} seeds of {nodes} nodes passed: {simulated:.0} s simulated in {seconds:.1} s \
-         ({:.0} times real time), {} crashes, {} clean stops, {} failed disks, {} rotten bits, {} \
-         entries mended, {} groups given up, {} changes of members, {} groups moved, {} disks \
-         lost, {} losses of files, {} network troubles, {} elections, {} requests, {} records \
-         acknowledged, {} fetched, {} journal reads, {} checkpoints, {} snapshots, {} offers to \
-         full disks, {} segments removed, {} group assignments, {} group commits, {} live switches \
-         of a group's protocol, {} rises of the level, {} logins, {} changes of access, {}; trace \
-         {:016x}",
+         ({:.0} times real time), {}, {}; trace {:016x}",
         simulated / seconds,
-        total.crashes,
-        total.clean_stops,
-        total.disk_failures,
-        total.rotten,
-        total.repaired,
-        total.given_up,
-        total.changes,
-        total.groups_moved,
-        total.wipes,
-        total.losses,
-        total.cuts,
-        total.elections,
-        total.requests,
-        total.acknowledged,
-        total.fetched,
-        total.journal_reads,
-        total.checkpoints,
-        total.snapshots,
-        total.reliefs,
-        total.segments_removed,
-        total.assignments,
-        total.commits,
-        total.switches,
-        total.rises,
-        total.logins,
-        total.access_changes,
+        total.counts,
         total.dense,
         total.trace_hash
     );

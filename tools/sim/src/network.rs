@@ -11,19 +11,16 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+
+use crate::base::{Event, Fault, MS, Place, SECOND, lie};
+use crate::machine::BASE_PORT;
+use crate::machine::access::FIRST_LISTENER;
+use crate::world::World;
 use hutong_core::shard::input::Input;
 use hutong_protocol::kafka::frame::whole_frames;
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_protocol::security::names::TlsPeer;
-
-use crate::access::FIRST_LISTENER;
-use crate::events::Event;
-use crate::host::Place;
-use crate::lie;
-use crate::node::BASE_PORT;
-use crate::plan::{MS, SECOND};
-use crate::world::{Phase, World};
 
 /// How long a dial waits for an answer.
 const DIAL_TIMEOUT: u64 = 2 * SECOND;
@@ -80,11 +77,6 @@ enum Parcel {
 }
 
 impl Network {
-    /// Whether a shard's connection leads to another node.
-    pub fn knows(&self, place: Place, connection: ConnectionId) -> bool {
-        self.ends.contains_key(&(place, connection.0))
-    }
-
     /// The time until which nothing arrives from one node at another one. `None` if it has passed.
     pub fn silent_until(&self, from: usize, to: usize, now: u64) -> Option<u64> {
         self.silent.get(&(from, to)).copied().filter(|until| *until > now)
@@ -102,18 +94,15 @@ impl Network {
     }
 
     fn forget(&mut self, id: u64) {
-        if let Some(link) = self.links.remove(&id) {
-            for end in link.ends {
-                self.ends.remove(&(end.place, end.connection));
-            }
+        for end in self.links.remove(&id).into_iter().flat_map(|link| link.ends) {
+            self.ends.remove(&(end.place, end.connection));
         }
     }
-}
 
-impl World {
     /// A shard dials another node.
-    pub(crate) fn dial(
+    pub fn dial(
         &mut self,
+        world: &mut World,
         from: Place,
         connection: ConnectionId,
         host: &str,
@@ -131,112 +120,106 @@ impl World {
             flows: [Flow::default(), Flow::default()],
             stalled_until: 0,
         };
-        self.network.next += 1;
-        let id = self.network.next;
-        self.network.ends.insert((from, connection.0), (id, 0));
-        self.network.links.insert(id, link);
-        let at = self.now + self.network_delay();
-        self.events.push(at, Event::Dial { link: id, since: self.now });
+        self.next += 1;
+        let id = self.next;
+        self.ends.insert((from, connection.0), (id, 0));
+        self.links.insert(id, link);
+        let at = world.now + delay(world);
+        world.events.push(at, Event::Dial { link: id, since: world.now });
         Ok(())
     }
 
     /// A dial reaches the other node, or fails.
-    pub(crate) fn dialed(&mut self, id: u64, since: u64) {
-        let Some(link) = self.network.links.get(&id) else { return };
+    pub fn dialed(&mut self, world: &mut World, id: u64, since: u64) {
+        let Some(link) = self.links.get(&id) else { return };
         let (from, to) = (link.ends[0].place, link.ends[1].place);
         let number = link.ends[0].connection;
-        let there = self.network.silent_until(from.node, to.node, self.now);
-        let back = self.network.silent_until(to.node, from.node, self.now);
+        let there = self.silent_until(from.node, to.node, world.now);
+        let back = self.silent_until(to.node, from.node, world.now);
         if let Some(until) = there.max(back) {
-            let at = until.min(since + DIAL_TIMEOUT) + self.random.between(1, MS);
-            if self.now < since + DIAL_TIMEOUT {
-                return self.events.push(at, Event::Dial { link: id, since });
+            let at = until.min(since + DIAL_TIMEOUT) + world.random.between(1, MS);
+            if world.now < since + DIAL_TIMEOUT {
+                return world.events.push(at, Event::Dial { link: id, since });
             }
-            return self.dial_failed(id, from, number, "timed out");
+            return self.dial_failed(world, id, from, number, "timed out");
         }
-        let running = self.hosts[to.node].node.as_ref();
-        let listens = running.is_some_and(|node| usize::from(to.shard) < node.shards.len());
-        if !listens {
-            return self.dial_failed(id, from, number, "connection refused");
+        if world.running(to).is_none() {
+            return self.dial_failed(world, id, from, number, "connection refused");
         }
-        let accepted = self.next_connection;
-        self.next_connection += 1;
-        self.trace.event(self.now, &[30, id, accepted], || {
+        let accepted = world.next_connection;
+        world.next_connection += 1;
+        world.trace.event(world.now, &[30, id, accepted], || {
             format!("link {id}: {from:?} is connected to {to:?}, as {accepted}")
         });
-        let Some(link) = self.network.links.get_mut(&id) else { return };
+        let Some(link) = self.links.get_mut(&id) else { return };
         link.ends[1].connection = accepted;
         link.ends[1].state = State::Open;
-        self.network.ends.insert((to, accepted), (id, 1));
-        self.accept(to, accepted, FIRST_LISTENER, TlsPeer::Node);
-        self.ship(id, 0, Parcel::Opened);
+        self.ends.insert((to, accepted), (id, 1));
+        world.accept(to, accepted, FIRST_LISTENER, TlsPeer::Node);
+        self.ship(world, id, 0, Parcel::Opened);
     }
 
-    fn dial_failed(&mut self, id: u64, from: Place, number: u64, why: &str) {
-        self.network.forget(id);
+    fn dial_failed(&mut self, world: &mut World, id: u64, from: Place, number: u64, why: &str) {
+        self.forget(id);
         let reason = why.to_string();
-        self.input(from, Input::DialFailed { connection: ConnectionId(number), reason });
+        world.input(from, Input::DialFailed { connection: ConnectionId(number), reason });
     }
 
     /// A shard sends bytes to another node.
     ///
     /// # Errors
     /// If they aren't complete frames, or if the shard may not use the connection.
-    pub(crate) fn send_to_node(
+    pub fn send_to_node(
         &mut self,
+        world: &mut World,
         place: Place,
         connection: ConnectionId,
         bytes: Vec<u8>,
     ) -> Result<(), String> {
-        let Some(&(id, side)) = self.network.ends.get(&(place, connection.0)) else {
+        let Some(&(id, side)) = self.ends.get(&(place, connection.0)) else {
             return Ok(());
         };
         match whole_frames(&bytes, FRAME_BYTES_MAX) {
             Ok((whole, _)) if whole == bytes.len() => {}
             cut => return Err(format!("contract: {place:?} sends part of a frame: {cut:?}")),
         }
-        let link = &self.network.links[&id];
+        let link = &self.links[&id];
         if matches!(link.ends[side].state, State::Dialing | State::Closing) {
             return Err(format!("contract: {place:?} sends on link {id}, which isn't open"));
         }
         let other = link.ends[1 - side].state;
         let to = link.ends[1 - side].place;
-        self.trace.event(self.now, &[31, id, side as u64, bytes.len() as u64], || {
+        world.trace.event(world.now, &[31, id, side as u64, bytes.len() as u64], || {
             format!("  link {id}: {place:?} -> {to:?} {}", lie::describe(&bytes))
         });
-        self.trace.bytes(&bytes);
+        world.trace.bytes(&bytes);
         if other != State::Gone {
-            self.ship(id, 1 - side, Parcel::Bytes(bytes.into()));
+            self.ship(world, id, 1 - side, Parcel::Bytes(bytes.into()));
         }
         Ok(())
     }
 
-    fn network_delay(&mut self) -> u64 {
-        let mean = if self.phase == Phase::Faults { self.plan.network } else { MS / 10 };
-        self.random.around(mean)
-    }
-
-    fn ship(&mut self, id: u64, to: usize, parcel: Parcel) {
-        let delay = self.network_delay();
-        let Some(link) = self.network.links.get_mut(&id) else { return };
+    fn ship(&mut self, world: &mut World, id: u64, to: usize, parcel: Parcel) {
+        let delay = delay(world);
+        let Some(link) = self.links.get_mut(&id) else { return };
         let flow = &mut link.flows[to];
-        flow.last_at = flow.last_at.max(self.now + delay);
+        flow.last_at = flow.last_at.max(world.now + delay);
         flow.parcels.push_back(parcel);
-        self.events.push(flow.last_at, Event::Parcel { link: id, to });
+        world.events.push(flow.last_at, Event::Parcel { link: id, to });
     }
 
     /// Delivers something to one end of a connection.
-    pub(crate) fn parcel(&mut self, id: u64, to: usize) {
-        let Some(link) = self.network.links.get(&id) else { return };
+    pub fn parcel(&mut self, world: &mut World, id: u64, to: usize) {
+        let Some(link) = self.links.get(&id) else { return };
         let (sender, receiver) = (link.ends[1 - to].place, link.ends[to].place);
-        let stalled = Some(link.stalled_until).filter(|until| *until > self.now);
-        let silent = self.network.silent_until(sender.node, receiver.node, self.now);
+        let stalled = Some(link.stalled_until).filter(|until| *until > world.now);
+        let silent = self.silent_until(sender.node, receiver.node, world.now);
         if let Some(until) = stalled.max(silent) {
-            let at = until + self.random.between(1, MS);
-            return self.events.push(at, Event::Parcel { link: id, to });
+            let at = until + world.random.between(1, MS);
+            return world.events.push(at, Event::Parcel { link: id, to });
         }
-        self.arrive_in_parts(id, to);
-        let Some(link) = self.network.links.get_mut(&id) else { return };
+        self.arrive_in_parts(world, id, to);
+        let Some(link) = self.links.get_mut(&id) else { return };
         let [a, b] = &mut link.ends;
         let (end, other) = if to == 0 { (a, b) } else { (b, a) };
         if end.paused {
@@ -247,6 +230,7 @@ impl World {
         let connection = ConnectionId(end.connection);
         let sender_connection = ConnectionId(other.connection);
         let sender_is_open = other.state == State::Open;
+        let mut sent = None;
         let input = match (parcel, end.state) {
             (Parcel::Opened, State::Dialing) => {
                 end.state = State::Open;
@@ -257,97 +241,96 @@ impl World {
                 end.state = State::Gone;
                 Input::DialFailed { connection, reason: "connection reset".into() }
             }
-            (Parcel::Bytes(frames), State::Open) => Input::Frames { connection, frames },
+            (Parcel::Bytes(frames), State::Open) => {
+                sent = sender_is_open.then_some(frames.len());
+                Input::Frames { connection, frames: lie::on_the_way(world.lie, frames) }
+            }
             (Parcel::Closed, State::Open | State::Closing) => {
                 end.state = State::Gone;
                 Input::ConnectionClosed { connection }
             }
             _ => return,
         };
-        let sent = match &input {
-            Input::Frames { frames, .. } if sender_is_open => Some(frames.len()),
-            _ => None,
-        };
         if end.state == State::Gone && other.state == State::Gone {
-            self.network.forget(id);
+            self.forget(id);
         }
-        let input = match input {
-            Input::Frames { connection, frames } => {
-                Input::Frames { connection, frames: lie::on_the_way(self.lie, frames) }
-            }
-            input => input,
-        };
-        self.input(receiver, input);
+        world.input(receiver, input);
         if let Some(bytes) = sent {
-            self.input(sender, Input::Sent { connection: sender_connection, bytes });
+            world.input(sender, Input::Sent { connection: sender_connection, bytes });
         }
     }
 
     /// Data that was sent together may arrive in two parts.
-    fn arrive_in_parts(&mut self, id: u64, to: usize) {
-        if self.phase != Phase::Faults || !self.random.chance(5) {
+    fn arrive_in_parts(&mut self, world: &mut World, id: u64, to: usize) {
+        if !world.is_loaded() || !world.random.chance(5) {
             return;
         }
-        let Some(link) = self.network.links.get_mut(&id) else { return };
+        let Some(link) = self.links.get_mut(&id) else { return };
         let Some(Parcel::Bytes(bytes)) = link.flows[to].parcels.front_mut() else { return };
-        let first = bytes.split_to(whole(bytes, self.random.below(bytes.len() as u64)));
+        let first = bytes.split_to(whole(bytes, world.random.below(bytes.len() as u64)));
         if first.is_empty() {
             return;
         }
         link.flows[to].parcels.push_front(Parcel::Bytes(first));
-        let at = self.now + self.random.between(1, MS);
-        self.events.push(at, Event::Parcel { link: id, to });
+        let at = world.now + world.random.between(1, MS);
+        world.events.push(at, Event::Parcel { link: id, to });
     }
 
     /// A shard pauses or resumes reading.
-    pub(crate) fn pause_link(&mut self, place: Place, connection: ConnectionId, paused: bool) {
-        let Some(&(id, side)) = self.network.ends.get(&(place, connection.0)) else { return };
-        let Some(link) = self.network.links.get_mut(&id) else { return };
+    pub fn pause_link(
+        &mut self,
+        world: &mut World,
+        place: Place,
+        connection: ConnectionId,
+        paused: bool,
+    ) {
+        let Some(&(id, side)) = self.ends.get(&(place, connection.0)) else { return };
+        let Some(link) = self.links.get_mut(&id) else { return };
         link.ends[side].paused = paused;
         if !paused {
             for _ in 0..link.flows[side].parcels.len() {
-                self.events.push(self.now + 1, Event::Parcel { link: id, to: side });
+                world.events.push(world.now + 1, Event::Parcel { link: id, to: side });
             }
         }
     }
 
     /// A shard closes a connection. The other end still gets everything that was sent before.
-    pub(crate) fn close_link(&mut self, place: Place, connection: ConnectionId) {
-        let Some(&(id, side)) = self.network.ends.get(&(place, connection.0)) else { return };
-        let Some(link) = self.network.links.get_mut(&id) else { return };
+    pub fn close_link(&mut self, world: &mut World, place: Place, connection: ConnectionId) {
+        let Some(&(id, side)) = self.ends.get(&(place, connection.0)) else { return };
+        let Some(link) = self.links.get_mut(&id) else { return };
         if link.ends[side].state != State::Open {
             return;
         }
         link.ends[side].state = State::Closing;
         link.ends[side].paused = false;
         link.flows[side].parcels.clear();
-        self.ship(id, side, Parcel::Closed);
-        self.ship(id, 1 - side, Parcel::Closed);
+        self.ship(world, id, side, Parcel::Closed);
+        self.ship(world, id, 1 - side, Parcel::Closed);
     }
 
     /// Breaks a connection. Each end gets a part of the data that is on its way. One of them may
     /// notice the end late.
-    fn break_link(&mut self, id: u64) {
-        self.trace.event(self.now, &[32, id], || format!("link {id} breaks"));
+    fn break_link(&mut self, world: &mut World, id: u64) {
+        world.trace.event(world.now, &[32, id], || format!("link {id} breaks"));
         for side in 0..2 {
-            self.lose_some(id, side);
-            let late = if self.random.chance(20) { self.plan.cut_for } else { 0 };
-            let Some(link) = self.network.links.get_mut(&id) else { return };
+            self.lose_some(world, id, side);
+            let late = if world.random.chance(20) { world.plan.cut_for } else { 0 };
+            let Some(link) = self.links.get_mut(&id) else { return };
             link.ends[side].paused = false;
-            link.flows[side].last_at = link.flows[side].last_at.max(self.now + late);
-            self.ship(id, side, Parcel::Closed);
+            link.flows[side].last_at = link.flows[side].last_at.max(world.now + late);
+            self.ship(world, id, side, Parcel::Closed);
         }
     }
 
     /// Cuts off the data that is on its way to one end after some byte. An incomplete frame is lost
     /// completely.
-    fn lose_some(&mut self, id: u64, side: usize) {
-        let Some(link) = self.network.links.get_mut(&id) else { return };
+    fn lose_some(&mut self, world: &mut World, id: u64, side: usize) {
+        let Some(link) = self.links.get_mut(&id) else { return };
         let parcels = &mut link.flows[side].parcels;
-        let kept = self.random.below(parcels.len() as u64 + 1) as usize;
+        let kept = world.random.below(parcels.len() as u64 + 1) as usize;
         let cut = match parcels.get(kept) {
             Some(Parcel::Bytes(bytes)) => {
-                bytes.slice(..whole(bytes, self.random.below(bytes.len() as u64)))
+                bytes.slice(..whole(bytes, world.random.below(bytes.len() as u64)))
             }
             _ => Bytes::new(),
         };
@@ -358,9 +341,9 @@ impl World {
     }
 
     /// A node's process has ended, so its ends of all connections are gone.
-    pub(crate) fn hang_up(&mut self, node: usize) {
-        for id in self.network.open() {
-            let Some(link) = self.network.links.get_mut(&id) else { continue };
+    pub fn hang_up(&mut self, world: &mut World, node: usize) {
+        for id in self.open() {
+            let Some(link) = self.links.get_mut(&id) else { continue };
             let Some(side) = link.ends.iter().position(|end| end.place.node == node) else {
                 continue;
             };
@@ -373,94 +356,93 @@ impl World {
             link.flows[side].parcels.clear();
             let other = link.ends[1 - side].state;
             let (place, connection) = (link.ends[side].place, link.ends[side].connection);
-            self.network.ends.remove(&(place, connection));
+            self.ends.remove(&(place, connection));
             if matches!(other, State::Gone) || side == 0 && other == State::Dialing {
-                self.network.forget(id);
+                self.forget(id);
                 continue;
             }
-            self.lose_some(id, 1 - side);
-            self.ship(id, 1 - side, Parcel::Closed);
+            self.lose_some(world, id, 1 - side);
+            self.ship(world, id, 1 - side, Parcel::Closed);
         }
     }
 
     /// Causes a fault in the network between nodes.
-    pub(crate) fn cut(&mut self) {
-        if self.phase != Phase::Faults || self.hosts.len() < 2 {
+    pub fn cut(&mut self, world: &mut World) {
+        if world.hosts.len() < 2 {
             return;
         }
-        let next = self.now + self.random.around(self.plan.cut_every);
-        self.events.push(next, Event::Cut);
-        self.report.cuts += 1;
-        let nodes = self.hosts.len() as u64;
-        let one = self.random.below(nodes) as usize;
-        let two = (one + 1 + self.random.below(nodes - 1) as usize) % nodes as usize;
-        let until = self.now + self.random.around(self.plan.cut_for);
-        match self.random.below(11) {
+        world.after(world.plan.cut_every, Event::Fault(Fault::Cut));
+        world.report.counts.cuts += 1;
+        let nodes = world.hosts.len() as u64;
+        let one = world.random.below(nodes) as usize;
+        let two = (one + 1 + world.random.below(nodes - 1) as usize) % nodes as usize;
+        let until = world.now + world.random.around(world.plan.cut_for);
+        match world.random.below(11) {
             // Connections break, and can be opened again.
             0..3 => {
-                for id in self.network.open() {
-                    if self.random.chance(40) {
-                        self.break_link(id);
+                for id in self.open() {
+                    if world.random.chance(40) {
+                        self.break_link(world, id);
                     }
                 }
             }
             // Connections transfer nothing for a while.
             10 => {
-                for link in self.network.links.values_mut() {
-                    if self.random.chance(40) {
+                for link in self.links.values_mut() {
+                    if world.random.chance(40) {
                         link.stalled_until = until;
                     }
                 }
             }
             // One direction between two nodes fails.
-            3..5 => self.silence(&[(one, two)], until),
+            3..5 => self.silence(world, &[(one, two)], until),
             // Both directions between two nodes fail.
-            5..7 => self.silence(&[(one, two), (two, one)], until),
+            5..7 => self.silence(world, &[(one, two), (two, one)], until),
             // One node receives nothing, or nothing that it sends arrives.
             7 => {
-                let hears = self.random.chance(50);
-                let others = (0..self.hosts.len()).filter(|other| *other != one);
+                let hears = world.random.chance(50);
+                let others = (0..world.hosts.len()).filter(|other| *other != one);
                 let pairs: Vec<_> =
                     others.map(|other| if hears { (one, other) } else { (other, one) }).collect();
-                self.silence(&pairs, until);
+                self.silence(world, &pairs, until);
             }
             // One or two nodes are cut off from all others.
             _ => {
-                let with = if self.random.chance(50) { one } else { two };
+                let with = if world.random.chance(50) { one } else { two };
                 let inside = |node: usize| node == one || node == with;
-                let all = 0..self.hosts.len();
+                let all = 0..world.hosts.len();
                 let pairs: Vec<_> = all
                     .clone()
                     .flat_map(|a| all.clone().map(move |b| (a, b)))
                     .filter(|(a, b)| inside(*a) != inside(*b))
                     .collect();
-                self.silence(&pairs, until);
+                self.silence(world, &pairs, until);
             }
         }
     }
 
-    fn silence(&mut self, pairs: &[(usize, usize)], until: u64) {
-        self.trace.event(self.now, &[33, until], || {
+    fn silence(&mut self, world: &mut World, pairs: &[(usize, usize)], until: u64) {
+        world.trace.event(world.now, &[33, until], || {
             format!("nothing gets over {pairs:?} until {:.3}", until as f64 / 1e9)
         });
         for pair in pairs {
-            let known = self.network.silent.entry(*pair).or_default();
+            let known = self.silent.entry(*pair).or_default();
             *known = until.max(*known);
         }
     }
 
     /// The faults stop. Data that was held up arrives.
-    pub(crate) fn heal_network(&mut self) {
-        self.network.silent.clear();
-        for link in self.network.links.values_mut() {
+    pub fn heal(&mut self, world: &mut World) {
+        self.silent.clear();
+        for link in self.links.values_mut() {
             link.stalled_until = 0;
         }
-        for id in self.network.open() {
+        for id in self.open() {
             for to in 0..2 {
-                let flow = self.network.links.get(&id).map(|link| link.flows[to].parcels.len());
+                let flow = self.links.get(&id).map(|link| link.flows[to].parcels.len());
                 for _ in 0..flow.unwrap_or(0) {
-                    let at = self.now + self.random.between(1, MS);
-                    self.events.push(at, Event::Parcel { link: id, to });
+                    let at = world.now + world.random.between(1, MS);
+                    world.events.push(at, Event::Parcel { link: id, to });
                 }
             }
         }
@@ -470,4 +452,9 @@ impl World {
 /// The number of bytes at the start of the first `cut` bytes that are complete frames.
 fn whole(bytes: &Bytes, cut: u64) -> usize {
     whole_frames(&bytes[..cut as usize], FRAME_BYTES_MAX).map_or(0, |(whole, _)| whole)
+}
+
+/// How long data takes from one node to another.
+fn delay(world: &mut World) -> u64 {
+    world.random.around(if world.is_loaded() { world.plan.network } else { MS / 10 })
 }

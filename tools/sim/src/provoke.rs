@@ -3,12 +3,11 @@
 //! Some bugs show in only one ordinary run of dozens, and each change of the core makes that
 //! another one. So a run with a planted bug has much of what the bug needs, and little else.
 
-use crate::lie::Lie;
-use crate::plan::{MS, Plan, RARE, SECOND, SEGMENT_BYTES_TINY};
+use crate::base::{Lie, MS, Plan, RARE, SECOND, SEGMENT_BYTES_TINY};
 
 impl Plan {
     /// Changes the plan so that most seeds find this bug.
-    pub(crate) fn provoke(&mut self, lie: Lie) {
+    pub fn provoke(&mut self, lie: Lie) {
         if lie == Lie::Honest {
             return;
         }

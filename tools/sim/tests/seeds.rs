@@ -62,7 +62,7 @@ fn fixed_seeds_of_three_nodes_pass_and_do_everything_to_dense_files() {
     let mut total = all_pass(1..11, 3);
     // Any change of the core changes the runs, so a rare event may need some more of them.
     let mut more = 11..60;
-    while total.reliefs == 0 || total.dense.named().any(|(count, _)| count == 0) {
+    while total.counts.reliefs == 0 || total.dense.named().any(|(count, _)| count == 0) {
         let seed = more.next().unwrap_or_else(|| panic!("no seed has counted it all: {total:?}"));
         total.add(&all_pass(seed..=seed, 3));
     }
@@ -166,7 +166,7 @@ fn fresh_seeds_of_five_nodes_pass() {
 fn a_seed_with_security_changes_users_and_runs_the_same_each_time() {
     let options = Options::new(SECURED_FROM + 1, 3);
     let report = run(&options).expect("it passes");
-    assert!(report.access_changes > 1 && report.logins > 20, "{report:?}");
+    assert!(report.counts.access_changes > 1 && report.counts.logins > 20, "{report:?}");
     assert!(report.incremental_fetches > 20, "{report:?}");
     assert_eq!(run(&options), Ok(report));
 }

@@ -11,16 +11,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
-
-use crate::checkers::FetchedPart;
+use crate::base::{MS, PartitionId};
+use crate::checkers::Checker;
 use crate::checkers::ledger::History;
-use crate::connection::PartitionId;
-use crate::dense::files::Name;
-use crate::plan::MS;
-use crate::topics::{Keyed, Topic};
-use crate::wire::{self, Record, RecordId, Role};
-use crate::world::World;
+use crate::disk::dense::Name;
+use crate::kafka::{Asked, FetchedPart, Keyed, Record, RecordId, Role, Topic, wire};
+use hutong_core::dense::Block;
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 
 /// What compaction has removed so far.
 #[derive(Debug, Default)]
@@ -39,9 +36,9 @@ pub struct Compaction {
     pub clock_steps_ms: i64,
 }
 
-impl World {
+impl Checker<'_> {
     /// The topic and the history of a partition, unless it is empty or may be deleted.
-    pub(crate) fn history(&self, key: PartitionKey) -> Option<(&Topic, &History)> {
+    pub fn history(&self, key: PartitionKey) -> Option<(&Topic, &History)> {
         let consensus = &self.checks.consensus;
         let topic = self.topics.by_id(&consensus.placement.ids.get(&key)?.0)?;
         Some((topic, consensus.ledger.history(key).filter(|_| !topic.doomed)?))
@@ -51,7 +48,7 @@ impl World {
     ///
     /// # Errors
     /// If one is wrong, or must not be lacking.
-    pub(crate) fn lacking(
+    pub fn lacking(
         &self,
         key: PartitionKey,
         offsets: Range<i64>,
@@ -88,7 +85,7 @@ impl World {
         let Some(rules) = rules.filter(|rules| rules.may_compact) else {
             return Some("its topic isn't compacted");
         };
-        let age = self.clocks(0).wallclock.0 - record.timestamp + self.clock_slack_ms();
+        let age = self.wallclock_ms() - record.timestamp + self.clock_slack_ms();
         let is_last = history.is_last_of_key(record);
         let stable = history.stable_offset(history.records.len() as i64);
         let reasons = [
@@ -101,16 +98,25 @@ impl World {
         reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
     }
 
+    /// What the first node's wall clock shows.
+    pub fn wallclock_ms(&self) -> i64 {
+        self.hosts[0].clocks(self.now).wallclock.0
+    }
+
+    /// A group's dense files are damaged on this node, or look so because a read has failed.
+    pub fn hurt(&mut self, node: usize, group: RaftGroupId) {
+        let host = &mut self.hosts[node];
+        host.disk.dense.damaged.insert(group);
+        self.checks.compaction.repaired.insert((node, group));
+    }
+
     /// Clocks count whole milliseconds, and writers date records up to 2 ms ahead.
-    pub(crate) fn clock_slack_ms(&self) -> i64 {
+    pub fn clock_slack_ms(&self) -> i64 {
         2 * self.checks.compaction.clock_steps_ms + 3
     }
 
     /// A job has finished a file. It `may_be_rotten` if it is a segment with a damaged entry.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn check_file(
+    pub fn check_file(
         &mut self,
         node: usize,
         name: Name,
@@ -129,8 +135,7 @@ impl World {
             let mut tombstones = Vec::new();
             for record in lacking {
                 if *gone.entry(record.offset).or_insert(self.now) == self.now {
-                    self.checks.transactions.counts.compacted +=
-                        u64::from(record.role != Role::Plain);
+                    self.report.transactions.compacted += u64::from(record.role != Role::Plain);
                     tombstones.extend(record.value.is_none().then_some(record));
                 }
             }
@@ -180,23 +185,36 @@ impl World {
         layouts.all(|layout| layout.holders(group).contains(&NodeId(node as u32)))
     }
 
+    /// Compares a block with the committed records. Returns those that compaction has taken.
+    pub fn check_block(
+        &self,
+        node: usize,
+        group: RaftGroupId,
+        key: PartitionKey,
+        block: &Block,
+    ) -> Result<Vec<Record>, String> {
+        let batches = self.hosts[node].disk.dense.batches(group, key, block);
+        let records = wire::stored(&batches.ok_or_else(|| format!("{block:?} is damaged"))?)?;
+        if let Some(record) = records.iter().find(|it| it.timestamp > block.max_timestamp) {
+            return Err(format!("{block:?} would expire before {record:?}"));
+        }
+        self.lacking(key, block.first.0..block.next.0, &records)
+    }
+
     /// Whether the values that a node has compacted away must stay away.
-    pub(crate) fn stays_clean(&self, node: usize, group: RaftGroupId) -> bool {
+    pub fn stays_clean(&self, node: usize, group: RaftGroupId) -> bool {
         !self.checks.compaction.repaired.contains(&(node, group))
             && self.has_always_held(node, group)
     }
 
-    /// A consumer gets these batches for a request from the time `sent_at`. Returns the offset at
-    /// which it goes on.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn check_served(
+    /// A consumer gets these batches for a request. Returns the offset at which it goes on.
+    pub fn check_served(
         &mut self,
-        (node, sent_at): (usize, u64),
+        asked: &Asked,
         part: &FetchedPart,
         batches: &[u8],
     ) -> Result<i64, String> {
+        let (node, sent_at) = (asked.place.node, asked.sent_at);
         let FetchedPart { partition, from, high_watermark, .. } = *part;
         let wrong = |why| format!("dense: node {node} answers a fetch from offset {from}: {why}");
         let mut records = wire::stored(batches).map_err(wrong)?;

@@ -7,6 +7,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::base::PartitionId;
+use crate::checkers::ledger::Ledger;
+use crate::checkers::placement::Placement;
+use crate::machine::Host;
 use hutong_core::journal::format::{Entry, EntryHead};
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::journal::source::SegmentSource;
@@ -15,11 +19,6 @@ use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
-
-use crate::checkers::ledger::Ledger;
-use crate::checkers::placement::Placement;
-use crate::connection::PartitionId;
-use crate::host::Host;
 
 /// More entries than can be in flight behind another one, or be replaced by a new leader.
 const ENTRIES_BEHIND: usize = 64;

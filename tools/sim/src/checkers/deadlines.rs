@@ -1,7 +1,7 @@
 //! Checks that requests are answered within their timeouts, even if the disk hangs.
 
-use crate::connection::Asked;
-use crate::plan::MS;
+use crate::base::MS;
+use crate::kafka::Asked;
 
 /// The delay that turns and timers may add.
 const SLACK: u64 = 2 * MS;

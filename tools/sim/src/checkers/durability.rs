@@ -9,11 +9,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::{PartitionId, name};
+use crate::kafka::{Fetched, RecordId, SentBatch};
 use hutong_protocol::model::ack_level::AckLevel;
-
-use crate::checkers::name;
-use crate::connection::{PartitionId, SentBatch};
-use crate::wire::{Fetched, RecordId};
 
 /// All promises that nodes have made.
 #[derive(Debug, Default)]

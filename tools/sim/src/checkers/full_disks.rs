@@ -4,21 +4,19 @@
 //! checkpoints and for one dense file. Each group that lacks a segment must then give back all
 //! segments but the one in use, and the dense files whose records have expired.
 
-use hutong_core::journal::page::MemoryPage;
-use hutong_core::shard::replication::RaftGroup;
+use crate::base::SECOND;
+use crate::checkers::Checker;
+use crate::checkers::liveness::PATIENCE;
+use crate::machine::{Replica, replicas};
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::release::FeatureLevel;
-
-use crate::checkers::liveness::PATIENCE;
-use crate::plan::SECOND;
-use crate::world::World;
 
 /// A dense file may be a little larger than the segment whose records it takes.
 const MARGIN_BYTES: u64 = 256 << 10;
 
-impl World {
+impl Checker<'_> {
     /// Keeps the full disks full for longer than the check waits. Returns whether there are any.
-    pub(crate) fn keep_disks_full(&mut self) -> bool {
+    pub fn keep_disks_full(&mut self) -> bool {
         if !self.plan.settling.is_on() || self.checks.consensus.level() == FeatureLevel::FIRST {
             return false;
         }
@@ -32,8 +30,8 @@ impl World {
     }
 
     /// Something on a full disk that its node should remove.
-    pub(crate) fn waste_on_full_disks(&self) -> Option<String> {
-        self.replicas().find_map(|(node, group)| {
+    pub fn waste_on_full_disks(&self) -> Option<String> {
+        replicas(self.hosts).find_map(|(node, group)| {
             let host = &self.hosts[node];
             let is_full = host.full_until > self.now && group.log.space_deadline().is_some();
             // Repairs and snapshots need room, and a node may need them before it can serve.
@@ -50,8 +48,8 @@ impl World {
     }
 
     /// A file of a leader in which `retention.ms` has ended all records.
-    fn expired_file(&self, group: &RaftGroup<MemoryPage>) -> Option<DenseId> {
-        let now = self.clocks(0).wallclock.0 - self.clock_slack_ms();
+    fn expired_file(&self, group: &Replica) -> Option<DenseId> {
+        let now = self.wallclock_ms() - self.clock_slack_ms();
         let mut expired: Vec<DenseId> =
             group.log.settled.manifest.files().keys().copied().collect();
         for (key, blocks) in group.log.settled.manifest.partitions() {

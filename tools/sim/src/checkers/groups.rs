@@ -11,11 +11,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::{PartitionId, name};
+use crate::kafka::Speaker;
 use hutong_core::coordinator::modern::ModernState;
 use hutong_core::coordinator::{Store, StoredGroup};
-
-use crate::checkers::name;
-use crate::connection::{PartitionId, Speaker};
 
 /// The name of a group, and a partition.
 type Place = (String, PartitionId);
@@ -189,7 +188,8 @@ impl Groups {
         group: &str,
         member: &str,
         owns: Option<Given<'_>>,
-        (asked_at, now): (u64, u64),
+        asked_at: u64,
+        now: u64,
         leads: bool,
     ) -> Result<(), String> {
         self.given.entry(group.to_string()).or_default();
@@ -316,7 +316,8 @@ impl Groups {
         &mut self,
         node: usize,
         group: &str,
-        (partition, at_least): (PartitionId, i64),
+        partition: PartitionId,
+        at_least: i64,
         offset: i64,
         leads: bool,
     ) -> Result<(), String> {
@@ -409,6 +410,7 @@ fn epoch(stored: &StoredGroup) -> i32 {
 #[derive(Clone, Debug)]
 pub struct View<'a> {
     pub group: &'a str,
+    #[expect(dead_code, reason = "failures print it")]
     pub owner: &'a str,
     /// `None` if it isn't a member.
     pub generation: Option<i32>,
@@ -456,8 +458,8 @@ mod tests {
     fn given_twice(by_leader: bool) -> Groups {
         let mut groups = Groups::default();
         let given = Given { partitions: ALL, by_leader };
-        groups.beaten("g", "one", Some(given), (1, 2), true).expect("nobody has it");
-        groups.beaten("g", "other", Some(given), (3, 4), true).expect("the one may be expelled");
+        groups.beaten("g", "one", Some(given), 1, 2, true).expect("nobody has it");
+        groups.beaten("g", "other", Some(given), 3, 4, true).expect("the one may be expelled");
         groups
     }
 
@@ -465,8 +467,8 @@ mod tests {
     fn both_have_it_if_both_hear_that_all_is_well() {
         for by_leader in [false, true] {
             let mut groups = given_twice(by_leader);
-            groups.beaten("g", "other", None, (5, 6), true).expect("the one may be expelled");
-            let found = groups.beaten("g", "one", None, (7, 8), true);
+            groups.beaten("g", "other", None, 5, 6, true).expect("the one may be expelled");
+            let found = groups.beaten("g", "one", None, 7, 8, true);
             assert!(found.expect_err("both have it").contains("belongs to"));
         }
     }
@@ -475,20 +477,20 @@ mod tests {
     fn what_a_later_leader_gives_is_a_new_beginning() {
         let mut groups = given_twice(true);
         let given = |partitions| Given { partitions, by_leader: true };
-        groups.beaten("g", "other", None, (5, 6), true).expect("the one may be late");
-        groups.beaten("g", "one", Some(given(&[])), (7, 8), true).expect("it shall give it up");
-        groups.beaten("g", "one", Some(given(ALL)), (9, 10), true).expect("the other may be late");
-        groups.beaten("g", "one", None, (11, 12), true).expect("the other may be late");
-        let found = groups.beaten("g", "other", None, (13, 14), true);
+        groups.beaten("g", "other", None, 5, 6, true).expect("the one may be late");
+        groups.beaten("g", "one", Some(given(&[])), 7, 8, true).expect("it shall give it up");
+        groups.beaten("g", "one", Some(given(ALL)), 9, 10, true).expect("the other may be late");
+        groups.beaten("g", "one", None, 11, 12, true).expect("the other may be late");
+        let found = groups.beaten("g", "other", None, 13, 14, true);
         assert!(found.expect_err("both have it").contains("belongs to"));
     }
 
     #[test]
     fn the_coordinator_gives_nothing_before_it_is_given_up() {
         let mut groups = given_twice(false);
-        groups.beaten("g", "other", None, (5, 6), true).expect("the one may be expelled");
+        groups.beaten("g", "other", None, 5, 6, true).expect("the one may be expelled");
         let nothing = Given { partitions: &[], by_leader: false };
-        let found = groups.beaten("g", "one", Some(nothing), (7, 8), true);
+        let found = groups.beaten("g", "one", Some(nothing), 7, 8, true);
         assert!(found.expect_err("it was too early").contains("belongs to"));
     }
 }

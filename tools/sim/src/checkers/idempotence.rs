@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::checkers::name;
-use crate::connection::PartitionId;
-use crate::wire::{Fetched, RecordId};
+use crate::base::{PartitionId, name};
+use crate::kafka::{Fetched, RecordId};
 
 /// The offset of each record.
 #[derive(Debug, Default)]

@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::kafka::{Record, Role, wire};
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Position;
-
-use crate::wire::{self, Record, Role};
 
 /// The committed records of all partitions.
 #[derive(Debug, Default)]

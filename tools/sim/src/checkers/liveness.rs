@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::connection::Connection;
-use crate::host::Host;
-use crate::node::Running;
-use crate::plan::SECOND;
+use crate::base::SECOND;
+use crate::kafka::Connection;
+use crate::machine::{Host, replicas};
 
 /// How long after the last fault everything must have finished.
 pub const CALM: u64 = 40 * SECOND;
@@ -46,9 +45,8 @@ pub fn all_answered(connections: &BTreeMap<u64, Connection>, now: u64) -> Result
 pub fn serving(hosts: &[Host], belongs: impl Fn(usize) -> bool) -> Result<(), String> {
     let mut nodes = (0..hosts.len()).filter(|node| belongs(*node));
     let all_serve = nodes.all(|node| hosts[node].is_ready());
-    let groups = shards(hosts).flat_map(|(_, shard)| shard.shard.groups().iter());
     let mut led = BTreeMap::<u32, usize>::new();
-    for group in groups {
+    for (_, group) in replicas(hosts) {
         *led.entry(group.log.id.0).or_default() += usize::from(group.log.is_serving());
     }
     match led.iter().find(|(_, leaders)| **leaders != 1) {
@@ -63,16 +61,11 @@ pub fn serving(hosts: &[Host], belongs: impl Fn(usize) -> bool) -> Result<(), St
     }
 }
 
-fn shards(hosts: &[Host]) -> impl Iterator<Item = (usize, &Running)> {
-    let nodes = hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.node.as_ref()?)));
-    nodes.flat_map(|(number, node)| node.shards.iter().map(move |shard| (number, shard)))
-}
-
 /// The state of each group on each node, as text for people.
 pub fn state(hosts: &[Host]) -> String {
     let mut lines = Vec::new();
-    for (node, running) in shards(hosts) {
-        let shard = running.shard.config().shard;
+    for running in hosts.iter().flat_map(Host::running) {
+        let (node, shard) = (running.shard.config().node, running.shard.config().shard);
         lines.push(format!("node {node} shard {shard} ready {}", running.ready));
         for group in running.shard.groups().iter() {
             let replica = &group.log.replica;
@@ -99,6 +92,25 @@ pub fn state(hosts: &[Host]) -> String {
 pub fn patience(what: &str, since: u64, now: u64) -> Result<(), String> {
     if now > since + PATIENCE {
         return Err(format!("liveness: {what} takes longer than {} s", PATIENCE / SECOND));
+    }
+    Ok(())
+}
+
+/// Checks that no start or stop takes too long. This is for a single node. In a cluster, both may
+/// have to wait for other nodes, so they are only checked after the faults have stopped.
+pub fn starts_and_stops(hosts: &[Host], now: u64) -> Result<(), String> {
+    for host in hosts {
+        let excuse = host.stalled_until.max(host.slow_until).max(host.failing_until);
+        // On a full disk, a start can still write if the group already has a segment.
+        let room = if host.disk.lacks_segments() { host.full_until } else { 0 };
+        let (stops, starts) = (host.stopping_since, host.starting_since);
+        for (what, since, excuse) in
+            [("a stop", stops, excuse.max(host.full_until)), ("a start", starts, excuse.max(room))]
+        {
+            if let Some(since) = since {
+                patience(what, since.max(excuse), now)?;
+            }
+        }
     }
     Ok(())
 }

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::checkers::consensus::Consensus;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::replica::Members;
 use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::RaftGroupId;
-
-use crate::checkers::consensus::Consensus;
 
 /// What each node knew about each group after its shard's last turn.
 #[derive(Debug, Default)]

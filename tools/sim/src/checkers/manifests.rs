@@ -9,42 +9,30 @@
 
 use std::collections::BTreeSet;
 
+use crate::base::Place;
+use crate::checkers::Checker;
+use crate::machine::{Replica, replicas};
 use hutong_core::dense::Block;
-use hutong_core::journal::page::MemoryPage;
 use hutong_core::partition::Partition;
 use hutong_core::shard::log::settled::Waits;
-use hutong_core::shard::replication::RaftGroup;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
 
-use crate::host::Place;
-use crate::membership::held;
-use crate::wire::{self, Record};
-use crate::world::World;
-
-type Replica = RaftGroup<MemoryPage>;
-
-impl World {
+impl Checker<'_> {
     /// Checks those groups of a shard whose files have changed.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn check_manifests(&mut self, Place { node, shard }: Place) -> Result<(), String> {
+    pub fn check_manifests(&mut self, Place { node, shard }: Place) -> Result<(), String> {
         let host = &mut self.hosts[node];
         let Some(process) = host.node.as_ref().filter(|_| !host.unchecked.is_empty()) else {
             return Ok(());
         };
         let changed = host.unchecked.extract_if(.., |group| process.shard_of(*group) == shard);
-        changed
-            .collect::<Vec<_>>()
-            .into_iter()
-            .try_for_each(|group| self.check_manifest(node, group))
+        Vec::from_iter(changed).into_iter().try_for_each(|group| self.check_manifest(node, group))
     }
 
     fn check_manifest(&mut self, node: usize, id: RaftGroupId) -> Result<(), String> {
         let host = &self.hosts[node];
-        let Some(group) = held(host, id) else { return Ok(()) };
+        let Some(group) = host.held(id) else { return Ok(()) };
         if group.is_filling() {
             self.hosts[node].unchecked.insert(id);
             return Ok(());
@@ -107,25 +95,6 @@ impl World {
         is_lost.then(|| format!("offset {next} is neither in a block nor in the journal"))
     }
 
-    /// Compares a block with the committed records. Returns those that compaction has taken.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn check_block(
-        &self,
-        node: usize,
-        group: RaftGroupId,
-        key: PartitionKey,
-        block: &Block,
-    ) -> Result<Vec<Record>, String> {
-        let batches = self.hosts[node].disk.dense.batches(group, key, block);
-        let records = wire::stored(&batches.ok_or_else(|| format!("{block:?} is damaged"))?)?;
-        if let Some(record) = records.iter().find(|it| it.timestamp > block.max_timestamp) {
-            return Err(format!("{block:?} would expire before {record:?}"));
-        }
-        self.lacking(key, block.first.0..block.next.0, &records)
-    }
-
     fn check_deleted(&self, node: usize, group: &Replica, it: &Partition) -> Result<(), String> {
         let found = self.checks.compaction.orphans.get(&it.key).zip(self.history(it.key));
         let found = found.filter(|_| group.log.settled.missing(it).is_empty());
@@ -150,27 +119,16 @@ impl World {
         Ok(())
     }
 
-    /// The replicas of all running nodes.
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = (usize, &Replica)> {
-        self.hosts.iter().enumerate().flat_map(|(node, host)| {
-            let shards = host.node.iter().flat_map(|process| &process.shards);
-            shards.flat_map(|running| running.shard.groups().iter()).map(move |it| (node, it))
-        })
-    }
-
     /// Has all manifests checked after their next turns, even those that haven't changed.
-    pub(crate) fn check_all_manifests(&mut self) {
-        for host in &mut self.hosts {
+    pub fn check_all_manifests(&mut self) {
+        for host in self.hosts.iter_mut() {
             host.unchecked.extend(host.disk.groups_here());
         }
     }
 
     /// Compares every block that counts with the committed records.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn audit_manifests(&self) -> Result<(), String> {
-        for (node, group) in self.replicas() {
+    pub fn audit_manifests(&self) -> Result<(), String> {
+        for (node, group) in replicas(self.hosts) {
             if self.hosts[node].disk.dense.damaged.contains(&group.log.id) {
                 continue;
             }
@@ -187,14 +145,14 @@ impl World {
     }
 
     /// The faults have stopped. Returns what the work on dense files hasn't achieved yet.
-    pub(crate) fn manifests_unfinished(&self) -> Option<String> {
+    pub fn manifests_unfinished(&self) -> Option<String> {
         let is_on =
             self.plan.settling.is_on() && self.checks.consensus.level() > FeatureLevel::FIRST;
         // Nobody can repair what a single node has lost.
-        if !is_on || !self.is_cluster() && self.hosts[0].is_damaged() {
+        if !is_on || !self.plan.is_cluster() && self.hosts[0].is_damaged() {
             return None;
         }
-        self.replicas().find_map(|(node, group)| {
+        replicas(self.hosts).find_map(|(node, group)| {
             let why = self.unfinished(node, group)?;
             Some(format!("node {node}, group {}: {why}", group.log.id))
         })

@@ -6,7 +6,8 @@
 //! isn't a rule. It tells the others which group holds a partition. `access` checks passwords,
 //! rights and quotas. `compaction` and `manifests` compare dense files with the committed records,
 //! which `ledger` knows. `retention` checks the age of deleted records. `full_disks` checks that a
-//! node frees space without help. `transactions` has all rules of transactions.
+//! node frees space without help, and `repairs` that damage is mended. `transactions` has all
+//! rules of transactions.
 
 pub mod access;
 pub mod compaction;
@@ -25,18 +26,18 @@ pub mod order;
 pub mod placement;
 pub mod progress;
 pub mod queues;
+pub mod repairs;
 pub mod responses;
 pub mod retention;
 pub mod transactions;
 pub mod visibility;
 
+use crate::base::{Lie, PartitionId, Place, Plan, Report, Trace};
+use crate::kafka::{Fetched, FetchedPart, Topics};
+use crate::machine::Host;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::RaftGroupId;
-
-use crate::connection::PartitionId;
-use crate::host::Place;
-use crate::wire::Fetched;
 
 /// All checks that need a state.
 #[derive(Debug, Default)]
@@ -55,27 +56,22 @@ pub struct Checks {
     pub transactions: transactions::Transactions,
 }
 
-/// The part of a Fetch response that belongs to one partition.
-#[derive(Clone, Debug)]
-pub struct FetchedPart {
-    pub partition: PartitionId,
-    /// The requested offset.
-    pub from: i64,
-    pub high_watermark: i64,
-    /// Whether the reader wants committed records only.
-    pub committed: bool,
-    /// How far the reader may get: the high watermark, or the last stable offset.
-    pub end: i64,
-    pub log_start: i64,
-    pub records: Vec<Fetched>,
+/// The checks with the parts of the world that they look at. These include no random numbers and
+/// no events, so a check can't shift the order of a run.
+pub struct Checker<'a> {
+    pub checks: &'a mut Checks,
+    pub hosts: &'a mut [Host],
+    pub topics: &'a Topics,
+    pub plan: &'a Plan,
+    pub report: &'a mut Report,
+    pub trace: &'a mut Trace,
+    pub lie: Lie,
+    pub now: u64,
 }
 
 impl Checks {
     /// Checks a shard after a turn. Returns the groups that this node has begun to lead, with their
     /// terms.
-    ///
-    /// # Errors
-    /// The broken rule.
     pub fn turned(
         &mut self,
         place: Place,
@@ -97,9 +93,6 @@ impl Checks {
     }
 
     /// A client has fetched records.
-    ///
-    /// # Errors
-    /// The broken rule.
     pub fn fetched(&mut self, node: usize, part: &FetchedPart) -> Result<(), String> {
         self.visibility.fetched(node, part)?;
         let new = self.offsets.fetched(part)?;
@@ -143,9 +136,6 @@ impl Checks {
     }
 
     /// A partition was fetched completely, after all writes had ended.
-    ///
-    /// # Errors
-    /// The broken rule.
     pub fn audited(
         &mut self,
         partition: PartitionId,
@@ -163,10 +153,4 @@ impl Checks {
         self.offsets.forget(topic);
         self.groups.forget(topic);
     }
-}
-
-/// The name of a partition for messages.
-pub fn name(partition: &PartitionId) -> String {
-    let [a, b, ..] = partition.0;
-    format!("partition {} of topic {a:02x}{b:02x}..", partition.1)
 }

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::checkers::{FetchedPart, name};
-use crate::connection::PartitionId;
-use crate::wire::{Fetched, RecordId};
+use crate::base::{PartitionId, name};
+use crate::kafka::{Fetched, FetchedPart, RecordId};
 
 /// All records that consumers have seen.
 #[derive(Debug, Default)]

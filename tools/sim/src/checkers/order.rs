@@ -4,9 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::checkers::name;
-use crate::connection::PartitionId;
-use crate::wire::Fetched;
+use crate::base::{PartitionId, name};
+use crate::kafka::Fetched;
 
 /// The offsets of each producer's records.
 #[derive(Debug, Default)]

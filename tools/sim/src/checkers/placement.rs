@@ -3,13 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::PartitionId;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
 use hutong_core::metadata::{Catalog, Command, Layout};
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
-
-use crate::connection::PartitionId;
 
 /// The catalog, according to the entries that any node has applied.
 #[derive(Debug, Default)]

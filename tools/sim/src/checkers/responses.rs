@@ -3,8 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::connection::{Asked, Connection};
-use crate::wire;
+use crate::kafka::{Asked, Connection, wire};
 
 /// A node has sent a complete response. Returns the request that it belongs to.
 ///

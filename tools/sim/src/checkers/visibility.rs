@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::checkers::{FetchedPart, name};
-use crate::connection::PartitionId;
+use crate::base::{PartitionId, name};
+use crate::kafka::FetchedPart;
 
 /// The ends of each partition that consumers were told.
 #[derive(Debug, Default)]

@@ -3,26 +3,14 @@
 //! leads them at the moment. Transactional producers write to these topics, too. The other clients
 //! leave them alone, as they allow no gaps.
 
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
-
-use crate::clients::consumer::fetch;
-use crate::clients::producer::produce_records;
-use crate::connection::{PartitionId, Reply, SentBatch, What};
-use crate::plan::{MS, SECOND};
-use crate::random::Random;
-use crate::topics::Keyed;
-use crate::wire::RecordId;
+use crate::base::{MS, PartitionId, Random, SECOND};
+use crate::clients::behaviour::{Behaviour, Link, Next};
+use crate::clients::requests::{Fetch, Produce, TOPIC, alter, create_topic};
+use crate::kafka::{Batch, Keyed, RecordId, Reply, SentBatch, Topic, What};
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The resource type for the settings of a topic.
-const TOPIC: i8 = 2;
 /// How long a writer waits for its topic before it creates another one.
 const CREATION: u64 = 5 * SECOND;
 /// The first writer's number as a producer.
@@ -31,7 +19,7 @@ const PRODUCER: u32 = 2_000_000;
 const LARGE_BYTES_MAX: u64 = 3 << 19;
 
 /// The writer of one topic.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Writer {
     /// Its topic, and when it has asked for it.
     topic: Option<(String, u64)>,
@@ -46,71 +34,18 @@ pub struct Writer {
     /// Whether the policy that it has last asked for compacts.
     compacts: bool,
     sequence: u64,
-    waiting: bool,
 }
 
 impl Writer {
     /// A writer with random settings.
     pub fn new(random: &mut Random) -> Writer {
         Writer {
-            topic: None,
-            partition: 0,
             keys: random.pick(&[3, 20, 100]),
             large_bytes: random.pick(&[0, 0, 0, LARGE_BYTES_MAX]),
             think: random.pick(&[40, 100, 400]) * MS,
             changes_policy: random.chance(30),
-            compacts: false,
-            sequence: 0,
-            waiting: false,
+            ..Writer::default()
         }
-    }
-
-    /// A response has arrived, or its connection was closed.
-    pub fn told(&mut self) {
-        self.waiting = false;
-    }
-
-    /// Takes the next step, and returns when to call this again.
-    pub fn step(
-        &mut self,
-        world: &mut World,
-        connection: &mut Option<u64>,
-        number: usize,
-    ) -> Option<u64> {
-        if !world.is_loaded() {
-            return None;
-        }
-        // Transactions write most of the records in their runs.
-        let think = if world.plan.transactions.is_some() { 300 * MS } else { self.think };
-        let again = Some(world.random.around(think));
-        if self.waiting {
-            return again;
-        }
-        let topic = self.topic.as_ref().map(|(name, _)| &world.topics.by_name[name]);
-        let known = topic.and_then(|it| Some((it.name.clone(), it.id?, it.partitions)));
-        let Some((name, topic, partitions)) = known else {
-            if self.topic.as_ref().is_none_or(|(_, since)| since + CREATION < world.now) {
-                let place = world.random_place();
-                *connection = connection.or_else(|| world.connect(number, place));
-                if let Some(id) = *connection {
-                    self.create(world, id);
-                }
-            }
-            return again;
-        };
-        if world.random.chance(20) {
-            self.partition = world.random.below(partitions as u64) as i32;
-        }
-        let partition = (topic, self.partition);
-        let Some(id) = follow_leader(world, connection, number, partition) else { return again };
-        self.waiting = true;
-        let percent = if self.compacts { u64::from(self.changes_policy) } else { 5 };
-        if world.checks.consensus.level() > FeatureLevel::FIRST && world.random.chance(percent) {
-            self.change_policy(world, id, name);
-        } else {
-            self.write(world, id, &name, partition);
-        }
-        again
     }
 
     fn create(&mut self, world: &mut World, id: u64) {
@@ -136,40 +71,20 @@ impl Writer {
             ("segment.bytes", random.pick(&[2000, 1 << 20, 1 << 30]).to_string()),
             ("message.timestamp.type", random.pick(&["CreateTime", "LogAppendTime"]).to_string()),
         ];
-        let configs = configs.map(|(name, value)| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_static_str(name))
-                .with_value(Some(StrBytes::from_string(value)))
-        });
-        let topic = CreatableTopic::default()
-            .with_name(TopicName(StrBytes::from_string(name.clone())))
-            .with_num_partitions(partitions)
-            .with_replication_factor(-1)
-            .with_configs(configs.into());
-        let timeout_ms = (CREATION / MS) as i32;
-        let request =
-            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
-        world.topics.create(name.clone(), partitions, retained, Some(keyed));
-        (self.topic, self.waiting) = (Some((name.clone(), world.now)), true);
-        world.ask(id, (19, 7), What::CreateTopic { name }, Some(CREATION), &request);
+        let topic = create_topic(world, id, &name, partitions, &configs, (CREATION / MS) as i32);
+        (topic.retained, topic.keyed) = (retained, Some(keyed));
+        self.topic = Some((name, world.now));
     }
 
     fn change_policy(&mut self, world: &mut World, id: u64, name: String) {
         self.compacts = !self.compacts;
-        let topic = world.topics.by_name.get_mut(&name).expect("topics are never forgotten");
+        let topic = world.topics.named(&name);
         topic.keyed = topic.keyed.map(|keyed| Keyed { may_compact: true, ..keyed });
-        let config = AlterableConfig::default()
-            .with_name(StrBytes::from_static_str("cleanup.policy"))
-            .with_value(Some(StrBytes::from_static_str(policy(self.compacts, topic.retained))));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(StrBytes::from_string(name))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        world.ask(id, (44, 1), What::ChangePolicy, None, &request);
+        let settings = [("cleanup.policy", policy(self.compacts, topic.retained))];
+        world.ask(id, 1, What::ChangePolicy, None, &alter(TOPIC, &name, &settings));
     }
 
-    fn write(&mut self, world: &mut World, id: u64, topic: &str, partition: PartitionId) {
+    fn write(&mut self, world: &mut World, id: u64, partition: PartitionId) {
         let timestamp = world.clocks(0).wallclock.0;
         let random = &mut world.random;
         let first = RecordId { producer: PRODUCER, sequence: self.sequence };
@@ -198,7 +113,45 @@ impl Writer {
         if !has_keys {
             world.checks.compaction.keyless.insert((partition, first));
         }
-        produce_records(world, id, topic, SentBatch { partition, first, count }, records.into());
+        let sent = SentBatch { partition, first, count };
+        Produce::DURABLE.send(world, id, &[Batch { sent, records: records.into() }]);
+    }
+}
+
+impl Behaviour for Writer {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
+        if !world.is_loaded() {
+            return Ok(None);
+        }
+        // Transactions write most of the records in their runs.
+        let think = if world.plan.transactions.is_some() { 300 * MS } else { self.think };
+        let again = Ok(Some(world.random.around(think)));
+        if link.is_waiting(world) {
+            return again;
+        }
+        let topic = self.topic.as_ref().map(|(name, _)| &world.topics.by_name[name]);
+        let known = topic.and_then(|it| Some((it.name.clone(), it.id?, it.partitions)));
+        let Some((name, topic, partitions)) = known else {
+            if self.topic.as_ref().is_none_or(|(_, since)| since + CREATION < world.now) {
+                let place = world.random_place();
+                if let Some(id) = link.connect(world, place) {
+                    self.create(world, id);
+                }
+            }
+            return again;
+        };
+        if world.random.chance(20) {
+            self.partition = world.random.below(partitions as u64) as i32;
+        }
+        let partition = (topic, self.partition);
+        let Some(id) = link.follow_leader(world, &partition) else { return again };
+        let percent = if self.compacts { u64::from(self.changes_policy) } else { 5 };
+        if world.checks.consensus.level() > FeatureLevel::FIRST && world.random.chance(percent) {
+            self.change_policy(world, id, name);
+        } else {
+            self.write(world, id, partition);
+        }
+        again
     }
 }
 
@@ -214,13 +167,12 @@ fn policy(compacts: bool, retained: bool) -> &'static str {
 #[derive(Debug, Default)]
 pub struct Reader {
     /// The partitions that it still has to read. It is at `offset` in the last one.
-    todo: Vec<(String, PartitionId)>,
+    todo: Vec<PartitionId>,
     offset: i64,
     /// Whether it reads everything once, for an audit. Otherwise it begins again until the audits.
     audits: bool,
     /// Whether it reads committed records only. Then it reads all topics.
     committed: bool,
-    waiting: bool,
 }
 
 impl Reader {
@@ -234,66 +186,50 @@ impl Reader {
         Reader { todo: self.partitions(world), audits: true, ..self }
     }
 
-    fn partitions(&self, world: &World) -> Vec<(String, PartitionId)> {
+    fn partitions(&self, world: &World) -> Vec<PartitionId> {
+        let keyed = world.topics.by_name.values().filter(|topic| topic.keyed.is_some());
         let others = world.topics.partitions().filter(|_| self.committed);
-        let others = others.map(|(topic, partition, _)| (topic.to_string(), partition));
-        others.chain(world.topics.keyed_partitions()).collect()
+        others.chain(keyed.flat_map(Topic::partition_ids)).collect()
     }
+}
 
-    /// Whether no audit has to wait for it.
-    pub fn is_done(&self) -> bool {
-        !self.audits || self.todo.is_empty()
-    }
-
-    /// Its connection was closed.
-    pub fn disconnected(&mut self) {
-        self.waiting = false;
-    }
-
-    /// Takes the next step, and returns when to call this again.
-    pub fn step(
-        &mut self,
-        world: &mut World,
-        connection: &mut Option<u64>,
-        number: usize,
-    ) -> Option<u64> {
+impl Behaviour for Reader {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
         let think = match world.phase {
             Phase::Faults => 150 * MS,
             Phase::Emptying | Phase::Calming | Phase::Tidying => SECOND,
-            _ if self.is_done() => return None,
+            _ if self.is_done() => return Ok(None),
             _ => 10 * MS,
         };
-        let again = Some(world.random.around(think));
-        if self.waiting {
+        let again = Ok(Some(world.random.around(think)));
+        if link.is_waiting(world) {
             return again;
         }
         if self.todo.is_empty() {
             self.todo = self.partitions(world);
         }
-        let Some((topic, partition)) = self.todo.last().cloned() else { return again };
+        let Some(&partition) = self.todo.last() else { return again };
         if !world.topics.is_live(&partition.0) {
             self.todo.pop();
             self.offset = 0;
             return again;
         }
-        let Some(id) = follow_leader(world, connection, number, partition) else { return again };
+        let Some(id) = link.follow_leader(world, &partition) else { return again };
         if !self.audits && world.random.chance(10) {
             // Any offset is valid, also one in a gap or within a batch.
             let end = world.checks.visibility.end(&partition);
             self.offset = world.random.below(end as u64) as i64;
         }
         let bytes_max = if self.audits { 1 << 20 } else { world.random.pick(&[1, 3000, 100_000]) };
-        self.waiting = true;
-        fetch(world, id, 12, 100, bytes_max, &[(topic, partition, self.offset)], self.committed);
+        let fetch = Fetch { version: 12, wait_ms: 100, bytes_max, committed: self.committed };
+        fetch.send(world, id, &[(partition, self.offset)], None);
         again
     }
 
-    /// A response has arrived.
-    pub fn told(&mut self, world: &World, reply: Reply) {
-        self.waiting = false;
+    fn told(&mut self, world: &mut World, reply: Reply) {
         let Reply::Fetch(next, parts) = reply else { return };
         let Some((_, code, offset)) = next.first() else { return };
-        let is_stuck = *code != 0 && *offset == self.offset;
+        let is_stuck = !code.is_none() && *offset == self.offset;
         self.offset = *offset;
         // Nobody can repair what a single node has lost.
         let is_lost = is_stuck && !world.is_cluster() && world.hosts[0].is_damaged();
@@ -302,20 +238,8 @@ impl Reader {
             self.offset = 0;
         }
     }
-}
 
-/// Returns a connection to a partition's leader, if that is known and accepts one.
-fn follow_leader(
-    world: &mut World,
-    connection: &mut Option<u64>,
-    number: usize,
-    partition: PartitionId,
-) -> Option<u64> {
-    let leader = world.topics.leader(&partition)?;
-    let is_elsewhere = |id: &mut u64| world.connections.get(id).is_none_or(|it| it.place != leader);
-    if let Some(id) = connection.take_if(is_elsewhere) {
-        world.disconnect(id);
+    fn is_done(&self) -> bool {
+        !self.audits || self.todo.is_empty()
     }
-    *connection = connection.or_else(|| world.connect(number, leader));
-    *connection
 }

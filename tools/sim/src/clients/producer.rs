@@ -3,30 +3,22 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProducerId, TopicName};
-use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
+use kafka_protocol::messages::{InitProducerIdRequest, ProducerId};
 
-use crate::connection::{PartitionId, Reply, SentBatch, What};
-use crate::host::Place;
-use crate::lie;
-use crate::plan::MS;
-use crate::random::Random;
-use crate::wire::{self, RecordId};
+use crate::base::{MS, PartitionId, Place, Random};
+use crate::clients::behaviour::{Behaviour, Link, Next};
+use crate::clients::requests::Produce;
+use crate::kafka::{Batch, RecordId, Reply, SentBatch, What, wire};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::PRODUCER_BATCHES_REMEMBERED;
 
 /// A producer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Producer {
     number: u32,
-    acks: i16,
-    timeout_ms: i32,
-    version: i16,
+    produce: Produce,
     idempotent: bool,
     producer_id: Option<i64>,
     asked_id: bool,
@@ -48,15 +40,13 @@ const REFUSED_MAX: u32 = 50;
 
 #[derive(Clone, Debug)]
 struct Target {
-    topic: String,
     partitions: Vec<PartitionId>,
     place: Place,
 }
 
 #[derive(Clone, Debug)]
 struct Unsettled {
-    batch: SentBatch,
-    records: Bytes,
+    batch: Batch,
     /// The number of new batches that were sent after this one.
     later: usize,
 }
@@ -75,76 +65,10 @@ impl Producer {
         } else {
             random.pick(&[1, 5, 50, 300])
         };
-        Producer {
-            number,
-            acks,
-            timeout_ms: random.pick(&[20, 300, 2000, 10_000]),
-            version: random.between(3, 13) as i16,
-            idempotent,
-            producer_id: None,
-            asked_id: false,
-            target: None,
-            next_sequence: 0,
-            next_base: 0,
-            in_flight: 0,
-            in_flight_max: in_flight_max as usize,
-            unsettled: VecDeque::new(),
-            resend: false,
-            refused: 0,
-        }
-    }
-
-    /// Its connection was closed.
-    pub fn disconnected(&mut self) {
-        self.in_flight = 0;
-        self.asked_id = false;
-        self.resend = !self.unsettled.is_empty();
-    }
-
-    /// Takes the next step, and returns when to call this again.
-    pub fn step(
-        &mut self,
-        world: &mut World,
-        connection: &mut Option<u64>,
-        number: usize,
-    ) -> Option<u64> {
-        if !world.is_loaded() {
-            return None;
-        }
-        let think = world.random.around(world.plan.think);
-        if self.find_target(world) && connection.is_some() {
-            // The partition's leader has changed. Records that were sent to the old one are given
-            // up or sent again.
-            world.disconnect(connection.take().unwrap_or_default());
-            self.disconnected();
-        }
-        let Some(target) = self.target.clone() else { return Some(think.max(50 * MS)) };
-        if connection.is_none() {
-            *connection = world.connect(number, target.place);
-            if !self.idempotent {
-                world.checks.order.reconnected(self.number, self.next_sequence);
-            }
-        }
-        let Some(id) = *connection else { return Some(think.max(20 * MS)) };
-        if self.idempotent && self.producer_id.is_none() {
-            self.ask_id(world, id);
-        } else if self.resend {
-            if self.refused > REFUSED_MAX && self.in_flight == 0 {
-                self.begin_anew();
-            } else if self.in_flight == 0 {
-                self.resend = false;
-                for unsettled in self.unsettled.clone() {
-                    self.send(world, id, &target, &[(unsettled.batch, unsettled.records)]);
-                }
-            }
-        } else if self.in_flight < self.in_flight_max
-            && self.unsettled.len() < self.in_flight_max
-            && self.is_remembered()
-            && world.produced_bytes < world.plan.produce_bytes_max
-        {
-            self.send_new(world, id, &target);
-        }
-        Some(think)
+        let timeout_ms = random.pick(&[20, 300, 2000, 10_000]);
+        let produce = Produce { version: random.between(3, 13) as i16, acks, timeout_ms };
+        let in_flight_max = in_flight_max as usize;
+        Producer { number, produce, idempotent, in_flight_max, ..Producer::default() }
     }
 
     /// Whether the broker would still remember the oldest batch without a good response after one
@@ -165,27 +89,23 @@ impl Producer {
                 return moved;
             }
         }
-        let all: Vec<(String, PartitionId, Place)> = world
-            .topics
-            .partitions()
-            .filter_map(|(topic, id, leader)| Some((topic.to_string(), id, leader?)))
-            .collect();
+        let led = |partition| Some((partition, world.topics.leader(&partition)?));
+        let all: Vec<(PartitionId, Place)> = world.topics.partitions().filter_map(led).collect();
         let before = self.target.take();
         if all.is_empty() {
             return false;
         }
-        let first = world.random.below(all.len() as u64) as usize;
-        let (topic, id, place) = all[first].clone();
+        let (id, place) = world.random.pick(&all);
         let mut partitions = vec![id];
         if !self.idempotent && world.random.chance(40) {
             let beside =
-                all.iter().filter(|(other, p, s)| *other == topic && *s == place && *p != id);
-            partitions.extend(beside.map(|(_, id, _)| *id).take(2));
+                all.iter().filter(|(other, at)| other.0 == id.0 && *at == place && *other != id);
+            partitions.extend(beside.map(|(other, _)| *other).take(2));
         }
         self.unsettled.clear();
         self.resend = false;
         self.next_base = 0;
-        self.target = Some(Target { topic, partitions, place });
+        self.target = Some(Target { partitions, place });
         before.is_some_and(|before| before.place != place)
     }
 
@@ -208,7 +128,7 @@ impl Producer {
             .with_transactional_id(None)
             .with_producer_id(ProducerId(-1))
             .with_producer_epoch(-1);
-        world.ask(id, (22, 3), What::InitProducerId, None, &request);
+        world.ask(id, 3, What::InitProducerId, None, &request);
     }
 
     fn send_new(&mut self, world: &mut World, id: u64, target: &Target) {
@@ -234,54 +154,75 @@ impl Producer {
             self.next_base += count as i32;
             let records = wire::batch(first, count, filler, timestamp, who);
             world.produced_bytes += records.len() as u64;
-            let batch = SentBatch { partition, first, count };
+            let batch = Batch { sent: SentBatch { partition, first, count }, records };
             if self.idempotent {
-                let (batch, records) = (batch.clone(), records.clone());
                 self.unsettled.iter_mut().for_each(|unsettled| unsettled.later += 1);
-                self.unsettled.push_back(Unsettled { batch, records, later: 0 });
+                self.unsettled.push_back(Unsettled { batch: batch.clone(), later: 0 });
             }
-            sent.push((batch, records));
+            sent.push(batch);
         }
-        self.send(world, id, target, &sent);
+        self.send(world, id, &sent);
     }
 
-    fn send(&mut self, world: &mut World, id: u64, target: &Target, sent: &[(SentBatch, Bytes)]) {
-        let partitions = sent.iter().map(|(batch, records)| {
-            PartitionProduceData::default()
-                .with_index(batch.partition.1)
-                .with_records(Some(records.clone()))
-        });
-        let topic = TopicProduceData::default()
-            .with_name(TopicName(StrBytes::from_string(target.topic.clone())))
-            .with_topic_id(Uuid::from_bytes(target.partitions[0].0))
-            .with_partition_data(partitions.collect());
-        let request = ProduceRequest::default()
-            .with_acks(lie::acks(world.lie, self.acks))
-            .with_timeout_ms(self.timeout_ms)
-            .with_topic_data(vec![topic]);
-        let batches = sent.iter().map(|(batch, _)| batch.clone()).collect();
-        self.in_flight += usize::from(self.acks != 0);
-        let what = What::Produce { acks: self.acks, batches };
-        let timeout = Some(self.timeout_ms as u64 * MS);
-        world.ask(id, (0, self.version), what, timeout, &request);
+    fn send(&mut self, world: &mut World, id: u64, batches: &[Batch]) {
+        self.in_flight += usize::from(self.produce.acks != 0);
+        self.produce.send(world, id, batches);
+    }
+}
+
+impl Behaviour for Producer {
+    fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
+        if !world.is_loaded() {
+            return Ok(None);
+        }
+        let think = world.random.around(world.plan.think);
+        if self.find_target(world) && link.connection.is_some() {
+            // The partition's leader has changed. Records that were sent to the old one are given
+            // up or sent again.
+            link.hang_up(world);
+            self.disconnected();
+        }
+        let Some(target) = self.target.clone() else { return Ok(Some(think.max(50 * MS))) };
+        if link.connection.is_none() && !self.idempotent {
+            world.checks.order.reconnected(self.number, self.next_sequence);
+        }
+        let Some(id) = link.connect(world, target.place) else {
+            return Ok(Some(think.max(20 * MS)));
+        };
+        if self.idempotent && self.producer_id.is_none() {
+            self.ask_id(world, id);
+        } else if self.resend {
+            if self.refused > REFUSED_MAX && self.in_flight == 0 {
+                self.begin_anew();
+            } else if self.in_flight == 0 {
+                self.resend = false;
+                for unsettled in self.unsettled.clone() {
+                    self.send(world, id, &[unsettled.batch]);
+                }
+            }
+        } else if self.in_flight < self.in_flight_max
+            && self.unsettled.len() < self.in_flight_max
+            && self.is_remembered()
+            && world.produced_bytes < world.plan.produce_bytes_max
+        {
+            self.send_new(world, id, &target);
+        }
+        Ok(Some(think))
     }
 
-    /// A response has arrived.
-    pub fn told(&mut self, _world: &mut World, reply: Reply) {
+    fn told(&mut self, _: &mut World, reply: Reply) {
         match reply {
-            Reply::ProducerId(0, id) => self.producer_id = Some(id),
+            Reply::ProducerId(ErrorCode::NONE, id) => self.producer_id = Some(id),
             Reply::ProducerId(..) => self.asked_id = false,
             Reply::Produce(outcomes) => {
                 self.in_flight = self.in_flight.saturating_sub(1);
-                for (batch, code, _) in outcomes {
-                    if !self.idempotent {
-                        continue;
-                    }
-                    if code == 0 {
+                for (batch, code, _) in outcomes.into_iter().filter(|_| self.idempotent) {
+                    if code.is_none() {
                         self.refused = 0;
-                        self.unsettled.retain(|unsettled| unsettled.batch.first != batch.first);
+                        self.unsettled
+                            .retain(|unsettled| unsettled.batch.sent.first != batch.first);
                     } else {
-                        let lost = code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER.code();
+                        let lost = code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
                         self.refused += u32::from(lost);
                         self.resend = !self.unsettled.is_empty();
                     }
@@ -290,30 +231,10 @@ impl Producer {
             _ => {}
         }
     }
-}
 
-/// Sends one batch with the level Durable, for clients that aren't producers.
-pub fn produce(world: &mut World, id: u64, topic: &str, batch: SentBatch) {
-    let timestamp = world.clocks(0).wallclock.0;
-    let none = record_batch::Producer::NONE;
-    let records = wire::batch(batch.first, batch.count, 0, timestamp, none);
-    produce_records(world, id, topic, batch, records);
+    fn disconnected(&mut self) {
+        self.in_flight = 0;
+        self.asked_id = false;
+        self.resend = !self.unsettled.is_empty();
+    }
 }
-
-/// The same for a batch that is already built.
-pub fn produce_records(world: &mut World, id: u64, topic: &str, batch: SentBatch, records: Bytes) {
-    let partition =
-        PartitionProduceData::default().with_index(batch.partition.1).with_records(Some(records));
-    let topic = TopicProduceData::default()
-        .with_name(TopicName(StrBytes::from_string(topic.to_string())))
-        .with_partition_data(vec![partition]);
-    let request = ProduceRequest::default()
-        .with_acks(lie::acks(world.lie, -1))
-        .with_timeout_ms(PROBE_TIMEOUT_MS)
-        .with_topic_data(vec![topic]);
-    let what = What::Produce { acks: -1, batches: vec![batch] };
-    world.ask(id, (0, 9), what, Some(PROBE_TIMEOUT_MS as u64 * MS), &request);
-}
-
-/// The timeout for an auditor's record.
-const PROBE_TIMEOUT_MS: i32 = 3000;

@@ -3,106 +3,109 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+
+use crate::base::Lie;
+use crate::disk::segment::Segment;
+use crate::disk::{Disk, Files, Journal, Operation};
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
 use hutong_core::shard::input::{Input, IoFailure};
+use hutong_core::shard::output::Output::*;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::FeatureLevel;
-
-use crate::disk::{Disk, Done, Files, Journal, Operation};
-use crate::lie::Lie;
-use crate::segment::Segment;
 
 /// How many removed segments of each group are kept for reuse, as in the runtime.
 const SPARES_MAX: usize = 2;
 
 impl Disk {
     /// Completes an operation. `None` if that isn't reported.
-    pub fn complete(&mut self, operation: u64, full: bool) -> Option<Done> {
-        if self.helper.front() == Some(&operation) {
+    pub fn complete(&mut self, number: u64, is_full: bool) -> Option<Input<MemoryPage>> {
+        let operation = self.take(number)?;
+        let needs_space = match operation {
+            WriteCheckpoint { .. } => !self.has_room_for_checkpoints,
+            CreateSegment { .. } | GrowSegment { .. } => true,
+            CreateGroup { .. } | MarkDirectory { .. } => true,
+            _ => false,
+        };
+        if is_full && needs_space {
+            return self.report(&operation, Err(IoFailure::NoSpace));
+        }
+        self.carry_out(&operation);
+        self.report(&operation, Ok(())).filter(|_| !self.reports_early(&operation))
+    }
+
+    /// Takes an operation out of those that are under way.
+    pub(super) fn take(&mut self, number: u64) -> Option<Operation> {
+        if self.helper.front() == Some(&number) {
             self.helper.pop_front();
         }
-        let operation = self.operations.remove(&operation)?;
-        self.carry_out(operation, full)
+        self.operations.remove(&number)
     }
 
-    pub(super) fn carry_out(&mut self, operation: Operation, full: bool) -> Option<Done> {
-        let lie = self.lie;
-        let failed = |why: &str| Err(IoFailure::Failed(why.to_string()));
-        match operation {
-            Operation::Journal(mut journal) => {
-                journal.before = self.apply_journal(&journal);
-                let (group, write) = (journal.group, journal.write);
-                self.last_reported = Some(journal);
-                (lie != Lie::AcknowledgesEarly).then(|| Done {
-                    group,
-                    input: Input::JournalWritten { group, write, result: Ok(()) },
-                })
+    pub(super) fn carry_out(&mut self, operation: &Operation) {
+        match *operation {
+            WriteJournal { group, segment, at, ref page, .. } => {
+                let journal = Journal { group, segment, at, page: page.clone() };
+                let before = self.apply_journal(&journal);
+                self.last_reported = Some((journal, before));
             }
-            Operation::Vote { group, at, page } => {
+            WriteVote { group, at, ref page } => {
                 self.apply_vote(group, at, page.bytes());
                 self.vote_copies.insert(group, page.bytes()[..VOTE_COPY_BYTES].to_vec());
-                Some(Done { group, input: Input::VoteWritten { group, result: Ok(()) } })
             }
-            Operation::Read { group, read, segment, at, bytes } => {
-                let result = match self.files(group).segments.get(&segment.0) {
-                    Some(file) => Ok(MemoryPage::build(bytes, |into| {
-                        file.read(at, into);
-                        if lie == Lie::ReadsWrong && into.len() > 200 {
-                            into[150] ^= 4;
-                        }
-                    })),
-                    None => failed("no such file"),
-                };
-                Some(Done { group, input: Input::JournalRead { group, read, result } })
+            WriteCheckpoint { group, ref bytes, .. } if self.lie != Lie::KeepsOldCheckpoint => {
+                self.files(group).checkpoint = Some(bytes.to_vec());
             }
-            Operation::Checkpoint { group, position, bytes } => {
-                let full = full && !self.has_room_for_checkpoints;
-                let result = if full { Err(IoFailure::NoSpace) } else { Ok(()) };
-                if !full && lie != Lie::KeepsOldCheckpoint {
-                    self.files(group).checkpoint = Some(bytes.to_vec());
-                }
-                Some(Done { group, input: Input::CheckpointWritten { group, position, result } })
+            CreateSegment { group, segment, ref header } => {
+                self.apply_create(group, segment, &(0..self.segment_bytes), header);
             }
-            Operation::Create { group, segment, part, header } => {
-                let result = if full { Err(IoFailure::NoSpace) } else { Ok(()) };
-                if !full {
-                    self.apply_create(group, segment, &part, &header);
-                }
-                Some(Done { group, input: Input::SegmentCreated { group, segment, result } })
+            GrowSegment { group, segment, ref bytes, ref header } => {
+                self.apply_create(group, segment, bytes, header);
             }
-            Operation::Remove { group, segment } => {
-                self.apply_remove(group, segment);
-                None
-            }
-            Operation::CreateGroup { group, checkpoint } => {
-                let result = if full { Err(IoFailure::NoSpace) } else { Ok(()) };
-                let result = result.map(|()| {
-                    self.apply_create_group(group, &checkpoint);
-                    self.group_files(group)
-                });
-                Some(Done { group, input: Input::GroupCreated { group, result } })
-            }
-            Operation::RemoveGroup { group, checkpoint } => {
-                self.apply_remove_group(group, &checkpoint);
-                None
-            }
-            Operation::Remember { nodes } => {
-                self.known_nodes = nodes;
-                None
-            }
-            Operation::Mark { group, level } => Some(self.complete_mark(group, level, full)),
+            RemoveSegment { group, segment } => self.apply_remove(group, segment),
+            CreateGroup { group, ref checkpoint } => self.apply_create_group(group, checkpoint),
+            RemoveGroup { group, ref checkpoint } => self.apply_remove_group(group, checkpoint),
+            RememberNodes { ref nodes } => self.known_nodes.clone_from(nodes),
+            MarkDirectory { level } => self.mark(level),
+            _ => {}
         }
     }
 
-    fn complete_mark(&mut self, group: RaftGroupId, level: FeatureLevel, full: bool) -> Done {
-        let result = if full { Err(IoFailure::NoSpace) } else { Ok(()) };
-        if !full {
-            self.mark(level);
-        }
-        Done { group, input: Input::DirectoryMarked { level, result } }
+    /// The input that tells a shard the result of an operation. Some operations have none.
+    pub(super) fn report(
+        &self,
+        operation: &Operation,
+        result: Result<(), IoFailure>,
+    ) -> Option<Input<MemoryPage>> {
+        Some(match *operation {
+            WriteJournal { group, write, .. } => Input::JournalWritten { group, write, result },
+            WriteVote { group, .. } => Input::VoteWritten { group, result },
+            ReadJournal { group, read, segment, at, bytes } => {
+                let file = self.groups[&group.0].segments.get(&segment.0);
+                let file = result.and(file.ok_or_else(|| IoFailure::Failed("no such file".into())));
+                let result = file.map(|file| {
+                    MemoryPage::build(bytes, |into| {
+                        file.read(at, into);
+                        if self.lie == Lie::ReadsWrong && into.len() > 200 {
+                            into[150] ^= 4;
+                        }
+                    })
+                });
+                Input::JournalRead { group, read, result }
+            }
+            WriteCheckpoint { group, position, .. } => {
+                Input::CheckpointWritten { group, position, result }
+            }
+            CreateSegment { group, segment, .. } | GrowSegment { group, segment, .. } => {
+                Input::SegmentCreated { group, segment, result }
+            }
+            CreateGroup { group, .. } => {
+                Input::GroupCreated { group, result: result.map(|()| self.group_files(group)) }
+            }
+            MarkDirectory { level } => Input::DirectoryMarked { level, result },
+            _ => return None,
+        })
     }
 
     fn apply_create_group(&mut self, group: RaftGroupId, checkpoint: &Bytes) {

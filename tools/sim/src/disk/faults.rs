@@ -1,73 +1,44 @@
 //! What goes wrong on a disk: failed and torn writes, crashes, flipped bits, and broken promises.
 
+use crate::base::{Lie, Random};
+use crate::disk::begin::is_for_helper;
+use crate::disk::dense::DenseFiles;
+use crate::disk::{Disk, Journal, Operation};
 use hutong_core::journal::format::ENTRY_HEADER_BYTES;
 use hutong_core::journal::page::{MemoryPage, Page};
 use hutong_core::shard::input::{Input, IoFailure};
+use hutong_core::shard::output::Output::*;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
-
-use crate::dense::files::DenseFiles;
-use crate::disk::{Disk, Done, Journal, Operation};
-use crate::lie::Lie;
-use crate::random::Random;
 
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
 impl Disk {
     /// Reports a journal write before it is done, if the disk lies about that.
-    pub fn early_report(&mut self, operation: u64) -> Option<Done> {
-        if self.lie != Lie::AcknowledgesEarly {
-            return None;
-        }
-        match self.operations.get(&operation)? {
-            Operation::Journal(journal) => {
-                let (group, write) = (journal.group, journal.write);
-                Some(Done { group, input: Input::JournalWritten { group, write, result: Ok(()) } })
-            }
-            _ => None,
-        }
+    pub fn early_report(&self, number: u64) -> Option<Input<MemoryPage>> {
+        self.report(self.operations.get(&number).filter(|it| self.reports_early(it))?, Ok(()))
+    }
+
+    pub(super) fn reports_early(&self, operation: &Operation) -> bool {
+        self.lie == Lie::AcknowledgesEarly && matches!(operation, WriteJournal { .. })
     }
 
     /// Lets an operation fail, which may leave a partial write. `None` if the operation can't fail
     /// or isn't reported.
-    pub fn fail(&mut self, operation: u64, random: &mut Random) -> Option<Done> {
-        if self.operations.get(&operation)?.is_silent() {
-            return self.complete(operation, false);
+    pub fn fail(&mut self, number: u64, random: &mut Random) -> Option<Input<MemoryPage>> {
+        let operation = self.take(number)?;
+        let report = self.report(&operation, Err(IoFailure::Failed("input/output error".into())));
+        match operation {
+            WriteJournal { group, segment, at, page, .. } => {
+                self.tear(&Journal { group, segment, at, page }, random);
+            }
+            WriteVote { group, at, page } => self.tear_vote(group, at, &page, random),
+            _ if report.is_none() => self.carry_out(&operation),
+            _ => {}
         }
-        if self.helper.front() == Some(&operation) {
-            self.helper.pop_front();
-        }
-        let error = || IoFailure::Failed("input/output error".to_string());
-        let (group, input) = match self.operations.remove(&operation)? {
-            Operation::Journal(journal) => {
-                let (group, write) = (journal.group, journal.write);
-                self.tear(&journal, random);
-                (group, Input::JournalWritten { group, write, result: Err(error()) })
-            }
-            Operation::Vote { group, at, page } => {
-                self.tear_vote(group, at, &page, random);
-                (group, Input::VoteWritten { group, result: Err(error()) })
-            }
-            Operation::Read { group, read, .. } => {
-                (group, Input::JournalRead { group, read, result: Err(error()) })
-            }
-            Operation::Checkpoint { group, position, .. } => {
-                (group, Input::CheckpointWritten { group, position, result: Err(error()) })
-            }
-            Operation::Create { group, segment, .. } => {
-                (group, Input::SegmentCreated { group, segment, result: Err(error()) })
-            }
-            Operation::CreateGroup { group, .. } => {
-                (group, Input::GroupCreated { group, result: Err(error()) })
-            }
-            Operation::Mark { group, level } => {
-                (group, Input::DirectoryMarked { level, result: Err(error()) })
-            }
-            silent => unreachable!("{silent:?} was looked at before"),
-        };
-        Some(Done { group, input })
+        report
     }
 
     /// The node is killed. Each operation in progress is completed, lost, or done in part.
@@ -83,28 +54,26 @@ impl Disk {
                 _ => random.chance(50),
             };
             match operation {
-                Operation::Journal(journal) if done => {
-                    self.apply_journal(&journal);
-                }
-                Operation::Journal(journal) if random.chance(60) => self.tear(&journal, random),
-                Operation::Journal(_) | Operation::Read { .. } => {}
-                Operation::Vote { group, at, page, .. } => self.tear_vote(group, at, &page, random),
-                Operation::Checkpoint { group, bytes, .. } if done => {
-                    self.files(group).checkpoint = Some(bytes.to_vec());
-                }
-                Operation::Checkpoint { .. } => {}
-                Operation::Mark { level, .. } if done => self.mark(level),
-                Operation::Mark { .. } => {}
-                Operation::Create { .. }
-                | Operation::Remove { .. }
-                | Operation::CreateGroup { .. }
-                | Operation::RemoveGroup { .. }
-                | Operation::Remember { .. } => {
-                    helper_goes_on &= done;
-                    if helper_goes_on {
-                        self.carry_out(operation, false);
+                WriteJournal { group, segment, at, page, .. } => {
+                    let journal = Journal { group, segment, at, page };
+                    if done {
+                        self.apply_journal(&journal);
+                    } else if random.chance(60) {
+                        self.tear(&journal, random);
                     }
                 }
+                WriteVote { group, at, page } => self.tear_vote(group, at, &page, random),
+                WriteCheckpoint { group, bytes, .. } if done => {
+                    self.files(group).checkpoint = Some(bytes.to_vec());
+                }
+                MarkDirectory { level } if done => self.mark(level),
+                _ if is_for_helper(&operation) => {
+                    helper_goes_on &= done;
+                    if helper_goes_on {
+                        self.carry_out(&operation);
+                    }
+                }
+                _ => {}
             }
         }
         self.helper.clear();
@@ -149,12 +118,12 @@ impl Disk {
     fn break_promise(&mut self, random: &mut Random) {
         match self.lie {
             Lie::DropsWritten | Lie::TearsWritten => {
-                let Some(journal) = self.last_reported.take() else { return };
+                let Some((journal, before)) = self.last_reported.take() else { return };
                 let Some(file) = self.files(journal.group).segments.get_mut(&journal.segment.0)
                 else {
                     return;
                 };
-                file.write(journal.at, &MemoryPage::from(journal.before.clone()));
+                file.write(journal.at, &MemoryPage::from(before));
                 if self.lie == Lie::TearsWritten {
                     self.tear(&journal, random);
                 }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::disk::dense::Name;
+use crate::disk::{Disk, Files};
 use hutong_core::replica::vote::VoteFile;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
-
-use crate::dense::files::Name;
-use crate::disk::{Disk, Files};
 
 /// A copy of a group's folder as of one moment.
 #[derive(Clone, Debug, Default)]

@@ -5,35 +5,37 @@
 //! failed one, each 512-byte sector may be old or new. Segments and checkpoints are renamed into
 //! place, so they appear completely or not at all. A [`Lie`] breaks these promises on purpose, to
 //! test the checkers.
+//!
+//! `begin` and `complete` carry out operations, and `faults` disturbs them. `segment` and `dense`
+//! are the two large kinds of files. `losses` copies and replaces folders.
 
 mod begin;
 mod complete;
+pub mod dense;
 mod faults;
 pub mod losses;
+mod segment;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 
-use bytes::Bytes;
+use crate::base::Lie;
+use crate::disk::dense::DenseFiles;
+use crate::disk::segment::Segment;
 use hutong_core::journal::page::MemoryPage;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::input::Input;
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::log::marker::is_marker;
-use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadId, SegmentId, WriteId};
+use hutong_core::shard::output::Output;
+use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
-
-use crate::dense::files::DenseFiles;
-use crate::lie::Lie;
-use crate::segment::Segment;
 
 /// A start doesn't count on this much of an incomplete segment's space, as in the runtime.
 const UNSURE_BYTES: u64 = 64 << 10;
 
 /// All files of a node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Disk {
     segment_bytes: u64,
     groups: BTreeMap<u32, Files>,
@@ -45,8 +47,8 @@ pub struct Disk {
     pub has_room_for_checkpoints: bool,
     /// The nodes of the cluster, as this node last stored them.
     known_nodes: Vec<NodeAddress>,
-    /// The level that the data directory is marked for.
-    marked: FeatureLevel,
+    /// The level that the data directory is marked for, if it is.
+    marked: Option<FeatureLevel>,
     operations: BTreeMap<u64, Operation>,
     next_operation: u64,
     /// Operations that a single helper thread carries out in order. Other operations run in
@@ -54,7 +56,7 @@ pub struct Disk {
     helper: VecDeque<u64>,
     lie: Lie,
     /// The last journal write that was reported as complete, with the data that it has replaced.
-    last_reported: Option<Journal>,
+    last_reported: Option<(Journal, Vec<u8>)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -68,97 +70,22 @@ struct Files {
     is_gone: bool,
 }
 
+/// An operation is the output with which a shard has asked for it.
+type Operation = Output<MemoryPage>;
+
 #[derive(Clone, Debug)]
 struct Journal {
     group: RaftGroupId,
-    write: WriteId,
     segment: SegmentId,
     at: u64,
     page: MemoryPage,
-    before: Vec<u8>,
-}
-
-#[derive(Debug)]
-enum Operation {
-    Journal(Journal),
-    Vote {
-        group: RaftGroupId,
-        at: u64,
-        page: MemoryPage,
-    },
-    Read {
-        group: RaftGroupId,
-        read: ReadId,
-        segment: SegmentId,
-        at: u64,
-        bytes: usize,
-    },
-    Checkpoint {
-        group: RaftGroupId,
-        position: Position,
-        bytes: Bytes,
-    },
-    Create {
-        group: RaftGroupId,
-        segment: SegmentId,
-        /// The bytes that get space. If they begin at 0, the file is new.
-        part: Range<u64>,
-        header: Bytes,
-    },
-    Remove {
-        group: RaftGroupId,
-        segment: SegmentId,
-    },
-    CreateGroup {
-        group: RaftGroupId,
-        checkpoint: Bytes,
-    },
-    RemoveGroup {
-        group: RaftGroupId,
-        checkpoint: Bytes,
-    },
-    Remember {
-        nodes: Vec<NodeAddress>,
-    },
-    /// The shard that runs this group has asked for it.
-    Mark {
-        group: RaftGroupId,
-        level: FeatureLevel,
-    },
-}
-
-impl Operation {
-    /// Whether its completion isn't reported.
-    fn is_silent(&self) -> bool {
-        use Operation::{Remember, Remove, RemoveGroup};
-        matches!(self, Remove { .. } | RemoveGroup { .. } | Remember { .. })
-    }
-}
-
-/// The input that reports a completed operation.
-#[derive(Debug)]
-pub struct Done {
-    pub group: RaftGroupId,
-    pub input: Input<MemoryPage>,
 }
 
 impl Disk {
     /// An empty disk.
     pub fn new(segment_bytes: u64, groups: impl Iterator<Item = u32>, lie: Lie) -> Disk {
-        Disk {
-            segment_bytes,
-            groups: groups.map(|group| (group, Files::default())).collect(),
-            vote_copies: BTreeMap::new(),
-            dense: DenseFiles::default(),
-            has_room_for_checkpoints: false,
-            known_nodes: Vec::new(),
-            marked: FeatureLevel::FIRST,
-            operations: BTreeMap::new(),
-            next_operation: 0,
-            helper: VecDeque::new(),
-            lie,
-            last_reported: None,
-        }
+        let groups = groups.map(|group| (group, Files::default())).collect();
+        Disk { segment_bytes, groups, lie, ..Disk::default() }
     }
 
     fn files(&mut self, group: RaftGroupId) -> &mut Files {
@@ -172,18 +99,23 @@ impl Disk {
 
     /// Marks the disk for a level, unless it is already marked for a later one.
     pub fn mark(&mut self, level: FeatureLevel) {
-        self.marked = level.max(self.marked);
+        self.marked = self.marked.max(Some(level));
     }
 
     /// The level that the disk is marked for.
     pub fn marked(&self) -> FeatureLevel {
-        self.marked
+        self.marked.unwrap_or(FeatureLevel::FIRST)
     }
 
     /// The groups that this node has.
     pub fn groups_here(&self) -> impl Iterator<Item = RaftGroupId> + use<'_> {
         let here = self.groups.iter().filter(|(_, files)| !files.is_gone);
         here.map(|(group, _)| RaftGroupId(*group))
+    }
+
+    /// Whether this node has a group.
+    pub fn has_group(&self, group: RaftGroupId) -> bool {
+        self.groups_here().any(|here| here == group)
     }
 
     /// The stored nodes of the cluster. The list is empty if none were ever stored.
@@ -248,11 +180,6 @@ impl Disk {
             checkpoint: files.checkpoint.clone(),
             ..GroupFiles::new(group)
         }
-    }
-
-    /// The number of operations in progress.
-    pub fn operations(&self) -> usize {
-        self.operations.len()
     }
 }
 

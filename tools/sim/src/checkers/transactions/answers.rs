@@ -7,13 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hutong_protocol::model::release::FeatureLevel;
-
+use crate::base::MS;
+use crate::checkers::Checker;
 use crate::checkers::transactions::Transactions;
-use crate::plan::MS;
-use crate::transactions::replies::{Answer, Gain, Verdict};
-use crate::transactions::requests::{Epoch, Question, Sender, Step};
-use crate::world::World;
+use crate::kafka::{Answer, Epoch, Gain, Question, Sender, Step, Verdict};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// What is known about a transactional id.
 #[derive(Debug, Default)]
@@ -21,9 +19,9 @@ pub struct Id {
     /// The requests that may end another producer's transaction, by correlation id. Each has its
     /// node, and the last time at which it can take effect.
     disturbances: BTreeMap<i32, (usize, u64)>,
-    /// Whoever has last heard from the coordinator before this time is fenced.
+    /// A producer that has last heard from the coordinator before this time is fenced.
     fenced_before: u64,
-    /// When that became known.
+    /// When that fence became known.
     fenced_at: u64,
     given: BTreeSet<Epoch>,
     /// The epoch that was given for each earlier one.
@@ -58,12 +56,6 @@ impl Transactions {
         self.replicas.restarted(node);
     }
 
-    /// A node has answered a request, or has closed its connection.
-    pub fn handled(&mut self, question: &Question) {
-        let has_ended = question.by.transaction.is_some_and(|number| self.has_ended(number));
-        self.counts.late += u64::from(question.is_late && has_ended);
-    }
-
     /// Whether another request may have taken the id since the coordinator has last answered a
     /// producer.
     pub(super) fn is_disturbed(&self, by: &Sender) -> bool {
@@ -73,7 +65,7 @@ impl Transactions {
     }
 }
 
-impl World {
+impl Checker<'_> {
     /// Whether a transaction's time-out has passed by any clock.
     pub(super) fn may_be_overdue(&self, number: usize) -> bool {
         let transaction = &self.checks.transactions.all[number];
@@ -87,19 +79,26 @@ impl World {
         age + age / 100 + slack_ms * MS >= transaction.by.timeout
     }
 
-    /// Checks the answer to a request from the time `asked_at`.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn check_answer(
+    /// A node has answered a request, or has closed its connection.
+    pub fn handled(&mut self, question: &Question) {
+        let has_ended = question
+            .by
+            .transaction
+            .is_some_and(|number| self.checks.transactions.has_ended(number));
+        self.report.transactions.late += u64::from(question.is_late && has_ended);
+    }
+
+    /// Checks the answer to a request from the time `asked_at`. It `is_awaited` unless the producer
+    /// has moved on.
+    pub fn check_answer(
         &mut self,
         asked_at: u64,
         question: &Question,
         answer: &Answer,
+        is_awaited: bool,
     ) -> Result<(), String> {
-        let checks = &mut self.checks.transactions;
-        checks.handled(question);
-        let id = checks.ids.entry(question.by.id.clone()).or_default();
+        self.handled(question);
+        let id = self.checks.transactions.ids.entry(question.by.id.clone()).or_default();
         // An operator's request may go on to the coordinator after its answer.
         let is_over = matches!(question.step, Step::Init) || answer.verdict == Verdict::Done;
         if let Some((_, until)) = id.disturbances.get_mut(&answer.correlation).filter(|_| is_over) {
@@ -108,11 +107,7 @@ impl World {
         match (answer.verdict, &question.step, &answer.gain) {
             (Verdict::Wrong, ..) => Err("responses: no producer expects this error".into()),
             // A producer that has moved on is itself the cause of a refusal.
-            (Verdict::Refused, ..)
-                if self.transactors().any(|it| it.awaits(answer.correlation)) =>
-            {
-                self.refused(question)
-            }
+            (Verdict::Refused, ..) if is_awaited => self.refused(question),
             (Verdict::Done, Step::Read(source), Gain::Offset(offset)) => {
                 self.check_offset(source, *offset, asked_at)
             }
@@ -130,7 +125,7 @@ impl World {
         if let (Step::End { commit }, Some(number)) = (step, by.transaction) {
             self.ended(number, *commit, "an answer")?;
         }
-        let Transactions { ids, counts, .. } = &mut self.checks.transactions;
+        let (ids, counts) = (&mut self.checks.transactions.ids, &mut self.report.transactions);
         let id = ids.entry(by.id.clone()).or_default();
         let is_end = matches!(step, Step::End { .. });
         if !is_end && id.has_fenced(by) && id.fenced_at < asked_at {
@@ -152,9 +147,9 @@ impl World {
 
     fn refused(&mut self, question: &Question) -> Result<(), String> {
         let Question { step, by, .. } = question;
-        let checks = &mut self.checks.transactions;
+        let checks = &self.checks.transactions;
         let id = &checks.ids[&by.id];
-        checks.counts.fenced += u64::from(id.has_fenced(by));
+        self.report.transactions.fenced += u64::from(id.has_fenced(by));
         if checks.is_disturbed(by) {
             return Ok(());
         }

@@ -8,28 +8,24 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
 
+use crate::base::{PartitionId, lie, name};
+use crate::checkers::Checker;
 use crate::checkers::ledger::History;
-use crate::checkers::{FetchedPart, name};
-use crate::connection::{Asked, PartitionId, What};
-use crate::host::Place;
-use crate::transactions::bugs;
-use crate::wire::{self, Record, Role};
-use crate::world::World;
+use crate::checkers::placement::Placement;
+use crate::kafka::{Asked, FetchedPart, Record, Role, What, wire};
+use crate::machine::Host;
 
 /// The first offsets and the producer ids of the aborted transactions in an answer.
 type Aborted = [(i64, i64)];
 
-impl World {
+impl Checker<'_> {
     fn history_of(&self, partition: &PartitionId) -> Option<&History> {
         self.plan.transactions?;
         Some(self.history(*self.checks.consensus.placement.keys.get(partition)?)?.1)
     }
 
     /// Checks the answer to a fetch from the offset `from`.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn check_isolation(
+    pub fn check_isolation(
         &mut self,
         &FetchedPart { partition, from, committed, .. }: &FetchedPart,
         part: &PartitionData,
@@ -40,7 +36,7 @@ impl World {
         let wrong = |why: String| {
             Err(format!("isolation: {} from {from}: {why}; aborted {aborted:?}", name(&partition)))
         };
-        let stable = bugs::stable_offset(self.lie, part.last_stable_offset, part.high_watermark);
+        let stable = lie::stable_offset(self.lie, part.last_stable_offset, part.high_watermark);
         let expected = history.stable_offset(part.high_watermark).max(part.log_start_offset);
         if stable != expected {
             return wrong(format!("the stable offset is {stable}, and should be {expected}"));
@@ -65,7 +61,7 @@ impl World {
         }
         let passed = history.records.get(from as usize..next as usize).unwrap_or_default();
         let filtered = passed.iter().filter(|record| history.is_aborted(record)).count();
-        self.checks.transactions.counts.filtered += filtered as u64;
+        self.report.transactions.filtered += filtered as u64;
         Ok(())
     }
 
@@ -73,7 +69,7 @@ impl World {
     ///
     /// # Errors
     /// If a transaction below it is open.
-    pub(crate) fn check_stable_end(&self, partition: &PartitionId, end: i64) -> Result<(), String> {
+    pub fn check_stable_end(&self, partition: &PartitionId, end: i64) -> Result<(), String> {
         let stable = |it: &History| it.stable_offset(it.records.len() as i64).max(it.log_start);
         match self.history_of(partition).map(stable).filter(|stable| *stable < end) {
             Some(stable) => {
@@ -82,28 +78,28 @@ impl World {
             None => Ok(()),
         }
     }
+}
 
-    /// Checks a request that waits although its shard has nothing else to do.
-    ///
-    /// # Errors
-    /// If it is a long poll whose records have become stable.
-    pub(crate) fn check_long_poll(&self, place: Place, asked: &Asked) -> Result<(), String> {
-        let What::Fetch { wanted, committed: true, .. } = &asked.what else { return Ok(()) };
-        let Some(process) = &self.hosts[place.node].node else { return Ok(()) };
-        let running = &process.shards[usize::from(place.shard)];
-        if running.turn_scheduled || asked.arrived_at.is_none() {
-            return Ok(());
-        }
-        let led = running.shard.groups().iter().filter(|group| group.log.is_serving());
-        for partition in led.flat_map(|group| group.log.partitions.iter()) {
-            let id = self.checks.consensus.placement.ids.get(&partition.key);
-            let stable = partition.log_start().0..partition.stable_offset().0;
-            if wanted.iter().any(|(it, from)| Some(it) == id && stable.contains(from)) {
-                return Err(format!("isolation: {stable:?} is stable, and {asked:?} sleeps"));
-            }
-        }
-        Ok(())
+/// Checks a request that waits although its shard has nothing else to do.
+///
+/// # Errors
+/// If it is a long poll whose records have become stable.
+pub fn check_long_poll(hosts: &[Host], placement: &Placement, asked: &Asked) -> Result<(), String> {
+    let What::Fetch { wanted, committed: true, .. } = &asked.what else { return Ok(()) };
+    let Some(process) = &hosts[asked.place.node].node else { return Ok(()) };
+    let running = &process.shards[usize::from(asked.place.shard)];
+    if running.turn_scheduled || asked.arrived_at.is_none() {
+        return Ok(());
     }
+    let led = running.shard.groups().iter().filter(|group| group.log.is_serving());
+    for partition in led.flat_map(|group| group.log.partitions.iter()) {
+        let id = placement.ids.get(&partition.key);
+        let stable = partition.log_start().0..partition.stable_offset().0;
+        if wanted.iter().any(|(it, from)| Some(it) == id && stable.contains(from)) {
+            return Err(format!("isolation: {stable:?} is stable, and {asked:?} sleeps"));
+        }
+    }
+    Ok(())
 }
 
 /// The offsets that three clients show. Java's sorts the list. kafkajs doesn't, and takes only one

@@ -8,20 +8,15 @@
 //! the nodes keep.
 
 mod answers;
-mod isolation;
+pub mod isolation;
 mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::{PartitionId, name};
+use crate::checkers::Checker;
+use crate::kafka::{Epoch, Identity, Record, Role, Sender, Source};
 use hutong_protocol::kafka::record_batch::Producer;
-
-use crate::checkers::name;
-use crate::clients::group_requests::Identity;
-use crate::connection::PartitionId;
-use crate::transactions::counts::Counts;
-use crate::transactions::requests::{Epoch, Sender, Source};
-use crate::wire::{Record, Role};
-use crate::world::World;
 
 /// All that is known about the transactions of a run.
 #[derive(Debug, Default)]
@@ -36,7 +31,6 @@ pub struct Transactions {
     consumed: BTreeMap<(String, PartitionId), BTreeMap<i64, (usize, u64)>>,
     ids: BTreeMap<String, answers::Id>,
     replicas: replicas::Replicas,
-    pub counts: Counts,
 }
 
 #[derive(Debug)]
@@ -100,7 +94,7 @@ impl Transactions {
     }
 }
 
-impl World {
+impl Checker<'_> {
     /// `witness` shows how a transaction has ended.
     fn ended(&mut self, number: usize, commit: bool, witness: &'static str) -> Result<(), String> {
         let may_be_overdue = self.may_be_overdue(number);
@@ -116,8 +110,8 @@ impl World {
         let transaction = &checks.all[number];
         if !commit {
             let has_cause = transaction.may_abort || checks.is_disturbed(&transaction.by);
-            checks.counts.aborted += 1;
-            checks.counts.timed_out += u64::from(!has_cause);
+            self.report.transactions.aborted += 1;
+            self.report.transactions.timed_out += u64::from(!has_cause);
             return match has_cause || may_be_overdue {
                 true => Ok(()),
                 false => checks.broken(number, "is aborted without a cause"),
@@ -126,9 +120,9 @@ impl World {
         if !transaction.may_commit {
             return checks.broken(number, "commits unasked, or for a fenced producer");
         }
-        checks.counts.committed += 1;
+        self.report.transactions.committed += 1;
         let Some((Source { who, partition }, from)) = &transaction.read else { return Ok(()) };
-        checks.counts.offsets += 1;
+        self.report.transactions.offsets += 1;
         let consumed = checks.consumed.entry((who.group.clone(), *partition)).or_default();
         match consumed.insert(*from, (number, self.now)) {
             Some((other, _)) if self.topics.is_live(&partition.0) => {
@@ -139,10 +133,7 @@ impl World {
     }
 
     /// Checks the batches and markers that were committed since the last call.
-    ///
-    /// # Errors
-    /// The broken rule.
-    pub(crate) fn check_markers(&mut self) -> Result<(), String> {
+    pub fn check_markers(&mut self) -> Result<(), String> {
         for (group, key, record) in std::mem::take(&mut self.checks.consensus.ledger.transactional)
         {
             let partition = self.checks.consensus.placement.ids[&key];
@@ -193,7 +184,7 @@ impl World {
         self.ended(number, commit, "a marker")?;
         let checks = &mut self.checks.transactions;
         let Transaction { marked, unstored, .. } = &mut checks.all[number];
-        checks.counts.spanning += u64::from(marked.insert(group) && marked.len() == 2);
+        self.report.transactions.spanning += u64::from(marked.insert(group) && marked.len() == 2);
         match commit && unstored.contains(&partition) {
             true => checks.broken(number, "has its marker in front of a batch"),
             false => Ok(()),
@@ -224,7 +215,7 @@ impl World {
     ///
     /// # Errors
     /// A transaction that hangs, or that has committed in part.
-    pub(crate) fn transactions_at_rest(&self) -> Result<(), String> {
+    pub fn transactions_at_rest(&self) -> Result<(), String> {
         let checks = &self.checks.transactions;
         let is_live = |partition: &PartitionId| self.topics.is_live(&partition.0);
         if let Some(((partition, _), number)) = checks.open.iter().find(|(it, _)| is_live(&it.0)) {

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::Place;
+use crate::checkers::Checker;
+use crate::checkers::ledger::History;
+use crate::machine::replicas;
 use hutong_core::journal::format::checksum;
 use hutong_core::partition::Partition;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
-
-use crate::checkers::ledger::History;
-use crate::host::Place;
-use crate::world::World;
 
 /// The states that replicas have had.
 #[derive(Debug, Default)]
@@ -34,12 +34,12 @@ impl Replicas {
     }
 }
 
-impl World {
+impl Checker<'_> {
     /// Checks a shard after a turn.
     ///
     /// # Errors
     /// If a replica differs from another one, or from the committed records.
-    pub(crate) fn check_replicas(&mut self, Place { node, shard }: Place) -> Result<(), String> {
+    pub fn check_replicas(&mut self, Place { node, shard }: Place) -> Result<(), String> {
         let Some(process) = &self.hosts[node].node else { return Ok(()) };
         for group in process.shards[usize::from(shard)].shard.groups().iter() {
             let (id, index) = (group.log.id, group.log.applied().index.0);
@@ -75,9 +75,9 @@ impl World {
     }
 
     /// Whether all replicas of each group have applied the same entries.
-    pub(crate) fn replicas_have_caught_up(&self) -> bool {
+    pub fn replicas_have_caught_up(&self) -> bool {
         let mut applied = BTreeMap::new();
-        self.replicas().all(|(_, group)| {
+        replicas(self.hosts).all(|(_, group)| {
             let index = group.log.applied().index;
             *applied.entry(group.log.id).or_insert(index) == index
         })
@@ -85,8 +85,9 @@ impl World {
 
     /// Checks that no leader has an open transaction or an unconfirmed outcome.
     pub(super) fn leaders_at_rest(&self) -> Result<(), String> {
-        for (node, group) in self.replicas().filter(|(_, group)| group.log.is_serving()) {
-            let numbers = group.log.transaction_numbers(self.clocks(node).wallclock);
+        for (node, group) in replicas(self.hosts).filter(|(_, group)| group.log.is_serving()) {
+            let numbers =
+                group.log.transaction_numbers(self.hosts[node].clocks(self.now).wallclock);
             if numbers.open + numbers.hanging + numbers.unconfirmed > 0 {
                 return Err(format!(
                     "transactions: group {} is left with {numbers:?}",

@@ -1,0 +1,236 @@
+//! Planted bugs, to test the checkers. The core itself isn't changed. Instead, its inputs or
+//! outputs are falsified.
+
+use bytes::Bytes;
+
+use crate::base::ids::PartitionId;
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::peers::wire::Request;
+use hutong_core::transactions::{Envelope, Message};
+use hutong_protocol::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::limits::FRAME_BYTES_MAX;
+use hutong_protocol::model::ack_level::AckLevel;
+use hutong_protocol::model::ids::RaftGroupId;
+
+/// A promise that is broken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lie {
+    /// No promise is broken.
+    #[default]
+    Honest,
+    /// The disk reports journal writes before they are done. So records are acknowledged before
+    /// they are flushed.
+    AcknowledgesEarly,
+    /// After a crash, a journal write that the disk had reported is missing.
+    DropsWritten,
+    /// After a crash, a journal write that the disk had reported is incomplete.
+    TearsWritten,
+    /// After a crash, a segment that the disk had reported is missing.
+    LosesSegment,
+    /// The disk reports new checkpoints, but keeps the old one.
+    KeepsOldCheckpoint,
+    /// After a crash, the vote file is missing.
+    ForgetsVote,
+    /// The disk returns a page with a flipped bit.
+    ReadsWrong,
+    /// Refused votes arrive as granted ones. So a vote counts for two candidates.
+    CountsVoteTwice,
+    /// Entries that a new leader replaces stay on disk. Writes over complete entries are reported,
+    /// but not done.
+    SkipsTruncation,
+    /// Requests with the level Durable reach the node with the level Flushed. So it answers once
+    /// its own disk has the records.
+    ReleasesEarly,
+    /// Some commits of consumer groups reach the node with the previous offset. So an acknowledged
+    /// offset is forgotten.
+    ForgetsCommit,
+    /// A node that has lost its disk comes back with an empty one under the same identity.
+    KeepsPlace,
+    /// A node doesn't know which groups it had. So it takes a lost folder for a new one.
+    ForgetsGroups,
+    /// Some members of consumer groups get the partitions of another member.
+    GivesTwice,
+    /// While there are faults, members of the classic protocol get no errors for their heartbeats.
+    /// So they don't learn that they must join again, or that they were expelled.
+    SaysAllIsWell,
+    /// A user's new password reaches the node as the first one. So a revoked password still works.
+    KeepsOldPassword,
+    /// An ACL for one user reaches the node as one for all users.
+    GrantsToAll,
+    /// Settling leaves out the first records of each partition.
+    LeavesRunOut,
+    /// After a crash, the newest dense file is missing. So a journal is trimmed before the file is
+    /// on disk.
+    ForgetsDenseFile,
+    /// A block of a kept segment lists the run of another partition.
+    KeepsWrongRun,
+    /// A kept segment becomes a spare when it leaves the journal, and is overwritten.
+    ReusesKeptSegment,
+    /// A bit flips in the head of a batch, and the checksum of its block doesn't show that.
+    SealsWithoutHead,
+    /// Compaction doesn't spare the last record of a partition.
+    DropsLastRecord,
+    /// A node drops tombstones without asking the other members.
+    DropsTombstonesAlone,
+    /// A node drops tombstones once the running members have compacted that far.
+    ForgetsMembersThatAreDown,
+    /// The last batch of each block from another node is lost.
+    PullsTooLittle,
+    /// Dense files are never removed.
+    KeepsDeadFiles,
+    /// Settling achieves nothing, so journals grow without end.
+    NeverSettles,
+    /// The shard takes new blocks for much older than they are, so they expire at once.
+    BackdatesBlocks,
+    /// Segments leave no room for a dense file, so nothing is settled on a full disk.
+    KeepsNoReserve,
+    /// A compacted block begins with a batch that counts no records.
+    KeepsEmptyBatch,
+    /// A fetch of an offset that was compacted away brings nothing, instead of the next record.
+    StopsAtGap,
+    /// A group confirms the outcome of a transaction, and doesn't write it.
+    ConfirmsUnwritten,
+    /// A commit is acknowledged before it is durable.
+    DecidesEarly,
+    /// The last stable offset includes the first record of an open transaction.
+    StableTooHigh,
+    /// A marker overtakes the last batch of its transaction.
+    MarksTooEarly,
+    /// A repeated EndTxn reaches the coordinator with an epoch that it doesn't know.
+    ForgetsPreviousEpoch,
+}
+
+/// Offsets in a Raft message: its type, and whether it refuses a request.
+const TYPE_AT: usize = 0;
+const REJECT_AT: usize = 1;
+/// Raft's type for the answer to a candidate.
+const VOTE_RESPONSE: u8 = 6;
+
+/// Falsifies frames that arrive from another node.
+pub fn on_the_way(lie: Lie, received: Bytes) -> Bytes {
+    if lie != Lie::CountsVoteTwice {
+        return received;
+    }
+    let mut bent = Vec::with_capacity(received.len());
+    for frame in frames(&received) {
+        let mut payload = frame.payload.to_vec();
+        if let Some(Request::Raft { message, .. }) = request(&frame)
+            && message[TYPE_AT] == VOTE_RESPONSE
+        {
+            let message_at = payload.len() - message.len();
+            payload[message_at + REJECT_AT] = 0;
+        }
+        duplex::put(&mut bent, frame.kind, frame.serial, &payload);
+    }
+    bent.into()
+}
+
+/// The `acks` with which a producer's request reaches the node.
+pub fn acks(lie: Lie, acks: i16) -> i16 {
+    let durable =
+        AckLevel::from_acks(acks, AckLevel::Flushed, AckLevel::Durable) == Some(AckLevel::Durable);
+    if lie == Lie::ReleasesEarly && durable { 3 } else { acks }
+}
+
+/// The batches that a consumer gets for a fetch from this offset.
+pub fn served(lie: Lie, from: i64, batches: &[u8]) -> &[u8] {
+    let is_gap = || BatchHeader::read(batches).is_some_and(|first| first.base_offset > from);
+    if lie == Lie::StopsAtGap && is_gap() { &[] } else { batches }
+}
+
+/// The offset with which a consumer group's commit reaches the node.
+pub fn committed(lie: Lie, offset: i64) -> i64 {
+    if lie == Lie::ForgetsCommit && offset % 8 == 0 { offset - 1 } else { offset }
+}
+
+/// The assignment that a member gets. `last` is the previous assignment of any member.
+pub fn assignment(lie: Lie, last: &mut Bytes, assignment: &Bytes) -> Bytes {
+    let before = std::mem::replace(last, assignment.clone());
+    let twice = lie == Lie::GivesTwice && before.len().is_multiple_of(3);
+    if twice { before } else { assignment.clone() }
+}
+
+/// The result of a member's heartbeat.
+pub fn heard(lie: Lie, code: ErrorCode) -> ErrorCode {
+    let asks_more = [
+        ErrorCode::REBALANCE_IN_PROGRESS,
+        ErrorCode::UNKNOWN_MEMBER_ID,
+        ErrorCode::FENCED_INSTANCE_ID,
+    ];
+    if lie == Lie::SaysAllIsWell && asks_more.contains(&code) { ErrorCode::NONE } else { code }
+}
+
+/// The partitions that a member gets from a coordinator that assigns. `last` has the previous
+/// partitions that any member got.
+pub fn owned(lie: Lie, last: &mut Vec<PartitionId>, owns: Vec<PartitionId>) -> Vec<PartitionId> {
+    let before = std::mem::replace(last, owns.clone());
+    if lie == Lie::GivesTwice && before.len() > 1 { before } else { owns }
+}
+
+/// Splits bytes into frames. Nodes only send complete frames.
+fn frames(bytes: &[u8]) -> impl Iterator<Item = Frame<'_>> {
+    let mut frames = Frames::new(bytes, FRAME_BYTES_MAX);
+    std::iter::from_fn(move || frames.cut().expect("a node sends frames"))
+}
+
+/// The request in a frame, if it is one.
+fn request<'a>(frame: &Frame<'a>) -> Option<Request<'a>> {
+    let is_request = frame.kind == Kind::Request;
+    is_request.then(|| Request::decode(frame.payload).expect("a node sends requests"))
+}
+
+/// Describes frames between two nodes, for people who read a trace.
+pub fn describe(bytes: &[u8]) -> String {
+    let names = frames(bytes).map(|frame| match request(&frame) {
+        None => "answer".to_string(),
+        Some(Request::Raft { group, message, .. }) => {
+            let number = |at: usize| {
+                let word = message[at..].first_chunk().expect("a message has all its numbers");
+                u64::from_le_bytes(*word)
+            };
+            let (term, index, commit) = (number(2), number(18), number(26));
+            let refused = if message[REJECT_AT] == 1 { " refused" } else { "" };
+            let name = match message[TYPE_AT] {
+                3 => "append",
+                4 => "appended",
+                5 => "vote?",
+                6 => "vote",
+                7 => "snapshot",
+                8 => "heartbeat",
+                9 => "alive",
+                13 => "transfer",
+                14 => "now",
+                17 => "would vote?",
+                18 => "would vote",
+                _ => "raft",
+            };
+            let bytes = HEAD_BYTES + frame.payload.len();
+            format!("{name}{refused} g{group} t{term} i{index} c{commit} {bytes}B")
+        }
+        Some(request) => match request.kind() {
+            Some(kind) => format!("{kind:?}").to_lowercase(),
+            None => "hello".to_string(),
+        },
+    });
+    names.collect::<Vec<_>>().join(", ")
+}
+
+/// The confirmation that a coordinator gets for an outcome, which then never reaches the group
+/// `to`.
+pub fn confirm_unwritten(lie: Lie, to: RaftGroupId, messages: &[u8]) -> Option<ShardMessage> {
+    if lie != Lie::ConfirmsUnwritten {
+        return None;
+    }
+    let sent = Envelope::decode_all(messages).next()?.ok()?;
+    let Message::Outcome { number, .. } = sent.message else { return None };
+    let (group, mut messages) = (sent.from, Vec::new());
+    Envelope { from: to, message: Message::Confirm { number }, ..sent }.encode(&mut messages);
+    Some(ShardMessage::Transactions { group, messages: messages.into() })
+}
+
+/// The last stable offset that a consumer is told.
+pub fn stable_offset(lie: Lie, stable: i64, high_watermark: i64) -> i64 {
+    stable + i64::from(lie == Lie::StableTooHigh && stable < high_watermark)
+}

@@ -1,0 +1,21 @@
+//! Plain types that all other parts use.
+//!
+//! `plan` has the options of a run and what its seed decides, and `random` makes these decisions.
+//! `events` is the queue of future events, and `trace` records past ones. `ids` names shards and
+//! partitions. `lie` lists the planted bugs, and `report` has the results of a run.
+
+mod events;
+mod ids;
+pub mod lie;
+mod plan;
+mod random;
+mod report;
+mod trace;
+
+pub use events::{Event, Events, Fault, ShardEvent};
+pub use ids::{PartitionId, Place, name};
+pub use lie::Lie;
+pub use plan::{MS, Options, Plan, RARE, SECOND, SEGMENT_BYTES_TINY};
+pub use random::Random;
+pub use report::Report;
+pub use trace::Trace;

@@ -1,0 +1,232 @@
+//! The requests that several kinds of clients send.
+
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{
+    BrokerId, CreateTopicsRequest, FetchRequest, FindCoordinatorRequest, GroupId,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest, OffsetFetchRequest, ProduceRequest,
+    TopicName,
+};
+use uuid::Uuid;
+
+use crate::base::{MS, PartitionId, lie};
+use crate::kafka::{Batch, FetchSession, Topic, What, text};
+use crate::world::World;
+
+/// Kafka's resource types, in ACLs and settings.
+pub const TOPIC: i8 = 2;
+pub const BROKER: i8 = 4;
+
+/// The settings of a Produce request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Produce {
+    pub version: i16,
+    pub acks: i16,
+    pub timeout_ms: i32,
+}
+
+impl Produce {
+    /// The level Durable, for clients that aren't producers.
+    pub const DURABLE: Produce = Produce { version: 9, acks: -1, timeout_ms: 3000 };
+
+    /// Sends batches for different partitions of one topic.
+    pub fn send(self, world: &mut World, connection: u64, batches: &[Batch]) {
+        let Produce { version, acks, timeout_ms } = self;
+        let request = produce_request(world.topics.name(&batches[0].sent.partition), batches)
+            .with_acks(lie::acks(world.lie, acks))
+            .with_timeout_ms(timeout_ms);
+        let batches = batches.iter().map(|batch| batch.sent.clone()).collect();
+        let what = What::Produce { acks, batches };
+        world.ask(connection, version, what, Some(timeout_ms as u64 * MS), &request);
+    }
+}
+
+/// A Produce request with these batches, and no settings yet.
+pub fn produce_request(topic: &str, batches: &[Batch]) -> ProduceRequest {
+    let partitions = batches.iter().map(|Batch { sent, records }| {
+        PartitionProduceData::default()
+            .with_index(sent.partition.1)
+            .with_records(Some(records.clone()))
+    });
+    let topic = TopicProduceData::default()
+        .with_name(text(topic).into())
+        .with_topic_id(Uuid::from_bytes(batches[0].sent.partition.0))
+        .with_partition_data(partitions.collect());
+    ProduceRequest::default().with_topic_data(vec![topic])
+}
+
+/// The settings of a Fetch request.
+#[derive(Clone, Copy, Debug)]
+pub struct Fetch {
+    pub version: i16,
+    pub wait_ms: i32,
+    pub bytes_max: i32,
+    /// Whether it asks for committed records only.
+    pub committed: bool,
+}
+
+impl Fetch {
+    /// Asks for the records of these partitions, each from its offset.
+    pub fn send(
+        self,
+        world: &mut World,
+        connection: u64,
+        wanted: &[(PartitionId, i64)],
+        session: Option<&FetchSession>,
+    ) {
+        let Fetch { version, wait_ms, bytes_max, committed } = self;
+        let wanted = by_topic(wanted, |(partition, _)| *partition);
+        let topics = wanted.iter().map(|wanted| {
+            let partitions = wanted.iter().map(|((_, number), offset)| {
+                FetchPartition::default()
+                    .with_partition(*number)
+                    .with_current_leader_epoch(-1)
+                    .with_fetch_offset(*offset)
+                    .with_partition_max_bytes(bytes_max)
+            });
+            let (topic, first) =
+                (FetchTopic::default().with_partitions(partitions.collect()), wanted[0].0);
+            match version {
+                13.. => topic.with_topic_id(Uuid::from_bytes(first.0)),
+                _ => topic.with_topic(topic_of(world, &first)),
+            }
+        });
+        let mut request = FetchRequest::default()
+            .with_max_wait_ms(wait_ms)
+            .with_min_bytes(1)
+            .with_isolation_level(i8::from(committed))
+            .with_max_bytes(4 << 20)
+            .with_session_epoch(-1)
+            .with_topics(topics.collect());
+        let session = session.map(|session| session.shorten(connection, &mut request));
+        let wait = wait_ms as u64 * MS;
+        let what = What::Fetch { wanted: wanted.concat(), wait, committed, session };
+        world.ask(connection, version, what, Some(wait), &request);
+    }
+}
+
+/// ListOffsets.
+pub fn list_offsets(
+    world: &mut World,
+    connection: u64,
+    wanted: &[PartitionId],
+    timestamp: i64,
+    committed: bool,
+) {
+    let wanted = by_topic(wanted, |partition| *partition);
+    let topics = wanted.iter().map(|wanted| {
+        let partitions = wanted.iter().map(|(_, number)| {
+            ListOffsetsPartition::default()
+                .with_partition_index(*number)
+                .with_current_leader_epoch(-1)
+                .with_timestamp(timestamp)
+        });
+        ListOffsetsTopic::default()
+            .with_name(topic_of(world, &wanted[0]))
+            .with_partitions(partitions.collect())
+    });
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(i8::from(committed))
+        .with_topics(topics.collect());
+    let what = What::ListOffsets { wanted: wanted.concat(), timestamp, committed };
+    world.ask(connection, 5, what, Some(0), &request);
+}
+
+/// Groups items by the topics of their partitions, in the order in which the topics first appear.
+fn by_topic<T: Copy>(items: &[T], partition: impl Fn(&T) -> PartitionId) -> Vec<Vec<T>> {
+    let mut topics: Vec<Vec<T>> = Vec::new();
+    for item in items {
+        match topics.iter_mut().find(|topic| partition(&topic[0]).0 == partition(item).0) {
+            Some(topic) => topic.push(*item),
+            None => topics.push(vec![*item]),
+        }
+    }
+    topics
+}
+
+/// The name of a partition's topic, for a request.
+pub fn topic_of(world: &World, partition: &PartitionId) -> TopicName {
+    text(world.topics.name(partition)).into()
+}
+
+/// CreateTopics. Returns the topic, as the clients know it from now on.
+pub fn create_topic<'a>(
+    world: &'a mut World,
+    connection: u64,
+    name: &str,
+    partitions: i32,
+    settings: &[(&str, String)],
+    timeout_ms: i32,
+) -> &'a mut Topic {
+    let configs = settings.iter().map(|(name, value)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    let topic = CreatableTopic::default()
+        .with_name(text(name).into())
+        .with_num_partitions(partitions)
+        .with_replication_factor(-1)
+        .with_configs(configs.collect());
+    let request =
+        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
+    let what = What::CreateTopic { name: name.into() };
+    world.ask(connection, 7, what, Some(timeout_ms as u64 * MS), &request);
+    world.topics.create(name.into(), partitions)
+}
+
+/// A request that changes settings of a topic, or of all nodes.
+pub fn alter(kind: i8, name: &str, settings: &[(&str, &str)]) -> IncrementalAlterConfigsRequest {
+    let configs = settings.iter().map(|(name, value)| {
+        AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(name))
+        .with_configs(configs.collect());
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
+}
+
+/// FindCoordinator, for a consumer group.
+pub fn find_coordinator(world: &mut World, connection: u64, group: &str) {
+    let keys = vec![text(group)];
+    let (version, request) = if world.random.chance(50) {
+        (4, FindCoordinatorRequest::default().with_coordinator_keys(keys))
+    } else {
+        (2, FindCoordinatorRequest::default().with_key(text(group)))
+    };
+    world.ask(connection, version, What::FindCoordinator, None, &request);
+}
+
+/// OffsetFetch for one group, in the old form or the new one.
+pub fn fetch_offsets(world: &mut World, connection: u64, group: &str, wanted: &[PartitionId]) {
+    let topics: Vec<_> = wanted.iter().map(|it| (topic_of(world, it), it.1)).collect();
+    let bounds =
+        wanted.iter().map(|it| (*it, world.checks.groups.acknowledged(group, it))).collect();
+    let id = GroupId(text(group));
+    let (version, request) = if world.random.chance(50) {
+        let topics = topics.into_iter().map(|(name, number)| {
+            OffsetFetchRequestTopics::default().with_name(name).with_partition_indexes(vec![number])
+        });
+        let group = OffsetFetchRequestGroup::default()
+            .with_group_id(id)
+            .with_topics(Some(topics.collect()));
+        (8, OffsetFetchRequest::default().with_topics(Some(Vec::new())).with_groups(vec![group]))
+    } else {
+        let topics = topics.into_iter().map(|(name, number)| {
+            OffsetFetchRequestTopic::default().with_name(name).with_partition_indexes(vec![number])
+        });
+        let request =
+            OffsetFetchRequest::default().with_group_id(id).with_topics(Some(topics.collect()));
+        (5, request)
+    };
+    let what = What::FetchOffsets { group: group.to_owned(), wanted: bounds };
+    world.ask(connection, version, what, None, &request);
+}

@@ -1,0 +1,240 @@
+//! The dense files on a disk, and the disk as a job sees it.
+//!
+//! A crash loses the files that aren't finished. A removal is only certain once the group's
+//! directory is synced, which happens when the next file is finished.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::base::Random;
+use crate::disk::Disk;
+use hutong_core::dense::gather::read_blocks;
+use hutong_core::dense::{Block, Directory, Storage};
+use hutong_core::journal::format::SegmentHeader;
+use hutong_core::journal::source::SegmentSource;
+use hutong_core::shard::input::IoFailure;
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
+
+/// Identifies a file on its disk.
+pub type Name = (RaftGroupId, DenseId);
+
+/// The dense files of all groups.
+#[derive(Debug, Default)]
+pub struct DenseFiles {
+    pub files: BTreeMap<Name, Vec<u8>>,
+    /// Files that are being written, and whether they may use the reserve.
+    unfinished: BTreeMap<Name, (Vec<u8>, bool)>,
+    /// Removed files that a crash may bring back.
+    removed: BTreeMap<Name, Vec<u8>>,
+    /// What is left of the reserve while the disk is full. Removed files add to it.
+    pub reserve: u64,
+    /// The groups whose files were damaged, and aren't known to be repaired.
+    pub damaged: BTreeSet<RaftGroupId>,
+}
+
+impl DenseFiles {
+    /// A group's files with their lengths.
+    pub fn list(&self, group: RaftGroupId) -> Vec<(DenseId, u64)> {
+        let files = self.files.range((group, DenseId(0))..=(group, DenseId(u32::MAX)));
+        files.map(|((_, file), bytes)| (*file, bytes.len() as u64)).collect()
+    }
+
+    /// Reads from a file. Bytes past its end are zeros.
+    ///
+    /// # Errors
+    /// If the file doesn't exist.
+    pub fn read(&self, name: Name, at: u64, into: &mut [u8]) -> Result<(), String> {
+        assert_aligned(at, into);
+        let file = self.files.get(&name).ok_or("no such file")?;
+        let rest = file.get(at as usize..).unwrap_or_default();
+        let (there, beyond) = into.split_at_mut(rest.len().min(into.len()));
+        there.copy_from_slice(&rest[..there.len()]);
+        beyond.fill(0);
+        Ok(())
+    }
+
+    /// Whether a file is a kept segment.
+    pub fn is_kept(&self, name: Name) -> bool {
+        self.files.get(&name).is_some_and(|file| SegmentHeader::decode(file).is_ok())
+    }
+
+    /// The directory of a file, if all its copies are intact.
+    pub fn directory(&self, name: Name) -> Option<Directory> {
+        let bytes = self.files.get(&name)?.len() as u64;
+        let found = Directory::read(name.0, name.1, bytes, &mut |at, to| self.read(name, at, to));
+        found.ok().filter(|directory| !directory.is_frail)
+    }
+
+    /// The batches that count of a block, if it is intact.
+    pub fn batches(
+        &self,
+        group: RaftGroupId,
+        key: PartitionKey,
+        block: &Block,
+    ) -> Option<Cow<'_, [u8]>> {
+        let name = (group, block.file);
+        if block.is_scattered() {
+            let (mut read, mut whole) = (|at, to: &mut [u8]| self.read(name, at, to), None);
+            read_blocks(&[(key, *block)], &mut read, |_, _, found| whole = found.ok());
+            return whole.map(|whole| whole[block.batches(&whole)].to_vec().into());
+        }
+        let extent = self.files.get(&name)?.get(block.extent().0 as usize..)?;
+        block.is_intact(key, extent).then(|| extent[block.batches(extent)].into())
+    }
+
+    /// Removes a file, if it exists.
+    pub fn remove(&mut self, name: Name) {
+        if let Some(bytes) = self.files.remove(&name) {
+            self.reserve += bytes.len() as u64;
+            self.removed.insert(name, bytes);
+        }
+    }
+
+    /// Removes a group's files for good.
+    pub fn remove_group(&mut self, group: RaftGroupId) {
+        self.files.retain(|(of, _), _| *of != group);
+        self.removed.retain(|(of, _), _| *of != group);
+        self.damaged.remove(&group);
+    }
+
+    /// Whether a file was begun, and was neither finished nor discarded.
+    pub fn has_unfinished(&self) -> bool {
+        !self.unfinished.is_empty()
+    }
+
+    /// The node is killed. Returns how many removed files are back.
+    pub fn crash(&mut self, random: &mut Random) -> u64 {
+        self.unfinished.clear();
+        self.removed.retain(|_, _| random.chance(50));
+        let back = self.removed.len() as u64;
+        self.files.append(&mut self.removed);
+        back
+    }
+}
+
+fn assert_aligned(at: u64, bytes: &[u8]) {
+    let is_aligned = (at as usize | bytes.len()).is_multiple_of(ENTRY_ALIGN_BYTES);
+    assert!(is_aligned, "contract: {} bytes at {at} aren't aligned", bytes.len());
+}
+
+/// The disk during one step of a job.
+pub struct JobDisk<'a> {
+    pub disk: &'a mut Disk,
+    pub is_full: bool,
+    /// How many more calls succeed. All later ones fail.
+    pub calls: u64,
+    pub has_failed: bool,
+    /// The files that have got their names.
+    pub finished: Vec<Name>,
+    /// The segment that has become one of them.
+    pub kept: Option<SegmentId>,
+    /// A file to remove after the step. It is checked first, because a crash may bring it back.
+    pub discarded: Option<Name>,
+}
+
+impl JobDisk<'_> {
+    fn call(&mut self) -> Result<(), IoFailure> {
+        if self.calls == 0 {
+            self.has_failed = true;
+            return Err(IoFailure::Failed("input/output error".into()));
+        }
+        self.calls -= 1;
+        Ok(())
+    }
+}
+
+impl Storage for JobDisk<'_> {
+    fn read_journal(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        assert_aligned(at, into);
+        self.call()?;
+        self.disk.read(group, segment, at, into).map_err(IoFailure::Failed)
+    }
+
+    fn read(
+        &mut self,
+        group: RaftGroupId,
+        file: DenseId,
+        at: u64,
+        into: &mut [u8],
+    ) -> Result<(), IoFailure> {
+        self.call()?;
+        self.disk.dense.read((group, file), at, into).map_err(IoFailure::Failed)
+    }
+
+    fn create(
+        &mut self,
+        group: RaftGroupId,
+        file: DenseId,
+        bytes: u64,
+        frees_space: bool,
+    ) -> Result<(), IoFailure> {
+        self.call()?;
+        let (dense, name) = (&mut self.disk.dense, (group, file));
+        let exists = dense.files.contains_key(&name) || dense.unfinished.contains_key(&name);
+        assert!(!exists, "contract: dense file {file} of group {group} is made twice");
+        if self.is_full && !frees_space {
+            return Err(IoFailure::NoSpace);
+        }
+        dense.unfinished.insert(name, (Vec::with_capacity(bytes as usize), frees_space));
+        Ok(())
+    }
+
+    fn append(&mut self, group: RaftGroupId, file: DenseId, bytes: &[u8]) -> Result<(), IoFailure> {
+        assert_aligned(0, bytes);
+        self.call()?;
+        let dense = &mut self.disk.dense;
+        let (file, frees_space) = dense.unfinished.get_mut(&(group, file)).expect("it was begun");
+        if self.is_full {
+            let left = dense.reserve.checked_sub(bytes.len() as u64).filter(|_| *frees_space);
+            dense.reserve = left.ok_or(IoFailure::NoSpace)?;
+        }
+        file.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finish(&mut self, group: RaftGroupId, file: DenseId) -> Result<(), IoFailure> {
+        self.call()?;
+        let name = (group, file);
+        let (bytes, _) = self.disk.dense.unfinished.remove(&name).expect("it was begun");
+        self.disk.dense.files.insert(name, bytes);
+        self.finished.push(name);
+        // The sync of the directory may fail after the file has its name.
+        self.call()?;
+        self.disk.dense.removed.retain(|(of, _), _| *of != group);
+        Ok(())
+    }
+
+    fn keep(
+        &mut self,
+        group: RaftGroupId,
+        segment: SegmentId,
+        file: DenseId,
+        end: &[u8],
+    ) -> Result<(), IoFailure> {
+        assert_aligned(0, end);
+        // The file is the one that has the segment's name now.
+        let mut bytes = vec![0; self.disk.segment_bytes() as usize];
+        self.read_journal(group, segment, 0, &mut bytes)?;
+        self.create(group, file, 0, true)?;
+        self.disk.dense.unfinished.insert((group, file), (bytes, true));
+        let named = self.append(group, file, end).and_then(|()| self.finish(group, file));
+        self.kept = Some(segment);
+        named.inspect_err(|_| {
+            self.disk.dense.unfinished.remove(&(group, file));
+            self.discarded = Some((group, file));
+        })
+    }
+
+    fn discard(&mut self, group: RaftGroupId, file: DenseId) {
+        let begun = self.disk.dense.unfinished.remove(&(group, file));
+        self.disk.dense.reserve += begun.map_or(0, |(bytes, _)| bytes.len() as u64);
+        self.discarded = Some((group, file));
+    }
+}

@@ -1,0 +1,12 @@
+//! The faults of machines and disks. `network` has those between nodes, and `run` kills processes.
+//!
+//! `machine` slows down a machine, and disturbs its disk and its clock. `rot` damages journals, and
+//! `damage` dense files. `losses` takes files of a group away, and `wipe` a whole disk. `strays`
+//! disturbs the messages of transactions.
+
+mod damage;
+pub mod losses;
+mod machine;
+mod rot;
+mod strays;
+mod wipe;

@@ -1,0 +1,82 @@
+//! Bits that flip on a disk long after they were written.
+//!
+//! An entry that is damaged on a majority of its nodes is lost, and nothing is promised for it. So
+//! no entry is ever damaged on a majority.
+//!
+//! There is a second limit. A starting node must read all entries after its last checkpoint. If one
+//! of them is damaged and perhaps no other node has it, the start needs a leader among the other
+//! nodes. That is so if the entry was never committed, or if the others have already trimmed it.
+//! Until the node gets help, it takes part in no group. So a majority of a group's nodes must never
+//! be in this situation, not even because of different entries or groups. A node that waits for a
+//! snapshot counts as one of them.
+
+use crate::base::{Event, Fault, Lie};
+use crate::machine::Host;
+use crate::world::World;
+use hutong_core::journal::format::Entry;
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Position;
+
+impl World {
+    /// Flips a bit on a disk.
+    pub fn rot(&mut self) {
+        self.after(self.plan.rot_every, Event::Fault(Fault::Rot));
+        let (node, chance) = (self.random_node(), self.random.next());
+        let entry = self.checks.consensus.safe_entry(node, chance);
+        let Some((group, position, bytes)) = entry else { return };
+        if !self.may_rot(node, group, position) {
+            return;
+        }
+        let host = &mut self.hosts[node];
+        // Small entries are mostly padding, where damage has no effect. So the bit is usually in
+        // the used part.
+        let found = host.disk.entry(group, position);
+        let used = found.map(|bytes| Entry::of_page(&bytes, position).used_bytes() as u32);
+        let bytes = used.filter(|_| self.random.chance(95)).unwrap_or(bytes);
+        if host.disk.rot(group, position, bytes, &mut self.random) {
+            host.rotten.push((group, position));
+            self.report.counts.rotten += 1;
+            self.trace.event(self.now, &[60, node as u64, position.0], || {
+                format!("a bit flips on node {node} in group {group}'s entry at {position}")
+            });
+        }
+    }
+
+    /// Whether this entry may be damaged on this node. It must stay intact on a majority, and a
+    /// majority of its group must still be able to start.
+    fn may_rot(&self, node: usize, group: RaftGroupId, position: Position) -> bool {
+        if !self.is_cluster() {
+            return true;
+        }
+        if self.lie != Lie::Honest {
+            // If a disk lies, its effects must not be confused with those of old disks.
+            return false;
+        }
+        let copies = self.copies_at_rest(group);
+        let minority = copies.saturating_sub(1) / 2;
+        let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != node);
+        let others = others.map(|(_, host)| host);
+        if others.clone().any(|host| !host.disk.dense.damaged.is_empty()) {
+            // This node may have the only other copy of what is lost there.
+            return false;
+        }
+        let same = others.clone().filter(|host| host.rotten.contains(&(group, position))).count();
+        let may_lack = self.plan.trims() || !self.checks.consensus.is_committed(group, position);
+        let waits = may_lack && is_read_at_start(&self.hosts[node], group, position);
+        let is_alone = others.filter(|host| needs_others(host)).count() < minority;
+        same < minority && (!waits || is_alone)
+    }
+}
+
+/// Whether a start would read this entry.
+fn is_read_at_start(host: &Host, group: RaftGroupId, position: Position) -> bool {
+    position >= host.disk.read_from(group)
+}
+
+/// Whether a start would find damaged entries, or a group without a journal.
+fn needs_others(host: &Host) -> bool {
+    let mut rotten = host.rotten.iter();
+    host.replicas().any(|group| group.is_filling())
+        || host.disk.groups_here().any(|group| host.disk.is_given_up(group))
+        || rotten.any(|(group, position)| is_read_at_start(host, *group, *position))
+}

@@ -1,0 +1,19 @@
+//! Kafka's protocol, as the clients see it.
+//!
+//! `wire` encodes frames and records. `topics` has the topics that clients know. `connection` has
+//! the requests that are under way, and their replies. `fetch_session`, `groups` and `transactions`
+//! have the data of those parts of the protocol.
+
+mod connection;
+mod fetch_session;
+mod groups;
+mod topics;
+mod transactions;
+pub mod wire;
+
+pub use connection::{Asked, Connection, EARLIEST, LATEST, Reply, What};
+pub use fetch_session::FetchSession;
+pub use groups::{BOTH, Claim, Identity, Speaker, assigned, assignment, claim, subscription};
+pub use topics::{Keyed, Topic, Topics};
+pub use transactions::{Answer, Epoch, Gain, Grant, Question, Sender, Source, Step, Verdict};
+pub use wire::{Batch, Fetched, FetchedPart, Record, RecordId, Role, SentBatch, response, text};

@@ -1,0 +1,175 @@
+//! A machine: its disk, its clocks, its current faults, and its process if that runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use crate::base::MS;
+use crate::disk::Disk;
+use crate::disk::dense::Name;
+use crate::machine::node::{Node, Running};
+use hutong_core::dense::{Job, Report};
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::replication::RaftGroup;
+use hutong_protocol::model::ids::{RaftGroupId, WriteId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::{Now, Time, Wallclock};
+
+/// The wall clock at the start, which is a day in 2024.
+const WALLCLOCK_START: i64 = 1_718_000_000_000;
+/// The normal rate of a clock, in millionths.
+const RATE: u128 = 1_000_000;
+
+/// A node's replica of a group.
+pub type Replica = RaftGroup<MemoryPage>;
+
+/// A machine.
+#[derive(Default)]
+pub struct Host {
+    pub disk: Disk,
+    pub node: Option<Node>,
+    /// The number of shards that the process has, or will have after its next start.
+    pub shards: u16,
+    /// The number of processes that have ended on this machine.
+    pub life: u64,
+    pub stopping_since: Option<u64>,
+    pub starting_since: Option<u64>,
+    pub stalled_until: u64,
+    pub full_until: u64,
+    /// The last time at which the disk was full. 0 if it never was.
+    pub full_last: u64,
+    pub full_since_start: bool,
+    pub slow_until: u64,
+    /// Some operations of the disk fail until this time.
+    pub failing_until: u64,
+    /// When an operation last failed, if one ever did.
+    pub failed_at: Option<u64>,
+    /// Entries that were damaged by a flipped bit, long after they were written.
+    pub rotten: Vec<(RaftGroupId, Position)>,
+    /// When such an entry was last repaired or trimmed.
+    pub repaired_at: u64,
+    /// Whether a repair at a start has replaced intact entries. Its journal may be shorter then.
+    pub was_overwritten: bool,
+    /// Damaged entries that are being written again.
+    pub repairing: BTreeMap<(RaftGroupId, WriteId), Position>,
+    /// The work on dense files that is under way.
+    pub work: BTreeMap<u64, Work>,
+    /// The groups whose files have changed since `checkers/manifests` has seen them.
+    pub unchecked: BTreeSet<RaftGroupId>,
+    /// When damage to dense files was last found to be over.
+    pub dense_repaired_at: u64,
+    /// No shard takes a turn before this time.
+    pub paused_until: u64,
+    /// The process can't start until other nodes have repaired its journals.
+    pub awaits_others: bool,
+    /// The machine stays off.
+    pub is_gone: bool,
+    /// It was in the cluster, but has been removed, or can't return because its disk was lost.
+    pub is_used_up: bool,
+    /// How far the wall clock is ahead, in milliseconds.
+    pub wallclock_ahead: i64,
+    /// What the steady clock shows at the start. `clock_rate` is its speed in millionths.
+    clock_start: u64,
+    clock_rate: u64,
+    /// The number of consecutive turns without an input.
+    pub restless: u64,
+}
+
+impl Host {
+    /// A machine whose process hasn't started yet.
+    pub fn new(disk: Disk, shards: u16, clock_start: u64, clock_rate: u64) -> Host {
+        Host { disk, shards, clock_start, clock_rate, ..Host::default() }
+    }
+
+    /// Both of its clocks.
+    pub fn clocks(&self, now: u64) -> Now {
+        let wallclock = WALLCLOCK_START + (now / MS) as i64 + self.wallclock_ahead;
+        let passed = u128::from(now) * u128::from(self.clock_rate) / RATE;
+        Now { time: Time(self.clock_start + passed as u64), wallclock: Wallclock(wallclock) }
+    }
+
+    /// The simulator's time at which the steady clock shows `time`.
+    pub fn moment(&self, time: u64) -> u64 {
+        let passed = u128::from(time.saturating_sub(self.clock_start));
+        (passed * RATE).div_ceil(u128::from(self.clock_rate)) as u64
+    }
+
+    /// Ends all faults but a full disk.
+    pub fn heal(&mut self, now: u64) {
+        self.stalled_until = self.stalled_until.min(now);
+        self.paused_until = self.paused_until.min(now);
+        self.slow_until = 0;
+        self.failing_until = 0;
+    }
+
+    /// Whether a journal or a dense file may be damaged.
+    pub fn is_damaged(&self) -> bool {
+        !self.rotten.is_empty() || !self.disk.dense.damaged.is_empty()
+    }
+
+    /// Whether the process runs and wasn't told to stop.
+    pub fn is_up(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| !node.stopping)
+    }
+
+    /// Whether all its shards serve clients.
+    pub fn is_ready(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| node.shards.iter().all(|shard| shard.ready))
+    }
+
+    /// The shards of its process. There are none while that doesn't run.
+    pub fn running(&self) -> impl Iterator<Item = &Running> {
+        self.node.iter().flat_map(|node| &node.shards)
+    }
+
+    /// The replicas on all its shards.
+    pub fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        self.running().flat_map(|running| running.shard.groups().iter())
+    }
+
+    /// Its replica of a group, if the process runs and has one.
+    pub fn held(&self, group: RaftGroupId) -> Option<&Replica> {
+        let node = self.node.as_ref()?;
+        node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)
+    }
+
+    /// The part of a group's journal that the node has on disk and knows to be committed.
+    pub fn reach(&self, group: RaftGroupId) -> Option<Range<Position>> {
+        let log = &self.held(group).filter(|group| !group.is_filling())?.log;
+        Some(log.journal.start()..log.applied().end.min(log.journal.flush_position()))
+    }
+}
+
+/// The replicas of all running nodes, with their nodes.
+pub fn replicas(hosts: &[Host]) -> impl Iterator<Item = (usize, &Replica)> {
+    hosts.iter().enumerate().flat_map(|(node, host)| host.replicas().map(move |it| (node, it)))
+}
+
+/// Work on dense files that a shard waits for.
+#[derive(Debug)]
+pub enum Work {
+    Job(Box<Job>),
+    /// The job is over, and its shard doesn't know yet.
+    Report(Box<Report>),
+    Read {
+        name: Name,
+        read: u64,
+        at: u64,
+        bytes: usize,
+    },
+}
+
+impl Work {
+    /// Whether this is a job of that group.
+    pub fn is_job_of(&self, group: RaftGroupId) -> bool {
+        matches!(self, Work::Job(job) if job.group == group)
+    }
+
+    /// Whether this may tell the shard that a block of that group is damaged.
+    pub fn may_report_damage(&self, group: RaftGroupId) -> bool {
+        match self {
+            Work::Job(job) => job.group == group,
+            Work::Report(report) => report.group == group,
+            Work::Read { .. } => false,
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! A process under test: its shards with their pending inputs, and the messages between them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::base::Plan;
+use crate::disk::Disk;
+use crate::machine::access;
+use hutong_core::journal::page::{MemoryPage, Page};
+use hutong_core::journal::source::GroupFiles;
+use hutong_core::metadata::placement::replicas;
+use hutong_core::shard::boundary::access::AccessConfig;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::output::ResponseSlice;
+use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
+use hutong_protocol::limits::{MemorySizes, PRODUCER_EPOCH_MAX};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::release::{FeatureLevel, Release};
+use hutong_protocol::model::time::Now;
+
+/// A process, from its start to a crash or stop.
+pub struct Node {
+    pub shards: Vec<Running>,
+    pub mesh: BTreeMap<(u16, u16), Lane>,
+    /// Whether it was told to stop.
+    pub stopping: bool,
+}
+
+/// The things that a process starts with, apart from the disk.
+pub struct Life {
+    pub now: Now,
+    pub seed: u64,
+    /// The release that it runs.
+    pub release: Release,
+    /// The level that the cluster was formed at.
+    pub formed_level: FeatureLevel,
+}
+
+/// The messages from one shard to another, in order.
+#[derive(Debug, Default)]
+pub struct Lane {
+    pub messages: VecDeque<ShardMessage>,
+    pub last_at: u64,
+}
+
+/// A shard with the driver's state for it.
+pub struct Running {
+    pub shard: Shard<MemoryPage>,
+    pub inbox: VecDeque<Input<MemoryPage>>,
+    pub turn_scheduled: bool,
+    pub wake_at: u64,
+    pub ready: bool,
+    pub ready_at: u64,
+    pub stopped: bool,
+    /// Whether the shard heard from a leader of one of its groups when its last turn began.
+    /// Otherwise, it sends away clients that look for a leader.
+    pub heard_leader: bool,
+    /// The number of disk reads in progress. `last_read_at` is when the last one ended. Fetch
+    /// requests may wait for these reads.
+    pub reads: usize,
+    pub last_read_at: u64,
+}
+
+/// The port of each node's shard 0.
+pub const BASE_PORT: u16 = 9092;
+
+/// Whether a node has a group from the start. A node that joins later starts with group 0 only.
+pub fn holds(plan: &Plan, node: usize, group: RaftGroupId) -> bool {
+    match node < plan.nodes {
+        true => replicas(group, &node_ids(plan)).contains(&NodeId(node as u32)),
+        false => group == CATALOG_GROUP,
+    }
+}
+
+/// The nodes that form the cluster.
+pub fn node_ids(plan: &Plan) -> Vec<NodeId> {
+    (0..plan.nodes as u32).map(NodeId).collect()
+}
+
+/// The configuration of a node's shard.
+pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) -> ShardConfig {
+    let address = |node: NodeId| NodeAddress {
+        node,
+        host: format!("node-{node}"),
+        port: BASE_PORT,
+        directory: 0,
+    };
+    let own = NodeId(node as u32);
+    let mut nodes = node_ids(plan);
+    nodes.extend((node >= plan.nodes).then_some(own));
+    ShardConfig {
+        node: own,
+        shard,
+        shards,
+        groups: plan.groups,
+        cluster_id: "simulated".into(),
+        formed: node_ids(plan),
+        nodes: nodes.into_iter().map(address).collect(),
+        elsewhere: Vec::new(),
+        directory: 1 + node as u128,
+        endpoints: Endpoints::unnamed(format!("node-{node}"), BASE_PORT),
+        data_directory: "/sim".into(),
+        segment_bytes: plan.segment_bytes,
+        journal_cache_bytes: plan.journal_cache_bytes,
+        memory: MemorySizes::DEFAULT,
+        journal_bytes: plan.settling.journal_bytes(node),
+        compaction_keys: plan.settling.compaction_keys,
+        scrub_bytes_per_second: plan.scrub_bytes_per_second,
+        checkpoint_bytes: plan.checkpoint_bytes,
+        auto_create_topics: false,
+        default_partitions: 1,
+        initial_rebalance_delay_ms: 3000,
+        producer_epoch_max: plan.transactions.map_or(PRODUCER_EPOCH_MAX, |load| load.epoch_max),
+        connections_max_idle: Some(Duration::from_secs(600)),
+        seed: seed.wrapping_add(u64::from(shard.0)),
+        release: newest_release(),
+        formed_level: FeatureLevel::NEWEST,
+        marked_level: FeatureLevel::NEWEST,
+        access: AccessConfig::default(),
+    }
+}
+
+impl Node {
+    /// Starts `shards` shards with the data on the disk. The groups in `given_up` start without
+    /// their journals.
+    ///
+    /// # Errors
+    /// If recovery refuses the data.
+    pub fn start(
+        plan: &Plan,
+        node: usize,
+        shards: u16,
+        disk: &mut Disk,
+        given_up: &BTreeSet<RaftGroupId>,
+        Life { now, seed, release, formed_level }: Life,
+    ) -> Result<Node, String> {
+        let mut running = Vec::new();
+        for shard in (0..shards).map(ShardId) {
+            let files = disk
+                .groups_here()
+                .filter(|group| shard_of_group(*group, shards) == shard)
+                .map(|group| {
+                    let wants_snapshot = given_up.contains(&group);
+                    GroupFiles { wants_snapshot, ..disk.group_files(group) }
+                })
+                .collect();
+            let mut config = config(plan, node, shards, shard, seed);
+            (config.release, config.formed_level) = (release.clone(), formed_level);
+            config.marked_level = disk.marked();
+            if plan.secured {
+                access::secure(&mut config);
+            }
+            if !disk.known_nodes().is_empty() {
+                config.nodes = disk.known_nodes().to_vec();
+            }
+            let shard = Shard::open(config, files, disk, now)
+                .map_err(|why| format!("node {node} refuses to start: {why}"))?;
+            running.push(Running {
+                shard,
+                inbox: VecDeque::new(),
+                turn_scheduled: false,
+                wake_at: u64::MAX,
+                ready: false,
+                ready_at: 0,
+                stopped: false,
+                heard_leader: false,
+                reads: 0,
+                last_read_at: 0,
+            });
+        }
+        Ok(Node { shards: running, mesh: BTreeMap::new(), stopping: false })
+    }
+
+    /// The shard that runs a group.
+    pub fn shard_of(&self, group: RaftGroupId) -> u16 {
+        shard_of_group(group, self.shards.len() as u16).0
+    }
+}
+
+/// The newest release. Its name is fixed, so that runs don't depend on the actual name.
+pub fn newest_release() -> Release {
+    Release { name: "simulated".into(), ..Release::this() }
+}
+
+/// The bytes that a shard sends in these parts.
+pub fn joined(parts: &[ResponseSlice<MemoryPage>]) -> Vec<u8> {
+    let parts = parts.iter().map(|part| match part {
+        ResponseSlice::Bytes(bytes) => &bytes[..],
+        ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
+    });
+    parts.collect::<Vec<_>>().concat()
+}

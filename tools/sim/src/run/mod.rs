@@ -1,0 +1,162 @@
+//! The run of a seed. It handles events in the order of their times until everything was checked.
+//!
+//! `turns` runs the shards, and `processes` ends and starts their nodes. `phases` leads to the
+//! audits once the faults stop. `restore` backs up a run with transactions.
+
+mod phases;
+mod processes;
+mod restore;
+mod turns;
+
+use crate::base::{Event, Fault, Options, Report, ShardEvent};
+use crate::checkers::liveness;
+use crate::clients::Clients;
+use crate::clients::operator::Operator;
+use crate::faults::losses::Losses;
+use crate::network::Network;
+use crate::run::restore::Backup;
+use crate::world::{Phase, World};
+use hutong_core::shard::input::Input;
+use hutong_protocol::model::ids::ConnectionId;
+
+/// The world, and all that acts on it.
+pub struct Run {
+    world: World,
+    network: Network,
+    clients: Clients,
+    losses: Losses,
+    backup: Option<Backup>,
+}
+
+impl Run {
+    /// The start of a run.
+    pub fn new(options: &Options) -> Run {
+        let (mut world, mut clients) = (World::new(options), Clients::default());
+        let (plan, losses) = (world.plan.clone(), Losses::new(options.seed, options.lie));
+        for node in 0..world.hosts.len() {
+            world.events.push(0, Event::Start { node });
+        }
+        clients.begin(&mut world);
+        for (every, fault) in [
+            (plan.crash_every, Fault::Crash),
+            (plan.stall_every, Fault::Stall),
+            (plan.full_every, Fault::Full),
+            (plan.fail_every, Fault::Fail),
+            (plan.step_every, Fault::Step),
+            (plan.rot_every, Fault::Rot),
+            (plan.disconnect_every, Fault::Disconnect),
+            (plan.cut_every, Fault::Cut),
+            (plan.pause_every, Fault::Pause),
+        ] {
+            world.after(every, Event::Fault(fault));
+        }
+        world.events.push(plan.wipe_at, Event::Fault(Fault::Wipe));
+        world.events.push(losses.first_at(), Event::Fault(Fault::Lose));
+        world.events.push(plan.faults_for, Event::Heal);
+        clients.begin_settling(&mut world);
+        world.events.push(plan.settling.damage_every, Event::Fault(Fault::Damage));
+        clients.begin_transactions(&mut world);
+        let (network, backup) = (Network::default(), Backup::plan(options, &plan));
+        Run { world, network, clients, losses, backup }
+    }
+
+    /// Runs until everything was checked.
+    pub fn run(mut self) -> Result<Report, String> {
+        while self.world.phase != Phase::Done {
+            let (at, event) = self.world.events.pop().ok_or("nothing is to happen any more")?;
+            assert!(at >= self.world.now, "time goes forward");
+            self.world.now = at;
+            self.event(event).map_err(|why| format!("at {:.6} s: {why}", at as f64 / 1e9))?;
+            self.backup.iter_mut().for_each(|backup| backup.go_on(&self.world));
+        }
+        if let Some(backup) = self.backup {
+            backup.restore(&mut self.world).map_err(|why| format!("after a restore: {why}"))?;
+        }
+        let World { mut report, checks, trace, now, .. } = self.world;
+        (report.trace_hash, report.simulated) = (trace.hash(), now);
+        report.counts.acknowledged = checks.durability.acknowledged;
+        report.counts.elections = checks.consensus.elections();
+        report.counts.assignments = checks.groups.assignments;
+        report.counts.commits = checks.groups.acknowledged;
+        report.counts.switches = checks.groups.switches;
+        Ok(report)
+    }
+
+    fn event(&mut self, event: Event) -> Result<(), String> {
+        let world = &mut self.world;
+        match event {
+            Event::Shard { place, life, event } if world.lives(place.node, life) => match event {
+                ShardEvent::Turn => self.turn(place)?,
+                ShardEvent::Wake { at } => world.wake(place, at),
+                ShardEvent::Mesh { from } => world.deliver_message(place, from),
+                ShardEvent::Stray { number } => world.deliver_stray(place, number),
+                ShardEvent::Work { number } => world.work(place, number)?,
+                ShardEvent::HangUp { connection: id } => {
+                    world.input(place, Input::ConnectionClosed { connection: ConnectionId(id) });
+                }
+            },
+            Event::CrashOf { node, life } if world.lives(node, life) && world.is_loaded() => {
+                self.crash(node)?;
+            }
+            Event::StopTimeout { node, life } if world.lives(node, life) => self.crash(node)?,
+            Event::Fault(fault) if world.is_loaded() => self.fault(fault)?,
+            Event::Shard { .. } | Event::CrashOf { .. } | Event::StopTimeout { .. } => {}
+            Event::Fault(_) => {}
+            Event::Disk { place, operation } => world.disk_done(place, operation),
+            Event::Dial { link, since } => self.network.dialed(world, link, since),
+            Event::Parcel { link, to } => self.network.parcel(world, link, to),
+            Event::Request { connection } => world.deliver_request(connection),
+            Event::Response { connection } => self.clients.deliver_response(world, connection),
+            Event::Client { client } => self.step_client(client)?,
+            Event::Start { node } => self.start(node)?,
+            Event::Heal => self.heal(),
+            Event::Check => self.check()?,
+        }
+        Ok(())
+    }
+
+    fn fault(&mut self, fault: Fault) -> Result<(), String> {
+        let world = &mut self.world;
+        match fault {
+            Fault::Crash => self.crash_or_stop()?,
+            Fault::Stall => world.stall(),
+            Fault::Full => world.fill_disk(),
+            Fault::Fail => world.fail_disk(),
+            Fault::Rot => world.rot(),
+            Fault::Damage => world.damage_dense(),
+            Fault::Step => world.set_clock(),
+            Fault::Pause => world.pause_node(),
+            Fault::Cut => self.network.cut(world),
+            Fault::Disconnect => self.clients.disconnect_someone(world),
+            Fault::Wipe => {
+                let Some(node) = world.choose_wiped() else { return Ok(()) };
+                self.crash(node)?;
+                self.world.wipe(node);
+            }
+            Fault::Lose => {
+                let Some((old, kind)) = self.losses.next(world) else { return Ok(()) };
+                self.crash(old.node)?;
+                self.world.lose(&old, kind)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn step_client(&mut self, number: usize) -> Result<(), String> {
+        if !self.world.is_cluster() {
+            liveness::starts_and_stops(&self.world.hosts, self.world.now)?;
+        }
+        let Some(mut client) = self.clients.take(number) else { return Ok(()) };
+        if let Some(id) = client.link.connection {
+            self.world.check_waiting(id)?;
+        }
+        if client.as_kind::<Operator>().is_some() {
+            self.turn_off_forgotten()?;
+        }
+        if let Some(after) = client.behaviour.step(&mut self.world, &mut client.link)? {
+            self.world.events.push(self.world.now + after, Event::Client { client: number });
+        }
+        self.clients.put_back(client);
+        Ok(())
+    }
+}

@@ -1,0 +1,362 @@
+//! Nodes that join, leave or lose their disk, and groups that are added. This has the operator's
+//! next change, the checks of its result, and the state that must be reached after the faults have
+//! stopped.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::base::{Event, SECOND};
+use crate::kafka::{Reply, What};
+use crate::machine::{BASE_PORT, Host, Replica, holds, node_ids};
+use crate::world::World;
+use hutong_core::metadata::Layout;
+use hutong_core::metadata::layout::NodeState;
+use hutong_core::replica::Members;
+use hutong_core::shard::peers::visit::{self, Change};
+use hutong_core::shard::replication::RaftGroup;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+
+/// A smaller cluster couldn't survive the loss of a node.
+const MEMBERS_MIN: usize = 3;
+/// No groups are added beyond this number.
+const GROUPS_MAX: usize = 8;
+/// If a request to remove a node got no response, it can't take effect any more after this time.
+const FORGOTTEN: u64 = 10 * SECOND;
+/// Parts of refusals that depend on the current situation and not on the layout.
+const PASSING: [&str; 9] = [
+    "the nodes that run are no majority",
+    "can't be reached, so it can't lead",
+    "can't be reached, and a balance needs all nodes",
+    "a balance needs cluster level",
+    "doesn't know its cluster yet",
+    "has no controller at the moment",
+    "were changed by somebody else just now",
+    "that is no majority",
+    "has no leader yet",
+];
+
+/// The operator's changes so far.
+#[derive(Debug, Default)]
+pub struct Operations {
+    /// Changes that were acknowledged.
+    made: Vec<Change>,
+    /// When the last request to remove a node was sent.
+    removed_at: Option<u64>,
+}
+
+fn id(node: usize) -> NodeId {
+    NodeId(node as u32)
+}
+
+fn in_state(layout: &Layout, state: NodeState) -> Vec<NodeId> {
+    let nodes = layout.nodes.iter().filter(|(_, node)| node.state == state);
+    nodes.map(|(id, _)| *id).collect()
+}
+
+/// All groups except those that were given up.
+fn groups_in(layout: &Layout) -> impl Iterator<Item = RaftGroupId> {
+    let groups = (0..layout.groups.len() as u32).map(RaftGroupId);
+    groups.filter(|group| !layout.is_given_up(*group))
+}
+
+/// The layout after a change, if all nodes are reachable.
+fn made_to(change: &Change, layout: &Layout) -> Result<Layout, String> {
+    change.made_to(layout, |_| true, |_| Vec::new())
+}
+
+/// Whether this change led from one layout to the other.
+fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
+    match change {
+        // Which nodes take over the removed node's groups depends on the nodes that were reachable
+        // at that time.
+        Change::Remove { node } => {
+            let leaves = |layout: &Layout| in_state(layout, NodeState::Leaving).contains(node);
+            leaves(to) && !leaves(from)
+        }
+        // The same applies to the nodes that get new groups.
+        Change::AddGroups { count, .. } => {
+            from.nodes == to.nodes && to.groups.len() == from.groups.len() + *count as usize
+        }
+        _ => made_to(change, from).is_ok_and(|made| made == *to),
+    }
+}
+
+/// Whether a group has exactly these voters and no learners.
+fn are_members(nodes: &[NodeId], members: &Members) -> bool {
+    let mut wanted = nodes.to_vec();
+    wanted.sort_unstable();
+    members.voters == wanted && members.learners.is_empty()
+}
+
+impl World {
+    /// The current layout, according to the entries that any node has applied.
+    pub fn layout(&self) -> &Layout {
+        self.checks.consensus.layouts().last().expect("a cluster begins with one")
+    }
+
+    /// Whether a node is in the cluster and isn't being removed.
+    pub fn belongs(&self, node: usize) -> bool {
+        let known = self.layout().nodes.get(&id(node));
+        known.is_some_and(|node| node.state != NodeState::Leaving)
+    }
+
+    fn has_belonged(&self, node: usize) -> bool {
+        let layouts = self.checks.consensus.layouts();
+        layouts.iter().any(|layout| layout.nodes.contains_key(&id(node)))
+    }
+
+    /// A replica that leads a group and serves clients.
+    fn serving(&self, group: RaftGroupId) -> Option<&Replica> {
+        self.hosts.iter().filter_map(|host| host.held(group)).find(|group| group.log.is_serving())
+    }
+
+    /// A node of the cluster that has lost its disk.
+    fn lost_node(&self) -> Option<NodeId> {
+        let lost = (0..self.hosts.len()).find(|it| self.hosts[*it].is_used_up && self.belongs(*it));
+        lost.map(id)
+    }
+
+    /// The operator's next change. After the faults have stopped, only necessary changes are made.
+    pub fn next_change(&mut self) -> Option<Change> {
+        let layout = self.layout().clone();
+        let spare = (0..self.hosts.len()).find(|it| !self.has_belonged(*it)).map(id);
+        let add =
+            |node: NodeId| Change::Add { node, host: format!("node-{node}"), port: BASE_PORT };
+        if let Some(node) = self.lost_node() {
+            return match spare.filter(|_| layout.count_members() <= self.plan.nodes) {
+                Some(spare) if self.random.chance(80) => Some(add(spare)),
+                _ => Some(self.remove(node)),
+            };
+        }
+        let leaving = in_state(&layout, NodeState::Leaving);
+        let gone = leaving.into_iter().find(|node| self.may_be_forgotten(*node));
+        if let Some(node) = gone.filter(|_| !self.is_loaded() || self.random.chance(5)) {
+            return Some(Change::Forget { node });
+        }
+        if !self.is_loaded() {
+            return None;
+        }
+        let members = in_state(&layout, NodeState::Member);
+        let draining = in_state(&layout, NodeState::Draining);
+        let mut pick = |of: &[NodeId]| (!of.is_empty()).then(|| self.random.pick(of));
+        let (member, drained) = (pick(&members), pick(&draining));
+        match self.random.below(12) {
+            0..3 => spare.map(add),
+            3..5 if layout.count_members() > MEMBERS_MIN => {
+                member.filter(|node| !self.strands(*node)).map(|node| self.remove(node))
+            }
+            5..7 if draining.is_empty() => Some(Change::Drain { node: member?, drains: true }),
+            5..7 => Some(Change::Drain { node: drained?, drains: false }),
+            7..9 => {
+                let group = RaftGroupId(self.random.below(layout.groups.len() as u64) as u32);
+                Some(Change::Transfer { group, to: member? })
+            }
+            9 if layout.groups.len() < GROUPS_MAX => {
+                Some(Change::AddGroups { count: 1, copies: 0 })
+            }
+            10.. => Some(Change::Balance { epoch: layout.epoch }),
+            _ => None,
+        }
+    }
+
+    fn remove(&mut self, node: NodeId) -> Change {
+        self.operations.removed_at = Some(self.now);
+        Change::Remove { node }
+    }
+
+    /// Whether no known group has this node as a member any more. After the faults have stopped,
+    /// the node must also have dropped all its groups.
+    fn may_be_forgotten(&self, node: NodeId) -> bool {
+        let has_it = |host: &Host| {
+            host.replicas()
+                .any(|group| group.log.is_serving() && group.log.replica.group_members().has(node))
+        };
+        let host = &self.hosts[node.0 as usize];
+        let holds_some = host.is_ready() && host.disk.groups_here().next().is_some();
+        let all_led = groups_in(self.layout()).all(|group| self.serving(group).is_some());
+        all_led && !self.hosts.iter().any(has_it) && (self.is_loaded() || !holds_some)
+    }
+
+    /// Whether removing this node would cut off another one. That happens if the other one was away
+    /// while the remaining nodes joined. It would know none of them, and would trust none of them.
+    fn strands(&self, removed: NodeId) -> bool {
+        let stays = |node: &NodeId| {
+            let number = node.0 as usize;
+            *node != removed && self.belongs(number) && !self.hosts[number].is_used_up
+        };
+        let mut others = self.layout().nodes.keys().filter(|node| **node != removed);
+        others.any(|node| {
+            let Host { disk, is_used_up, .. } = &self.hosts[node.0 as usize];
+            let known = disk.known_nodes();
+            let known: Vec<NodeId> = match known.is_empty() {
+                true => node_ids(&self.plan),
+                false => known.iter().map(|known| known.node).collect(),
+            };
+            !is_used_up && !known.iter().any(|known| known != node && stays(known))
+        })
+    }
+
+    /// A node is about to be added. Its process starts, and waits until it belongs to the cluster.
+    pub fn prepare(&mut self, node: usize) {
+        if let Some(host) = self.hosts.get_mut(node)
+            && host.is_gone
+            && !host.is_used_up
+        {
+            host.is_gone = false;
+            self.events.push(self.now, Event::Start { node });
+        }
+    }
+
+    /// Whether a node's process can start. A new node waits until it belongs to the cluster. A node
+    /// that has dropped all its groups stays off.
+    pub fn may_start(&mut self, node: usize) -> bool {
+        if !self.plan.has_changes() {
+            return true;
+        }
+        if !self.has_belonged(node) {
+            self.events.push(self.now + SECOND / 2, Event::Start { node });
+            return false;
+        }
+        self.hosts[node].disk.groups_here().next().is_some()
+    }
+
+    /// Whether everything else is intact. The cluster survives the loss of one disk, but not of
+    /// several.
+    pub fn may_lose_a_disk(&self) -> bool {
+        let mut nodes = self.layout().nodes.keys().map(|node| &self.hosts[node.0 as usize]);
+        let is_whole = |host: &Host| {
+            host.is_ready() && host.is_up() && !host.replicas().any(RaftGroup::is_filling)
+        };
+        let mut asked = self.connections.values().flat_map(|connection| &connection.awaiting);
+        nodes.all(is_whole)
+            && !self.hosts.iter().any(Host::is_damaged)
+            && self.layout_followed().is_ok()
+            && in_state(self.layout(), NodeState::Leaving).is_empty()
+            && !asked.any(|asked| matches!(asked.what, What::Change(_)))
+            && self.operations.removed_at.is_none_or(|at| at + FORGOTTEN < self.now)
+    }
+
+    /// The number of nodes that hold a group. 0 if its members are changing, or if a copy was lost.
+    pub fn copies_at_rest(&self, group: RaftGroupId) -> usize {
+        if self.lost.is_some_and(|(_, lost)| lost == group) {
+            return 0;
+        }
+        if !self.plan.has_changes() {
+            return (0..self.hosts.len()).filter(|node| holds(&self.plan, *node, group)).count();
+        }
+        let holders = self.layout().holders(group);
+        let agrees = |node: &NodeId| {
+            let group = self.hosts[node.0 as usize].held(group);
+            group.is_some_and(|group| are_members(holders, group.log.replica.group_members()))
+        };
+        let is_at_rest = self.lost_node().is_none() && holders.iter().all(agrees);
+        if is_at_rest { holders.len() } else { 0 }
+    }
+
+    /// Decodes the response to a change.
+    ///
+    /// # Errors
+    /// If it is invalid, or if the change was refused without a reason.
+    pub fn changed(&mut self, change: &Change, frame: &Bytes) -> Result<Reply, String> {
+        let answer = visit::answer(frame.get(4..).unwrap_or_default());
+        let answer = answer.map_err(|_| format!("responses: nonsense in answer to {change:?}"))?;
+        self.trace.event(self.now, &[22], || format!("  {change:?}: {answer:?}"));
+        match answer {
+            Ok(_) => {
+                self.report.counts.changes += 1;
+                self.operations.made.push(change.clone());
+            }
+            Err(why) => {
+                let mut layouts = self.checks.consensus.layouts().iter();
+                let follows =
+                    |layout: &Layout| made_to(change, layout).is_err_and(|refusal| refusal == why);
+                // A node that was disconnected may still follow an old layout.
+                if !PASSING.iter().any(|passing| why.contains(passing)) && !layouts.any(follows) {
+                    return Err(format!(
+                        "membership: {change:?} was refused without reason: {why}"
+                    ));
+                }
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Faults stopped long ago. Checks that all acknowledged changes have taken effect.
+    ///
+    /// # Errors
+    /// What hasn't taken effect yet.
+    pub fn members_at_rest(&self) -> Result<(), String> {
+        if !self.is_cluster() {
+            return Ok(());
+        }
+        let layouts = self.checks.consensus.layouts();
+        let mut steps: Vec<&[Layout]> = layouts.windows(2).collect();
+        for change in &self.operations.made {
+            let is_it = |step: &&[Layout]| is_made(change, &step[0], &step[1]);
+            let Some(at) = steps.iter().position(is_it) else {
+                return Err(format!("membership: {change:?} was acknowledged and never made"));
+            };
+            steps.remove(at);
+        }
+        for node in self.layout().nodes.keys().map(|node| node.0 as usize) {
+            if !self.belongs(node) || self.hosts[node].is_used_up {
+                let held: Vec<RaftGroupId> = self.hosts[node].disk.groups_here().collect();
+                return Err(format!("membership: node {node} can't leave, it holds {held:?}"));
+            }
+        }
+        self.layout_followed()?;
+        for (number, host) in self.hosts.iter().enumerate() {
+            for group in host.disk.groups_here().filter(|_| host.node.is_some()) {
+                if !self.layout().holders(group).contains(&id(number)) {
+                    return Err(format!("membership: node {number} still holds group {group}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that every group has exactly the members and the leader that the layout demands.
+    ///
+    /// # Errors
+    /// The first group for which that isn't so.
+    fn layout_followed(&self) -> Result<(), String> {
+        let layout = self.layout();
+        for group in groups_in(layout) {
+            let holders = layout.holders(group);
+            let Some(led) = self.serving(group) else {
+                return Err(format!("membership: nobody leads group {group}"));
+            };
+            let members = led.log.replica.group_members();
+            if !are_members(holders, members) {
+                return Err(format!(
+                    "membership: group {group} shall be held by {holders:?}, and is by {members:?}"
+                ));
+            }
+            let (leader, first) = (led.log.replica.node(), layout.first(group));
+            if first != Some(leader) {
+                return Err(format!(
+                    "membership: group {group} shall be led by {first:?}, and is by {leader:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// A node without which every group still has a majority.
+    pub fn dispensable_node(&mut self) -> Option<usize> {
+        let layout = self.layout();
+        let mut needed = BTreeSet::<NodeId>::new();
+        for place in layout.groups.iter().filter(|place| place.nodes.len() < 3) {
+            needed.extend(&place.nodes);
+        }
+        let nodes = layout.nodes.keys().filter(|node| !needed.contains(*node));
+        let nodes: Vec<usize> = nodes.map(|node| node.0 as usize).collect();
+        (!nodes.is_empty()).then(|| self.random.pick(&nodes))
+    }
+
+    /// Whether the cluster has forgotten a node that it once had.
+    pub fn is_forgotten(&self, node: usize) -> bool {
+        self.has_belonged(node) && !self.layout().nodes.contains_key(&id(node))
+    }
+}

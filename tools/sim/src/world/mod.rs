@@ -1,0 +1,226 @@
+//! The state that the network, the faults and the clients share, and what they can do to it.
+//!
+//! `inputs` gets inputs and turns to the shards. `connections` carries the clients' requests, and
+//! `replies` reads and checks the responses. `storage` does the driver's work on disks, and `jobs`
+//! that on dense files, into which `job_bugs` plants bugs. `repair` mends journals before a start.
+//! `membership` follows the cluster's nodes and groups, and `releases` its level.
+
+mod connections;
+mod inputs;
+mod job_bugs;
+mod jobs;
+mod membership;
+mod releases;
+mod repair;
+mod replies;
+mod storage;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::base::{
+    Event, Events, Lie, Options, PartitionId, Place, Plan, Random, Report, SECOND, ShardEvent,
+    Trace,
+};
+use crate::checkers::{Checker, Checks, liveness};
+use crate::disk::Disk;
+use crate::kafka::{Connection, Topics};
+use crate::machine::{Host, access, holds, node_ids};
+use crate::world::membership::Operations;
+use crate::world::releases::Releases;
+use hutong_core::shard::message::ShardMessage;
+use hutong_protocol::model::ids::{RaftGroupId, ShardId};
+use hutong_protocol::model::time::Now;
+
+/// The phases of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// There are faults.
+    Faults,
+    /// The only faults left are full disks, which must get emptier.
+    Emptying,
+    /// The faults have stopped, and everything in progress must finish.
+    Calming,
+    /// The work on dense files must finish, which may take longer.
+    Tidying,
+    /// Everything is fetched and checked. The first round uses the processes that wrote the data.
+    /// The second one follows a crash of all nodes. In a cluster, a third one has one node down.
+    Auditing {
+        round: u32,
+        since: u64,
+    },
+    Done,
+}
+
+/// The state of a run, apart from its clients and the network between its nodes.
+pub struct World {
+    pub plan: Plan,
+    pub lie: Lie,
+    /// Whether the consumers ask for fetch sessions.
+    pub has_fetch_sessions: bool,
+    pub random: Random,
+    pub now: u64,
+    pub events: Events,
+    pub hosts: Vec<Host>,
+    /// The messages that have gone astray, with their senders.
+    pub strays: Vec<(ShardId, ShardMessage)>,
+    pub connections: BTreeMap<u64, Connection>,
+    pub next_connection: u64,
+    pub next_correlation: i32,
+    pub topics: Topics,
+    pub checks: Checks,
+    pub report: Report,
+    pub trace: Trace,
+    pub phase: Phase,
+    /// When the faults stopped.
+    pub healed_at: u64,
+    pub produced_bytes: u64,
+    /// The last assignment that any member of a consumer group got. A planted bug uses it.
+    pub last_assignment: Bytes,
+    pub last_owned: Vec<PartitionId>,
+    /// Whether the settings of consumer groups were changed.
+    pub configured: bool,
+    /// The operator's changes of nodes and groups.
+    pub operations: Operations,
+    /// The releases of the nodes, and the cluster's level.
+    pub releases: Releases,
+    /// The replica that has lost files, and isn't filled again yet.
+    pub lost: Option<(usize, RaftGroupId)>,
+}
+
+impl World {
+    /// The start of a run.
+    pub fn new(options: &Options) -> World {
+        let mut random = Random::new(options.seed);
+        let mut plan = Plan::new(&mut random, options.nodes);
+        plan.secured = access::is_secured(options);
+        // Other runs would only cost time in the search for a planted bug of dense files.
+        let must_dwell = options.lie != Lie::Honest || options.transactions;
+        if options.settles && (must_dwell || random.chance(80)) {
+            plan.settles(&mut random, must_dwell);
+        }
+        if options.transactions {
+            plan.transacts(&mut random);
+        }
+        plan.may_keep(options.seed);
+        plan.provoke(options.lie);
+        let mut trace = Trace::new(options.print);
+        let seed = options.seed;
+        trace.event(0, &[seed], || format!("seed {seed}: {plan:?}"));
+        let hosts = (0..plan.nodes + plan.spares)
+            .map(|node| new_host(&plan, node, options.lie, &mut random))
+            .collect();
+        let mut world = World {
+            lie: options.lie,
+            // Lower seeds keep their runs, as some of them once found a bug.
+            has_fetch_sessions: seed >= access::SECURED_FROM && seed % 4 < 2,
+            random,
+            now: 0,
+            events: Events::default(),
+            hosts,
+            strays: Vec::new(),
+            connections: BTreeMap::new(),
+            next_connection: 1,
+            next_correlation: 1,
+            topics: Topics::default(),
+            checks: Checks::default(),
+            report: Report::default(),
+            trace,
+            phase: Phase::Faults,
+            healed_at: 0,
+            produced_bytes: 0,
+            last_assignment: Bytes::new(),
+            last_owned: Vec::new(),
+            configured: false,
+            operations: Operations::default(),
+            releases: Releases::new(options.seed, &plan),
+            lost: None,
+            plan,
+        };
+        let nodes = node_ids(&world.plan);
+        world.checks.consensus.begin(world.plan.groups, &nodes, world.releases.formed);
+        for host in &mut world.hosts {
+            host.disk.mark(world.releases.formed);
+        }
+        world
+    }
+
+    /// The checks, with all that they look at.
+    pub fn checker(&mut self) -> Checker<'_> {
+        let World { checks, hosts, topics, plan, report, trace, .. } = self;
+        Checker { checks, hosts, topics, plan, report, trace, lie: self.lie, now: self.now }
+    }
+
+    /// Lets an event happen after about this time.
+    pub fn after(&mut self, mean: u64, event: Event) {
+        self.events.push(self.now + self.random.around(mean), event);
+    }
+
+    /// Lets something happen to a shard, unless its process ends before.
+    pub fn schedule(&mut self, at: u64, place: Place, event: ShardEvent) {
+        self.events.push(at, Event::Shard { place, life: self.hosts[place.node].life, event });
+    }
+
+    /// Kills a node's present process at this time.
+    pub fn crash_at(&mut self, at: u64, node: usize) {
+        self.events.push(at, Event::CrashOf { node, life: self.hosts[node].life });
+    }
+
+    /// Both clocks of a node.
+    pub fn clocks(&self, node: usize) -> Now {
+        self.hosts[node].clocks(self.now)
+    }
+
+    /// Whether there are several nodes.
+    pub fn is_cluster(&self) -> bool {
+        self.plan.is_cluster()
+    }
+
+    /// A random node.
+    pub fn random_node(&mut self) -> usize {
+        match self.hosts.len() {
+            1 => 0,
+            nodes => self.random.below(nodes as u64) as usize,
+        }
+    }
+
+    /// A random shard of a random node.
+    pub fn random_place(&mut self) -> Place {
+        let node = self.random_node();
+        let shard = self.random.below(u64::from(self.hosts[node].shards)) as u16;
+        Place { node, shard }
+    }
+
+    /// Whether this process of a node still runs.
+    pub fn lives(&self, node: usize, life: u64) -> bool {
+        self.hosts[node].life == life && self.hosts[node].node.is_some()
+    }
+
+    /// Whether clients should continue to create load.
+    pub fn is_loaded(&self) -> bool {
+        self.phase == Phase::Faults
+    }
+
+    /// Whether every node must know everything that was true at this time, because the faults had
+    /// stopped long before.
+    pub fn is_calm_since(&self, at: u64) -> bool {
+        let has_faults = matches!(self.phase, Phase::Faults | Phase::Emptying);
+        !self.is_cluster() || !has_faults && at > self.healed_at + liveness::CALM
+    }
+}
+
+fn new_host(plan: &Plan, node: usize, lie: Lie, random: &mut Random) -> Host {
+    let groups = (0..plan.groups).filter(|group| holds(plan, node, RaftGroupId(*group)));
+    let disk = Disk::new(plan.segment_bytes, groups, lie);
+    if plan.nodes == 1 {
+        return Host::new(disk, plan.shards, 0, 1_000_000);
+    }
+    let shards = random.between(1, 3) as u16;
+    let clock_start = random.below(1000 * SECOND);
+    let clock_rate = 1_000_000 - plan.drift + random.below(2 * plan.drift + 1);
+    let mut host = Host::new(disk, shards, clock_start, clock_rate);
+    // A node that may join the cluster waits until then.
+    host.is_gone = node >= plan.nodes;
+    host
+}

@@ -1,0 +1,194 @@
+//! The driver's part for the disk: carries out what shards ask for, and reports the results.
+
+use crate::base::{Event, Lie, MS, Place};
+use crate::machine::Work;
+use crate::world::World;
+use hutong_core::journal::page::MemoryPage;
+use hutong_core::shard::input::Input;
+use hutong_core::shard::log::marker::is_marker;
+use hutong_core::shard::output::Output;
+use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteFor, WriteId};
+use hutong_protocol::model::position::Position;
+
+impl World {
+    /// A shard asks for a disk operation.
+    ///
+    /// # Errors
+    /// If it must not ask for that.
+    pub fn carry_to_disk(
+        &mut self,
+        place: Place,
+        output: Output<MemoryPage>,
+    ) -> Result<(), String> {
+        let node = place.node;
+        match output {
+            Output::WriteJournal { group, write, segment, at, ref page } => {
+                let told = || format!("  group {group} write {write} at {segment}:{at}");
+                self.trace.event(self.now, &[2, write.number, at], told);
+                let position = Position(segment.0 * self.plan.segment_bytes + at);
+                match write.purpose {
+                    WriteFor::Append => self.checks.consensus.wrote(node, group, position, page)?,
+                    WriteFor::Repair => {
+                        self.checks.consensus.repairs(node, group, position, page)?;
+                        self.hosts[node].repairing.insert((group, write), position);
+                    }
+                }
+            }
+            Output::ReadJournal { group, read, segment, at, bytes } => {
+                let told = || format!("  group {group} read {read} of {bytes} at {segment}:{at}");
+                self.trace.event(self.now, &[13, read.number, at], told);
+                self.report.counts.journal_reads += 1;
+                self.read_begins(place);
+            }
+            Output::RemoveSegment { group, segment } => self.removes(node, group, segment),
+            Output::WriteCheckpoint { group, position, ref bytes } => {
+                self.saves(node, group, position, is_marker(bytes));
+            }
+            Output::CreateGroup { group, .. } => {
+                let told = || format!("  group {group} comes to node {node}");
+                self.trace.event(self.now, &[11, u64::from(group.0)], told);
+                self.report.counts.groups_moved += 1;
+            }
+            Output::RemoveGroup { group, .. } => self.removes_group(node, group)?,
+            Output::WriteVote { .. }
+            | Output::CreateSegment { .. }
+            | Output::GrowSegment { .. }
+            | Output::RememberNodes { .. }
+            | Output::MarkDirectory { .. } => {}
+            other => return self.carry_to_dense(place, other),
+        }
+        let operation = self.hosts[node].disk.begin(output)?;
+        if let Some(report) = self.hosts[node].disk.early_report(operation) {
+            self.report_done(place, report);
+        }
+        let mean = if self.random.chance(50) { self.plan.write } else { self.plan.read };
+        let at = self.disk_done_at(node, mean);
+        self.events.push(at, Event::Disk { place, operation });
+        Ok(())
+    }
+
+    fn carry_to_dense(&mut self, place: Place, output: Output<MemoryPage>) -> Result<(), String> {
+        match output {
+            Output::RunJob(job) => self.run_job(place, job)?,
+            Output::HurryJob { group, lane } => self.hurry_job(place.node, group, lane),
+            // No simulated file outlives its removal.
+            Output::SetErasing { .. } => {}
+            Output::RemoveDense { group, file } => self.remove_dense(place.node, (group, file)),
+            Output::ReadDense { group, file, read, at, bytes } => {
+                let found = self.hosts[place.node].disk.dense.files.get(&(group, file));
+                if found.is_some_and(|found| at as usize + bytes > found.len()) {
+                    return Err(format!(
+                        "a read of {bytes} bytes at {at} leaves dense file {file}"
+                    ));
+                }
+                self.read_begins(place);
+                self.begin_work(place, Work::Read { name: (group, file), read, at, bytes });
+            }
+            other => return Err(format!("{other:?}, which nobody asked for")),
+        }
+        Ok(())
+    }
+
+    fn saves(
+        &mut self,
+        node: usize,
+        group: RaftGroupId,
+        position: Position,
+        awaits_snapshot: bool,
+    ) {
+        let told = || format!("  group {group} checkpoint at {position}");
+        self.trace.event(self.now, &[4, position.0], told);
+        self.report.counts.checkpoints += 1;
+        if awaits_snapshot {
+            self.report.counts.snapshots += 1;
+            if self.lost == Some((node, group)) {
+                // The node removes no segments for the entries that it has lost.
+                self.checks.consensus.lost(node, group);
+            }
+            self.checks.compaction.repaired.insert((node, group));
+        }
+    }
+
+    fn removes_group(&mut self, node: usize, group: RaftGroupId) -> Result<(), String> {
+        self.trace.event(self.now, &[12, u64::from(group.0)], || {
+            format!("  group {group} goes from node {node}")
+        });
+        if self.hosts[node].work.values().any(|work| work.is_job_of(group)) {
+            return Err(format!("group {group} is removed while one of its jobs is under way"));
+        }
+        self.checks.let_go(node, group);
+        let host = &mut self.hosts[node];
+        host.rotten.retain(|(of, _)| *of != group);
+        host.repairing.retain(|(of, _), _| *of != group);
+        Ok(())
+    }
+
+    fn removes(&mut self, node: usize, group: RaftGroupId, segment: SegmentId) {
+        self.trace.event(self.now, &[3, segment.0], || {
+            format!("  group {group} removes segment {segment}")
+        });
+        self.report.counts.segments_removed += 1;
+        self.bend_removal(node, group, segment);
+        let first = segment.0 * self.plan.segment_bytes;
+        let gone = first..first + self.plan.segment_bytes;
+        let host = &mut self.hosts[node];
+        host.unchecked.insert(group);
+        let before = host.rotten.len();
+        host.rotten.retain(|(of, position)| *of != group || !gone.contains(&position.0));
+        if host.rotten.len() < before {
+            // Requests that wait for the damaged data will soon be answered.
+            host.repaired_at = self.now;
+        }
+        self.checks.consensus.removed(node, group, gone);
+    }
+
+    pub fn disk_done(&mut self, place: Place, operation: u64) {
+        let host = &mut self.hosts[place.node];
+        if self.now < host.stalled_until || host.disk.is_behind(operation) {
+            let from = self.now.max(host.stalled_until);
+            let at = from + self.random.between(1, MS);
+            return self.events.push(at, Event::Disk { place, operation });
+        }
+        let fails =
+            host.failing_until > self.now && self.lie == Lie::Honest && self.random.chance(30);
+        let done = if fails {
+            host.failed_at = Some(self.now);
+            host.disk.fail(operation, &mut self.random)
+        } else {
+            host.disk.complete(operation, host.full_until > self.now)
+        };
+        if let Some(done) = done {
+            self.report_done(place, done);
+        }
+    }
+
+    fn report_done(&mut self, place: Place, input: Input<MemoryPage>) {
+        let (Place { node, shard }, percent) = (place, self.plan.vote_crash_percent);
+        match input {
+            _ if self.hosts[node].node.is_none() => return,
+            Input::JournalRead { .. } => self.read_ends(place),
+            Input::JournalWritten { group, write, result: Ok(()) } => {
+                self.repaired(node, group, write)
+            }
+            // A crash just after the vote was promised is most likely to reveal a forgotten vote.
+            Input::VoteWritten { .. } if percent > 0 && self.random.chance(percent) => {
+                let at = self.now + self.random.around(2 * MS);
+                self.crash_at(at, node);
+            }
+            _ => {}
+        }
+        let told = || format!("node {node}: {input:.90?}");
+        self.trace.event(self.now, &[7, node as u64, u64::from(shard)], told);
+        self.input(place, input);
+    }
+
+    /// A damaged entry was written again.
+    fn repaired(&mut self, node: usize, group: RaftGroupId, write: WriteId) {
+        let host = &mut self.hosts[node];
+        if let Some(position) = host.repairing.remove(&(group, write)) {
+            host.rotten.retain(|place| *place != (group, position));
+            host.repaired_at = self.now;
+            self.report.counts.repaired += 1;
+        }
+    }
+}
