@@ -23,6 +23,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/dense", &["journal", "kafka", "limits", "model", "partition"]),
     ("core/replica", &["journal", "limits", "model"]),
     ("core/metadata", &["limits", "model", "security"]),
+    ("core/partition", &["kafka::varint", "limits", "model"]),
     ("core/shard", CORE),
     ("core/coordinator", &["limits", "model", "replicated"]),
     ("core/transactions", &["limits", "model", "replicated"]),

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use hutong_protocol::kafka::varint::{put_signed, put_unsigned, take_signed, take_unsigned};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count};
 use hutong_protocol::model::position::Offset;
 
@@ -134,9 +135,9 @@ impl Block {
 
     fn push(&mut self, aborted: Aborted) {
         let step = aborted.producer_id.wrapping_sub(self.last.producer_id);
-        put_varint(&mut self.packed, (aborted.marker.0 - self.last.marker.0) as u64);
-        put_varint(&mut self.packed, (aborted.marker.0 - aborted.first.0) as u64);
-        put_varint(&mut self.packed, ((step << 1) ^ (step >> 63)) as u64);
+        put_unsigned(&mut self.packed, (aborted.marker.0 - self.last.marker.0) as u64);
+        put_unsigned(&mut self.packed, (aborted.marker.0 - aborted.first.0) as u64);
+        put_signed(&mut self.packed, step);
         self.note(aborted);
         if self.is_full() {
             self.packed.shrink_to_fit();
@@ -157,31 +158,8 @@ impl Block {
 }
 
 fn take_aborted(rest: &mut &[u8], before: Aborted) -> Option<Aborted> {
-    let marker = before.marker.0.checked_add_unsigned(take_varint(rest)?)?;
-    let first = marker.checked_sub_unsigned(take_varint(rest)?)?;
-    let zigzag = take_varint(rest)?;
-    let step = (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64);
-    let producer_id = before.producer_id.wrapping_add(step);
+    let marker = before.marker.0.checked_add_unsigned(take_unsigned(rest)?)?;
+    let first = marker.checked_sub_unsigned(take_unsigned(rest)?)?;
+    let producer_id = before.producer_id.wrapping_add(take_signed(rest)?);
     Some(Aborted { producer_id, first: Offset(first), marker: Offset(marker) })
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-fn take_varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let (byte, tail) = rest.split_first()?;
-        *rest = tail;
-        value |= u64::from(byte & 0x7f) << shift;
-        if *byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
 }

@@ -3,10 +3,10 @@
 use std::io;
 
 use super::compression::compress;
-use super::crc::crc32c;
 use super::record_batch::{
-    ATTRIBUTES_AT, BATCH_HEADER_BYTES, CODEC_NONE, CRC_AT, LENGTH_PREFIX_BYTES,
+    ATTRIBUTES_AT, BATCH_HEADER_BYTES, CODEC_NONE, LENGTH_PREFIX_BYTES, update_crc,
 };
+use super::varint::put_signed;
 
 /// The producer of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ fn build<'a>(
     for (record, headers) in records {
         record_bytes.clear();
         put_record(&mut record_bytes, &record, headers, count);
-        put_varint(&mut batch, record_bytes.len() as i64);
+        put_signed(&mut batch, record_bytes.len() as i64);
         batch.extend_from_slice(&record_bytes);
         max_timestamp = max_timestamp.max(base_timestamp + record.timestamp_delta_ms);
         count += 1;
@@ -111,19 +111,18 @@ fn build<'a>(
 fn with_length_and_crc(mut batch: Vec<u8>) -> Vec<u8> {
     let length = (batch.len() - LENGTH_PREFIX_BYTES) as i32;
     batch[8..12].copy_from_slice(&length.to_be_bytes());
-    let crc = crc32c(&batch[ATTRIBUTES_AT..]);
-    batch[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
+    update_crc(&mut batch);
     batch
 }
 
 fn put_record(out: &mut Vec<u8>, record: &NewRecord<'_>, headers: &[NewHeader], offset_delta: i32) {
     // The attributes of a single record have no meaning yet.
     out.push(0);
-    put_varint(out, record.timestamp_delta_ms);
-    put_varint(out, i64::from(offset_delta));
+    put_signed(out, record.timestamp_delta_ms);
+    put_signed(out, i64::from(offset_delta));
     put_field(out, record.key);
     put_field(out, record.value);
-    put_varint(out, headers.len() as i64);
+    put_signed(out, headers.len() as i64);
     for (name, value) in headers {
         put_field(out, Some(name));
         put_field(out, value.as_deref());
@@ -131,17 +130,6 @@ fn put_record(out: &mut Vec<u8>, record: &NewRecord<'_>, headers: &[NewHeader], 
 }
 
 fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
-    put_varint(out, field.map_or(-1, |bytes| bytes.len() as i64));
+    put_signed(out, field.map_or(-1, |bytes| bytes.len() as i64));
     out.extend_from_slice(field.unwrap_or_default());
-}
-
-/// Appends a signed varint. It uses zigzag encoding, so that small negative numbers are short as
-/// well.
-fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
 }

@@ -14,8 +14,8 @@ use std::ops::Range;
 use super::compression;
 use super::crc::crc32c;
 use super::record_batch::{
-    ATTRIBUTES_AT, BATCH_HEADER_BYTES, BatchHeader, CODEC_NONE, CRC_AT, LENGTH_PREFIX_BYTES,
-    MAX_TIMESTAMP_AT,
+    ATTRIBUTES_AT, BATCH_HEADER_BYTES, BatchHeader, CODEC_NONE, LENGTH_PREFIX_BYTES,
+    MAX_TIMESTAMP_AT, update_crc,
 };
 use super::record_check::NO_TIMESTAMP;
 use super::records::{RecordFront, record_front, take_record};
@@ -169,7 +169,6 @@ impl Kept {
         if !old.append_time() {
             batch[MAX_TIMESTAMP_AT..][..8].copy_from_slice(&self.max_timestamp.to_be_bytes());
         }
-        let crc = crc32c(&batch[ATTRIBUTES_AT..]);
-        batch[CRC_AT..][..4].copy_from_slice(&crc.to_be_bytes());
+        update_crc(batch);
     }
 }

@@ -7,10 +7,9 @@
 //! 70 value length 6   | version i16 = 0 | coordinator epoch i32            77 no headers
 //! ```
 
-use super::crc::crc32c;
 use super::record_batch::{
-    ATTRIBUTES_AT, BATCH_HEADER_BYTES, BatchHeader, CONTROL_BIT, CRC_AT, LENGTH_PREFIX_BYTES,
-    MAGIC_AT, TRANSACTIONAL_BIT,
+    BATCH_HEADER_BYTES, BatchHeader, CONTROL_BIT, LENGTH_PREFIX_BYTES, MAGIC_AT, TRANSACTIONAL_BIT,
+    update_crc,
 };
 
 /// The size of a marker.
@@ -52,8 +51,7 @@ impl Marker {
         batch[BATCH_HEADER_BYTES..].copy_from_slice(&RECORD);
         batch[TYPE_AT] = u8::from(self.commit);
         batch[COORDINATOR_EPOCH_AT..][..4].copy_from_slice(&self.coordinator_epoch.to_be_bytes());
-        let crc = crc32c(&batch[ATTRIBUTES_AT..]);
-        batch[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
+        update_crc(&mut batch);
         batch
     }
 

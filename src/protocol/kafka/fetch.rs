@@ -11,7 +11,8 @@
 
 use super::error_code::ErrorCode;
 use super::leader_hint::{NodeEndpoint, put_current_leader, put_endpoints};
-use super::wire::{begin_frame, end_frame, put_count, put_string, put_unsigned_varint};
+use super::varint::put_unsigned;
+use super::wire::{begin_frame, end_frame, put_count, put_string};
 
 /// The API key of Fetch.
 pub const FETCH_KEY: i16 = 1;
@@ -246,7 +247,7 @@ impl FetchResponseEncoder {
         // `finish` checks that a frame is shorter than 2 GiB.
         let length = records_bytes.min(i32::MAX as usize - 1) as u32;
         if self.flexible() {
-            put_unsigned_varint(&mut self.frame.bytes, length + 1);
+            put_unsigned(&mut self.frame.bytes, length + 1);
         } else {
             self.frame.bytes.extend_from_slice(&length.to_be_bytes());
         }

@@ -1,7 +1,8 @@
 //! Implements KIP-951: an error response names the new leader, so that the client needn't ask for
 //! it.
 
-use super::wire::{put_nullable_string, put_string, put_unsigned_varint, unsigned_varint_bytes};
+use super::varint::{put_unsigned, unsigned_bytes};
+use super::wire::{put_nullable_string, put_string};
 
 /// The address of a broker, which is a shard here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ impl NodeEndpoint<'_> {
     fn encoded_bytes(&self) -> usize {
         let string = |string: &str| {
             let bytes = string.len().min(i16::MAX as usize);
-            unsigned_varint_bytes(bytes as u32 + 1) + bytes
+            unsigned_bytes(bytes as u32 + 1) + bytes
         };
         4 + string(self.host) + 4 + self.rack.map_or(1, string) + 1
     }
@@ -43,8 +44,8 @@ pub(super) fn put_endpoints(out: &mut Vec<u8>, endpoints: &[NodeEndpoint<'_>]) {
     let count = endpoints.len() as u32 + 1;
     let elements: usize = endpoints.iter().map(NodeEndpoint::encoded_bytes).sum();
     out.extend_from_slice(&[1, 0]);
-    put_unsigned_varint(out, (unsigned_varint_bytes(count) + elements) as u32);
-    put_unsigned_varint(out, count);
+    put_unsigned(out, (unsigned_bytes(count) + elements) as u32);
+    put_unsigned(out, count);
     for endpoint in endpoints {
         endpoint.put(out);
     }

@@ -16,6 +16,7 @@
 //!   tools
 //! - `control_batch`: the marker that ends a transaction
 //! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
+//! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
 //! - `record_batch`, `record_check`, `compression`: read the header of a batch, count its records,
 //!   and decompress them
@@ -46,7 +47,16 @@ pub mod response_errors;
 pub mod snapshot_progress;
 pub mod topic_id_requests;
 pub mod unpack;
+pub mod varint;
 mod wire;
 
 #[cfg(test)]
 mod tests;
+
+use kafka_protocol::protocol::StrBytes;
+
+/// A text in the type that the protocol's messages use.
+#[inline]
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

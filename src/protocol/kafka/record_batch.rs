@@ -31,7 +31,7 @@ pub const BATCH_HEADER_BYTES: usize = 61;
 /// How many bytes the length field doesn't count: the base offset and the field itself.
 pub(super) const LENGTH_PREFIX_BYTES: usize = 12;
 pub(super) const MAGIC_AT: usize = 16;
-pub(super) const CRC_AT: usize = 17;
+const CRC_AT: usize = 17;
 pub(super) const ATTRIBUTES_AT: usize = 21;
 pub(super) const MAX_TIMESTAMP_AT: usize = 35;
 
@@ -392,6 +392,12 @@ fn set_timestamp(batch: &mut [u8], append_time_bit: u8, timestamp_ms: i64) {
     let attributes = &mut batch[ATTRIBUTES_AT + 1];
     *attributes = *attributes & !(APPEND_TIME_BIT as u8) | append_time_bit;
     batch[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&timestamp_ms.to_be_bytes());
+    update_crc(batch);
+}
+
+/// Computes the crc of a batch anew. `batch` must be the whole batch and nothing else.
+#[inline]
+pub fn update_crc(batch: &mut [u8]) {
     let crc = crc32c(&batch[ATTRIBUTES_AT..]);
     batch[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
 }

@@ -13,6 +13,8 @@
 
 use std::io::{BufRead, ErrorKind, Read};
 
+use super::varint::{Source, take_signed, take_varint};
+
 /// The position of a record in its batch, and whether it has a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordDeltas {
@@ -53,14 +55,9 @@ pub(super) fn record_front(records: &[u8]) -> Option<RecordFront<'_>> {
     Some(RecordFront { bytes, timestamp, offset, key, has_value })
 }
 
-/// Reads a signed varint. `None` if it is invalid.
-pub(super) fn take_number(bytes: &mut &[u8]) -> Option<i64> {
-    take_varint(bytes).ok()
-}
-
 /// Reads a field with its length. `None` if it is invalid, and `Some(None)` if it is null.
 pub(super) fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    match take_number(bytes)? {
+    match take_signed(bytes)? {
         -1 => Some(None),
         length => bytes.split_off(..usize::try_from(length).ok()?).map(Some),
     }
@@ -100,30 +97,6 @@ fn take_record_in_pieces(records: &mut impl BufRead) -> Result<RecordDeltas, Err
     let mut record = Pieces(records.take(record_bytes));
     let deltas = inside(&mut record)?;
     if record.0.limit() == 0 { Ok(deltas) } else { Err(ErrorKind::InvalidData) }
-}
-
-/// Where the bytes of a record come from.
-trait Source {
-    fn byte(&mut self) -> Result<u8, ErrorKind>;
-
-    /// Skips bytes without storing them.
-    fn skip(&mut self, bytes: u64) -> Result<(), ErrorKind>;
-}
-
-impl Source for &[u8] {
-    #[inline]
-    fn byte(&mut self) -> Result<u8, ErrorKind> {
-        let (first, rest) = self.split_first().ok_or(ErrorKind::UnexpectedEof)?;
-        *self = rest;
-        Ok(*first)
-    }
-
-    #[inline]
-    fn skip(&mut self, bytes: u64) -> Result<(), ErrorKind> {
-        let rest = usize::try_from(bytes).ok().and_then(|bytes| self.get(bytes..));
-        *self = rest.ok_or(ErrorKind::UnexpectedEof)?;
-        Ok(())
-    }
 }
 
 /// A reader that hands out a record in several pieces.
@@ -182,30 +155,4 @@ fn skip_field(record: &mut impl Source) -> Result<bool, ErrorKind> {
 #[inline(always)]
 fn take_length(bytes: &mut impl Source) -> Result<u64, ErrorKind> {
     u64::try_from(take_varint(bytes)?).map_err(|_| ErrorKind::InvalidData)
-}
-
-/// Reads a signed varint of at most 64 bits.
-#[inline(always)]
-fn take_varint(bytes: &mut impl Source) -> Result<i64, ErrorKind> {
-    // Most numbers of a record have one byte.
-    let mut value = u64::from(bytes.byte()?);
-    if value >= 0x80 {
-        value = take_long_varint(value & 0x7f, bytes)?;
-    }
-    Ok((value >> 1) as i64 ^ -((value & 1) as i64))
-}
-
-/// Reads the rest of a varint whose first byte has these bits.
-#[inline(always)]
-fn take_long_varint(mut value: u64, bytes: &mut impl Source) -> Result<u64, ErrorKind> {
-    let mut shift = 7;
-    while shift < 64 {
-        let byte = bytes.byte()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-        shift += 7;
-    }
-    Err(ErrorKind::InvalidData)
 }

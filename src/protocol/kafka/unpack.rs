@@ -5,7 +5,8 @@ use std::io::{ErrorKind, Read};
 
 use super::compression;
 use super::record_batch::{BATCH_HEADER_BYTES, BatchHeader, CODEC_NONE, crc_matches};
-use super::records::{take_field, take_number};
+use super::records::take_field;
+use super::varint::take_signed;
 
 /// Why the records of a batch can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,11 +81,11 @@ impl<'a> Unpacked<'a> {
 
 fn take_whole<'a>(records: &mut &'a [u8], batch: &BatchHeader) -> Option<Record<'a>> {
     let (_attributes, mut rest) = take_field(records)??.split_first()?;
-    let created = batch.base_timestamp.wrapping_add(take_number(&mut rest)?);
+    let created = batch.base_timestamp.wrapping_add(take_signed(&mut rest)?);
     let timestamp = if batch.append_time() { batch.max_timestamp } else { created };
-    let offset = batch.base_offset.checked_add(take_number(&mut rest)?)?;
+    let offset = batch.base_offset.checked_add(take_signed(&mut rest)?)?;
     let (key, value) = (take_field(&mut rest)?, take_field(&mut rest)?);
-    let header_count = take_number(&mut rest)?;
+    let header_count = take_signed(&mut rest)?;
     let (headers, mut unchecked) = (Headers(rest), Headers(rest));
     for _ in 0..header_count {
         unchecked.next()?;

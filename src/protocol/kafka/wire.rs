@@ -3,6 +3,7 @@
 //! The reader checks every step against the end of the frame; the writers append to a buffer.
 
 use super::decode_error::DecodeError;
+use super::varint::{put_unsigned, take_u32};
 
 /// A position in a frame, which never goes past the frame's end.
 #[derive(Clone, Copy, Debug)]
@@ -65,27 +66,7 @@ impl<'a> KafkaFields<'a> {
     /// Reads an unsigned varint of at most 32 bits.
     #[inline]
     pub(super) fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
-        let [first] = self.chunk()?;
-        if first < 0x80 {
-            return Ok(u32::from(first));
-        }
-        self.unsigned_varint_rest(u32::from(first & 0x7f))
-    }
-
-    fn unsigned_varint_rest(&mut self, first: u32) -> Result<u32, DecodeError> {
-        let mut value = first;
-        for shift in [7, 14, 21, 28] {
-            let [byte] = self.chunk()?;
-            // The crate would drop the bits above 32 and continue. Both must see the same value.
-            if shift == 28 && byte > 0x0f {
-                return Err(DecodeError::Malformed("a varint has more than 32 bits"));
-            }
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(DecodeError::Malformed("a varint has more than 5 bytes"))
+        take_u32(&mut self.rest)
     }
 
     /// Reads the bytes of a string, or `None` for null.
@@ -175,29 +156,13 @@ impl<'a> KafkaFields<'a> {
     }
 }
 
-/// Appends an unsigned varint.
-#[inline]
-pub(super) fn put_unsigned_varint(out: &mut Vec<u8>, mut value: u32) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-/// The size of a value that `put_unsigned_varint` writes.
-#[inline]
-pub(super) fn unsigned_varint_bytes(value: u32) -> usize {
-    (38 - (value | 1).leading_zeros() as usize) / 7
-}
-
 /// Appends an array's count.
 #[inline]
 pub(super) fn put_count(out: &mut Vec<u8>, flexible: bool, count: usize) {
     // The counts come from our own collections, whose limits are much lower.
     debug_assert!(count < i32::MAX as usize);
     if flexible {
-        put_unsigned_varint(out, count as u32 + 1);
+        put_unsigned(out, count as u32 + 1);
     } else {
         out.extend_from_slice(&(count as i32).to_be_bytes());
     }
@@ -208,7 +173,7 @@ pub(super) fn put_count(out: &mut Vec<u8>, flexible: bool, count: usize) {
 pub(super) fn put_string(out: &mut Vec<u8>, flexible: bool, string: &[u8]) {
     let string = &string[..string.len().min(i16::MAX as usize)];
     if flexible {
-        put_unsigned_varint(out, string.len() as u32 + 1);
+        put_unsigned(out, string.len() as u32 + 1);
     } else {
         out.extend_from_slice(&(string.len() as i16).to_be_bytes());
     }

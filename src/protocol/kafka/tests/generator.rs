@@ -3,7 +3,8 @@
 
 use super::super::api;
 use super::super::request_schemas::{self, Field, Kind, Struct};
-use super::super::wire::{put_count, put_string, put_unsigned_varint};
+use super::super::varint::put_unsigned;
+use super::super::wire::{put_count, put_string};
 use super::Numbers;
 
 pub(super) fn body(api_key: i16, version: i16, numbers: &mut Numbers) -> Vec<u8> {
@@ -105,10 +106,10 @@ impl Generator<'_> {
         if self.numbers.below(3) == 0 {
             fields.push((9000, vec![7; self.numbers.below(300) as usize]));
         }
-        put_unsigned_varint(&mut self.out, fields.len() as u32);
+        put_unsigned(&mut self.out, fields.len() as u32);
         for (tag, value) in fields {
-            put_unsigned_varint(&mut self.out, tag);
-            put_unsigned_varint(&mut self.out, value.len() as u32);
+            put_unsigned(&mut self.out, tag);
+            put_unsigned(&mut self.out, value.len() as u32);
             self.out.extend_from_slice(&value);
         }
     }
