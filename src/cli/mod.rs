@@ -12,6 +12,7 @@
 //!   is the group's member
 //! - `escapes`: the escapes in the formats and separators of these two
 //! - `limits`: the limits of these two
+//! - `retry`: how long these two keep trying
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
@@ -40,6 +41,7 @@ mod man;
 mod output;
 mod produce;
 mod quota;
+mod retry;
 mod serve;
 mod top;
 mod topic;

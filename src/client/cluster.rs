@@ -11,11 +11,12 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
 use super::login::{Login, LoginArgs};
 use crate::connection::{Connection, Endpoint, error_name};
 use hutong_protocol::kafka::error_code::ErrorCode;
+pub use hutong_protocol::kafka::text;
 
 /// How often the controller is looked for. It may just be moving.
 const CONTROLLER_TRIES: u32 = 6;
@@ -217,7 +218,8 @@ impl Cluster {
 /// Connects to one broker, from any thread.
 pub struct Dialer {
     id: i32,
-    at: Endpoint,
+    /// Where the broker listens.
+    pub at: Endpoint,
     timeout: Duration,
     login: Login,
 }
@@ -233,9 +235,4 @@ impl Dialer {
 /// A topic's name in the type that the protocol uses.
 pub fn topic(name: &str) -> TopicName {
     TopicName(text(name))
-}
-
-/// A text in the type that the protocol uses.
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

@@ -19,10 +19,11 @@ use anyhow::{Context, Result};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use super::retry::RetryArgs;
 use format::Format;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::command_line::signals::stop_on_signal;
-use hutong_client::records::retry::{Interrupted, Patience, RetryArgs};
+use hutong_client::records::retry::Interrupted;
 use position::Position;
 
 #[derive(Debug, Args)]
@@ -94,7 +95,7 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
     let cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
-    match session::run(args, cluster, Patience::new(args.retry.limit(), stop, super::complain)) {
+    match session::run(args, cluster, args.retry.patience(stop)) {
         Err(error) if error.is::<Interrupted>() => Ok(()),
         outcome => outcome.with_context(|| format!("can't consume topic {}", args.topic)),
     }

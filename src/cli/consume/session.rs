@@ -19,10 +19,8 @@ use crate::cli::output::StdoutClosed;
 use hutong_client::cluster::Cluster;
 use hutong_client::group::member::Member;
 use hutong_client::records::leaders::Leaders;
-use hutong_client::records::retry::{Interrupted, Patience};
+use hutong_client::records::retry::{Interrupted, Patience, TICK};
 
-/// How often the main thread looks for signals and for work that is due.
-const TICK: Duration = Duration::from_millis(50);
 /// How often a topic that doesn't exist yet is asked for.
 const TOPIC_PAUSE: Duration = Duration::from_millis(300);
 

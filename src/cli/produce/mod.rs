@@ -24,9 +24,9 @@ use clap::{Args, ValueEnum};
 use super::complain;
 use super::escapes::Separator;
 use super::output::plural;
+use super::retry::RetryArgs;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::produce::{SendOptions, Sender};
-use hutong_client::records::retry::{Patience, RetryArgs};
 use hutong_protocol::kafka::record_batch::NewHeader;
 use queue::Queue;
 use receipts::Printer;
@@ -115,7 +115,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let failed = || format!("can't write to topic {topic}");
     let options =
         SendOptions { topic, needed_partition: args.partition, codec: args.compression as u8 };
-    let patience = Patience::new(args.retry.limit(), Arc::default(), complain);
+    let patience = args.retry.patience(Arc::default());
     let printer = Printer { args: &args, print_offsets: args.print_offsets };
     let mut sender =
         Sender::new(args.connect.connect()?, options, patience, printer).with_context(failed)?;

@@ -141,11 +141,9 @@ impl Connection {
         timeout: Duration,
         login: &Login,
     ) -> Result<Connection, ClientError> {
-        let socket = dial(at, timeout.min(CONNECT_TIMEOUT))
-            .map_err(|cause| ClientError::Unreachable { at: at.clone(), cause })?;
         let mut connection = Connection {
             at: at.clone(),
-            stream: secure::stream(socket, at, login)?,
+            stream: secure::stream(dial(at, timeout)?, at, login)?,
             login: login.clone(),
             session: None,
             is_admitted: false,
@@ -291,10 +289,13 @@ impl Connection {
     /// Sends a request and returns the response without its header.
     fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<Bytes, ClientError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        let frame = encode(request, version, self.correlation_id).map_err(|cause| {
-            let (at, what, cause) = (self.at.clone(), name::<R>(), cause.to_string());
-            ClientError::Unwritable { at, what, cause }
-        })?;
+        let mut frame = Vec::new();
+        put_frame(&mut frame, version, self.correlation_id, "hutong", request).map_err(
+            |cause| {
+                let (at, what, cause) = (self.at.clone(), name::<R>(), cause.to_string());
+                ClientError::Unwritable { at, what, cause }
+            },
+        )?;
         let deadline = Instant::now() + self.timeout;
         self.is_broken = true;
         let answer = self
@@ -343,7 +344,13 @@ fn name<R: Request>() -> &'static str {
     last.strip_suffix("Request").unwrap_or(last)
 }
 
-fn dial(at: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
+/// Makes a TCP connection and sends nothing. Tries each address of the host's name.
+pub fn dial(at: &Endpoint, timeout: Duration) -> Result<TcpStream, ClientError> {
+    try_addresses(at, timeout.min(CONNECT_TIMEOUT))
+        .map_err(|cause| ClientError::Unreachable { at: at.clone(), cause })
+}
+
+fn try_addresses(at: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "the name has no address");
     for address in (at.host.as_str(), at.port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, timeout) {
@@ -359,28 +366,36 @@ fn dial(at: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
     Err(failure)
 }
 
-/// The start of a request's frame: four bytes for its length, still 0, and the header.
-pub fn frame_head<R: Request>(
+/// Appends the start of a request's frame: four bytes for its length, still 0, and the header.
+pub fn put_frame_head<R: Request>(
+    out: &mut Vec<u8>,
     version: i16,
     correlation_id: i32,
     client_id: &'static str,
-) -> anyhow::Result<Vec<u8>> {
+) -> anyhow::Result<()> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
         .with_client_id(Some(StrBytes::from_static_str(client_id)));
-    let mut head = vec![0; 4];
-    header.encode(&mut head, R::header_version(version))?;
-    Ok(head)
+    out.extend([0; 4]);
+    header.encode(out, R::header_version(version))
 }
 
-fn encode<R: Request>(request: &R, version: i16, correlation_id: i32) -> anyhow::Result<Vec<u8>> {
-    let mut frame = frame_head::<R>(version, correlation_id, "hutong")?;
-    request.encode(&mut frame, version)?;
-    let length = u32::try_from(frame.len() - 4)?;
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    Ok(frame)
+/// Appends the complete frame of a request.
+pub fn put_frame<R: Request>(
+    out: &mut Vec<u8>,
+    version: i16,
+    correlation_id: i32,
+    client_id: &'static str,
+    request: &R,
+) -> anyhow::Result<()> {
+    let at = out.len();
+    put_frame_head::<R>(out, version, correlation_id, client_id)?;
+    request.encode(out, version)?;
+    let length = u32::try_from(out.len() - at - 4)?;
+    out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+    Ok(())
 }
 
 fn read_frame(stream: &mut ClientStream, deadline: Instant) -> io::Result<Bytes> {

@@ -22,6 +22,10 @@ const MANY_GROUPS_FROM: i16 = 8;
 /// The first version of OffsetFetch that can wait for transactions.
 const STABLE_FROM: i16 = 7;
 
+/// The key types by which FindCoordinator asks about a group and about a transactional id.
+pub const GROUP_KEY: i8 = 0;
+pub const TRANSACTION_KEY: i8 = 1;
+
 /// How often such a broker is asked, and the first pause in between.
 const TRIES: u32 = 6;
 const PAUSE: Duration = Duration::from_millis(150);
@@ -61,8 +65,8 @@ impl Subject<'_> {
     /// Finds the coordinator's broker id.
     pub fn coordinator(self, cluster: &mut Cluster) -> anyhow::Result<i32> {
         let (key_type, noun, id) = match self {
-            Subject::Group(id) => (0, "group", id),
-            Subject::Transaction(id) => (1, "transaction", id),
+            Subject::Group(id) => (GROUP_KEY, "group", id),
+            Subject::Transaction(id) => (TRANSACTION_KEY, "transaction", id),
         };
         // This gets the brokers' addresses.
         cluster.metadata(Some(&[]))?;
@@ -72,7 +76,9 @@ impl Subject<'_> {
                 ErrorCode::COORDINATOR_LOAD_IN_PROGRESS | ErrorCode::COORDINATOR_NOT_AVAILABLE
             )
         };
-        let found = patiently(|| find(cluster, key_type, id), is_early)?;
+        let ask =
+            || find(cluster, key_type, &[id])?.pop().context("the answer names no coordinator");
+        let found = patiently(ask, is_early)?;
         check(found.error_code, found.error_message.as_ref())
             .with_context(|| format!("can't find the coordinator of {noun} {}", printable(id)))?;
         Ok(*found.node_id)
@@ -102,18 +108,22 @@ impl Subject<'_> {
     }
 }
 
-fn find(cluster: &mut Cluster, key_type: i8, id: &str) -> anyhow::Result<Coordinator> {
+/// Asks once for the coordinators of these groups or transactional ids.
+pub fn find(cluster: &mut Cluster, key_type: i8, ids: &[&str]) -> anyhow::Result<Vec<Coordinator>> {
     let request = FindCoordinatorRequest::default().with_key_type(key_type);
-    let connection = cluster.any();
-    if connection.version::<FindCoordinatorRequest>()? < MANY_KEYS_FROM {
-        let answer = connection.send(&request.with_key(text(id)))?;
-        return Ok(Coordinator::default()
+    let (connection, keys) = (cluster.any(), ids.iter().map(|id| text(id)));
+    if connection.version::<FindCoordinatorRequest>()? >= MANY_KEYS_FROM {
+        return Ok(connection.send(&request.with_coordinator_keys(keys.collect()))?.coordinators);
+    }
+    let one_by_one = keys.map(|key| {
+        let answer = connection.send(&request.clone().with_key(key.clone()))?;
+        Ok(Coordinator::default()
+            .with_key(key)
             .with_node_id(answer.node_id)
             .with_error_code(answer.error_code)
-            .with_error_message(answer.error_message));
-    }
-    let mut answer = connection.send(&request.with_coordinator_keys(vec![text(id)]))?;
-    answer.coordinators.pop().context("the answer names no coordinator")
+            .with_error_message(answer.error_message))
+    });
+    one_by_one.collect()
 }
 
 /// All committed offsets of a group.

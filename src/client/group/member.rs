@@ -23,7 +23,7 @@ use crate::connection::{check, code_of};
 use crate::group::coordinator::{Subject, fetch_offsets, group_id};
 use crate::group::member_data::{Subscription, assigned, assignment_bytes, subscription_bytes};
 use crate::records::leaders::REFRESH;
-use crate::records::retry::Patience;
+use crate::records::retry::{Patience, TICK};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 const PROTOCOL_TYPE: &str = "consumer";
@@ -34,8 +34,6 @@ const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 const REBALANCE_WAIT: Duration = Duration::from_secs(310);
 /// How often offsets are asked for while a transaction may still change them.
 const UNSTABLE_PAUSE: Duration = Duration::from_millis(200);
-/// How often a member that waits for a rebalance looks whether it must stop.
-const TICK: Duration = Duration::from_millis(50);
 /// The time between heartbeats, and between commits.
 const BEAT: Duration = Duration::from_secs(1);
 /// Cooperative members hand over partitions in a second round, after a heartbeat of theirs.

@@ -175,14 +175,14 @@ impl Properties {
                 .or(jaas.options.get(option).map(String::as_str))
         };
         let client = value("client.id", "clientId").zip(value("client.secret", "clientSecret"));
-        let client = client.context(
+        let (id, secret) = client.context(
             "the identity provider needs sasl.oauthbearer.client.id and \
              sasl.oauthbearer.client.secret, or clientId and clientSecret in sasl.jaas.config",
         )?;
         // Java has the provider's CAs among the options of the login module.
         let ca = Properties(jaas.options.clone()).pem(&CA)?;
         let ca = ca.or(self.pem(&["https.ca.pem", "https.ca.location"])?);
-        let provider = Provider::new(url, client, value("scope", "scope"), ca.as_ref())?;
+        let provider = Provider::new(url, id, secret, value("scope", "scope"), ca.as_ref())?;
         Ok(Source::Provider(Box::new(provider)))
     }
 

@@ -77,7 +77,8 @@ impl Provider {
     /// Checks the settings. Nothing is sent yet. Without `ca`, the CAs of the system are trusted.
     pub fn new(
         url: &str,
-        (id, secret): (&str, &str),
+        id: &str,
+        secret: &str,
         scope: Option<&str>,
         ca: Option<&Pem>,
     ) -> Result<Provider> {

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
-use clap::Args;
 use kafka_protocol::ResponseError;
 
 use crate::connection::{ClientError, code_of};
@@ -14,23 +13,11 @@ use crate::connection::{ClientError, code_of};
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// How often a thread that waits looks whether it must stop, or whether work is due.
+pub const TICK: Duration = Duration::from_millis(50);
+
 /// Shorter trouble, such as an election, isn't worth a line.
 const SILENCE: Duration = Duration::from_secs(3);
-
-// This is no doc comment, because clap would show it instead of the command's own description.
-#[derive(Debug, Args)]
-pub struct RetryArgs {
-    /// How long to keep trying when a broker fails or a leader changes
-    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
-    retry_for: u32,
-}
-
-impl RetryArgs {
-    /// How long to keep trying.
-    pub fn limit(&self) -> Duration {
-        Duration::from_secs(self.retry_for.into())
-    }
-}
 
 /// The user has asked to stop while the command was waiting.
 #[derive(Debug, thiserror::Error)]
@@ -41,6 +28,8 @@ pub struct Interrupted;
 #[derive(Clone, Debug)]
 pub struct Patience {
     limit: Duration,
+    /// The option that sets the limit.
+    option: Option<&'static str>,
     failing_since: Option<Instant>,
     has_warned: bool,
     stop: Arc<AtomicBool>,
@@ -50,7 +39,12 @@ pub struct Patience {
 impl Patience {
     /// Waiting ends early once `stop` is set. `warn` gets a line about trouble that lasts.
     pub fn new(limit: Duration, stop: Arc<AtomicBool>, warn: fn(&str)) -> Patience {
-        Patience { limit, failing_since: None, has_warned: false, stop, warn }
+        Patience { limit, option: None, failing_since: None, has_warned: false, stop, warn }
+    }
+
+    /// Lets the last error name the option that sets the limit.
+    pub fn set_by(self, option: &'static str) -> Patience {
+        Patience { option: Some(option), ..self }
     }
 
     /// Tells the user of trouble that doesn't end the work.
@@ -77,7 +71,8 @@ impl Patience {
         let lasted = self.failing_since.get_or_insert_with(Instant::now).elapsed();
         let seconds = self.limit.as_secs();
         if lasted >= self.limit {
-            return Err(error.context(format!("gave up after {seconds} s (--retry-for)")));
+            let option = self.option.map(|option| format!(" ({option})")).unwrap_or_default();
+            return Err(error.context(format!("gave up after {seconds} s{option}")));
         }
         if lasted >= SILENCE && !std::mem::replace(&mut self.has_warned, true) {
             self.warn(&format!("{error:#}; trying again for up to {seconds} s"));

@@ -11,10 +11,10 @@ use hutong_client::connection::Endpoint;
 use hutong_client::login::Login;
 use hutong_node::config::{allowed_cpus, cpu_list};
 
-use crate::pace::Spacing;
+use crate::pace::{Pace, Spacing};
 use crate::payload::Source;
 use crate::report::LogFile;
-use crate::routes::TopicWish;
+use crate::topic::Topic;
 
 /// Where the cluster is, asked alike in all commands.
 #[derive(Args, Clone, Debug)]
@@ -65,7 +65,7 @@ pub struct TargetArgs {
 }
 
 /// How the topic is made if it isn't there.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Copy, Debug)]
 pub struct NewTopicArgs {
     /// Partitions it is made with, or must have [default: 1, or what it has]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=1_000_000))]
@@ -165,27 +165,19 @@ impl PlaceArgs {
     }
 }
 
-impl TargetArgs {
-    /// The topic for a workload that writes to it.
-    pub fn wish(&self, created: &NewTopicArgs, login: Login) -> TopicWish {
-        let &NewTopicArgs { partitions, replication } = created;
-        TopicWish { partitions, replication, create: true, ..self.wish_to_read(login) }
-    }
-
-    /// The topic for a workload that only reads it.
-    pub fn wish_to_read(&self, login: Login) -> TopicWish {
-        TopicWish {
-            brokers: self.place.bootstrap.brokers.clone(),
-            login,
-            name: self.topic.clone(),
-            partitions: None,
-            create: false,
-            replication: -1,
-        }
+impl Bootstrap {
+    /// The topic with this name in that cluster.
+    pub fn topic(&self, name: &str, login: Login) -> Topic {
+        Topic { brokers: self.brokers.clone(), login, name: name.to_owned() }
     }
 }
 
 impl SendArgs {
+    /// When requests are sent.
+    pub fn pace(&self) -> Pace {
+        Pace::new(self.rate, self.in_flight, self.spacing, self.seed)
+    }
+
     /// The settings for JSON.
     pub fn settings(&self) -> serde_json::Value {
         serde_json::json!({

@@ -20,7 +20,7 @@ use serde::Serialize;
 use crate::args::{Bootstrap, UsageError, at_least_one, rate, time};
 use crate::process::{cpu_of, memory_of};
 use crate::report::histogram;
-use crate::routes::ANSWER_TIMEOUT;
+use crate::topic::ANSWER_TIMEOUT;
 use hutong_client::connection::{Connection, Endpoint};
 use hutong_client::login::{Login, LoginArgs};
 use hutong_hist::summary::Summary as Percentiles;

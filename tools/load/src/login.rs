@@ -1,16 +1,14 @@
 //! Makes connections that are logged in, and tells a broker's refusal from a broken connection.
 //! Only the second is worth another try.
 
-use std::io;
-
 use anyhow::Context;
-use hutong_client::connection::{ClientError, Endpoint};
+use hutong_client::connection::{ClientError, Endpoint, dial};
 use hutong_client::login::Login;
 use hutong_protocol::security::names::Protocol;
 
 use crate::net::connection::Connection;
 use crate::net::renewal::Renewal;
-use crate::routes::{ANSWER_TIMEOUT, connect};
+use crate::topic::ANSWER_TIMEOUT;
 
 /// The broker's ACLs don't allow this operation on the topic of the run.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -25,11 +23,6 @@ impl Denied {
     pub const DESCRIBE: Denied = Denied("describe");
     pub const READ: Denied = Denied("read");
     pub const WRITE: Denied = Denied("write to");
-
-    /// The denial that a client has wrapped into this error, if it is one.
-    pub fn inside(error: &io::Error) -> Option<Denied> {
-        error.get_ref()?.downcast_ref().copied()
-    }
 }
 
 /// Connects and logs in. This blocks, but the connection that it returns doesn't.
@@ -39,7 +32,7 @@ impl Denied {
 pub fn open(at: &Endpoint, login: &Login) -> anyhow::Result<Connection> {
     let connection = if login.protocol() == Protocol::Plaintext {
         // Nothing is sent, because the server may speak another protocol than Kafka's.
-        Connection::new(connect(at)?, None, None)
+        Connection::new(dial(at, ANSWER_TIMEOUT)?, None, None)
     } else {
         let (stream, lifetime) = login.connect(at, ANSWER_TIMEOUT)?;
         let (socket, tls) = stream.into_parts();
@@ -48,7 +41,7 @@ pub fn open(at: &Endpoint, login: &Login) -> anyhow::Result<Connection> {
     connection.with_context(|| format!("can't use a connection to {at}"))
 }
 
-/// Whether the broker has refused the login or a right.
+/// Whether the broker has refused the login.
 pub fn is_refusal(error: &anyhow::Error) -> bool {
-    error.is::<Denied>() || error.downcast_ref().is_some_and(ClientError::is_refusal)
+    error.downcast_ref().is_some_and(ClientError::is_refusal)
 }

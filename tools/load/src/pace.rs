@@ -4,6 +4,11 @@
 //! slow it down, and each request that should have been sent meanwhile counts with its whole wait.
 //! Without that, the latencies would look better than they are ("coordinated omission").
 
+use std::collections::VecDeque;
+
+/// How many requests are in flight by default, to send as fast as possible.
+const IN_FLIGHT: usize = 4096;
+
 /// How requests are spread over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Spacing {
@@ -53,22 +58,52 @@ impl Arrivals {
     }
 }
 
-/// When a producer sends.
+/// When the producers of a run send.
 #[derive(Clone, Copy, Debug)]
 pub enum Pace {
-    /// Open loop: it sends when a request is due, whatever the responses do.
-    Open,
-    /// Closed loop: it sends when fewer requests than this are in flight.
+    /// Open loop: `rate` requests a second are due for all of them together, whatever the responses
+    /// do.
+    Open { rate: f64, spacing: Spacing, seed: u64 },
+    /// Closed loop: each sends when fewer requests than this are in flight.
     Closed { in_flight: usize },
 }
 
 impl Pace {
-    /// How many requests a client may send now, of which `due` wait to be sent and `unanswered`
-    /// for a response.
-    pub fn left(self, due: usize, unanswered: usize) -> usize {
-        match self {
-            Pace::Closed { in_flight } => in_flight.saturating_sub(unanswered),
-            Pace::Open => due,
+    /// An open loop if there is a rate, and else a closed one.
+    pub fn new(rate: Option<f64>, in_flight: Option<usize>, spacing: Spacing, seed: u64) -> Pace {
+        match rate {
+            Some(rate) => Pace::Open { rate, spacing, seed },
+            None => Pace::Closed { in_flight: in_flight.unwrap_or(IN_FLIGHT) },
+        }
+    }
+
+    /// The rate of an open loop.
+    pub fn rate(self) -> Option<f64> {
+        if let Pace::Open { rate, .. } = self { Some(rate) } else { None }
+    }
+
+    /// The requests that are due for a worker. `part` is its part of the clients in an open loop.
+    pub fn arrivals(self, part: f64, begin: u64, worker: usize) -> Option<Arrivals> {
+        let Pace::Open { rate, spacing, seed } = self else { return None };
+        Some(Arrivals::new(rate * part, spacing, begin, seed.wrapping_add(worker as u64)))
+    }
+}
+
+/// The requests of one client that wait to be sent, and those that wait for a response.
+#[derive(Debug)]
+pub struct Window {
+    pub pace: Pace,
+    /// In an open loop, when each request was due that hasn't been sent yet.
+    pub due: VecDeque<u64>,
+    pub unanswered: usize,
+}
+
+impl Window {
+    /// How many requests the client may send now.
+    pub fn room(&self) -> usize {
+        match self.pace {
+            Pace::Closed { in_flight } => in_flight.saturating_sub(self.unanswered),
+            Pace::Open { .. } => self.due.len(),
         }
     }
 }

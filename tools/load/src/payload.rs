@@ -6,13 +6,11 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
+use hutong_client::records::now_ms;
 use hutong_protocol::kafka::partitioner::partition_of_key;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
-
-use crate::compress::{Codec, compress};
+use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
 
 /// How much memory all batches together may take.
 const POOL_BYTES_MAX: usize = 32 << 20;
@@ -28,6 +26,16 @@ pub enum Source {
     Zero,
     /// Consecutive pieces of a file. After its end they start from the front again.
     File(PathBuf),
+}
+
+/// A codec, with Kafka's number for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Codec {
+    None = 0,
+    Gzip = 1,
+    Snappy = 2,
+    Lz4 = 3,
+    Zstd = 4,
 }
 
 /// The shape of the records.
@@ -124,9 +132,8 @@ impl Values {
             }
             Source::Random | Source::Zero => Vec::new(),
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let random = fastrand::Rng::with_seed(seed);
-        Ok(Values { random, file, at: 0, now_ms: now.as_millis() as i64 })
+        Ok(Values { random, file, at: 0, now_ms: now_ms() })
     }
 
     fn value(&mut self, shape: &Shape) -> Vec<u8> {
@@ -151,9 +158,11 @@ impl Values {
     ) -> Vec<u8> {
         let records: Vec<(Option<Vec<u8>>, Vec<u8>)> =
             (0..shape.batch_records).map(|_| (key(&mut self.random), self.value(shape))).collect();
-        let records: Vec<(Option<&[u8]>, &[u8])> =
-            records.iter().map(|(key, value)| (key.as_deref(), value.as_slice())).collect();
-        compress(build_batch(&records, self.now_ms, Producer::NONE), shape.codec)
+        let records = records.iter().map(|(key, value)| {
+            (NewRecord { key: key.as_deref(), value: Some(value), timestamp_delta_ms: 0 }, &[][..])
+        });
+        build_full_batch(records, self.now_ms, Producer::NONE, shape.codec as u8)
+            .expect("writing to memory doesn't fail")
     }
 }
 

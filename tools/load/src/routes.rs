@@ -1,52 +1,9 @@
-//! Finds out which broker leads which partition, and does everything else that must wait for a
-//! response.
-//!
-//! Workers never block. A thread of its own makes connections, asks for the leaders, and passes the
-//! results to them.
+//! Which broker leads which partition, and which partitions each client uses.
 
-use std::collections::BTreeMap;
-use std::net::{TcpStream, ToSocketAddrs};
-use std::time::{Duration, Instant};
-use std::{slice, thread};
+use kafka_protocol::messages::MetadataResponse;
 
-use anyhow::{Context, anyhow, bail};
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{CreateTopicsRequest, MetadataResponse};
-
-use crate::login::Denied;
-use crate::offsets::{End, offsets};
-use hutong_client::cluster::{Cluster, topic};
-use hutong_client::connection::{Endpoint, error_name};
-use hutong_client::login::Login;
-use hutong_protocol::kafka::error_code::ErrorCode;
-
-/// How long to wait for a response about the cluster.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to wait for a TCP connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a new topic may take until it has its leaders.
-const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause between two tries.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How long a broker may be unreachable before the run gives up.
-pub const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
-
-/// The topic that a workload needs.
-#[derive(Clone, Debug)]
-pub struct TopicWish {
-    /// Any brokers of the cluster. The first that answers is asked.
-    pub brokers: Vec<Endpoint>,
-    pub login: Login,
-    pub name: String,
-    /// How many partitions the topic is created with, or must have. `None` means one, or as many as
-    /// it has.
-    pub partitions: Option<i32>,
-    /// Whether it may be created.
-    pub create: bool,
-    /// How many replicas each partition gets if the topic is created. -1 means the broker's
-    /// default.
-    pub replication: i16,
-}
+use hutong_client::cluster::Cluster;
+use hutong_client::connection::Endpoint;
 
 /// Which partitions a client uses. Clients are spread evenly over the brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +30,24 @@ impl Routes {
         Routes { leaders: vec![Some(broker)], epochs: vec![0] }
     }
 
+    /// The leaders that the cluster has just named for one topic. `None` if it doesn't know it.
+    pub fn of(cluster: &Cluster, metadata: &MetadataResponse) -> Option<Routes> {
+        let partitions =
+            &metadata.topics.first().filter(|it| !it.partitions.is_empty())?.partitions;
+        let (mut leaders, mut epochs) = (vec![None; partitions.len()], vec![-1; partitions.len()]);
+        for partition in partitions {
+            let number = usize::try_from(partition.partition_index).ok()?;
+            *leaders.get_mut(number)? = cluster.dialer(*partition.leader_id).ok().map(|it| it.at);
+            epochs[number] = partition.leader_epoch;
+        }
+        Some(Routes { leaders, epochs })
+    }
+
+    /// Whether each partition has a leader.
+    pub fn is_complete(&self) -> bool {
+        self.leaders.iter().all(Option::is_some)
+    }
+
     /// How many partitions the topic has.
     pub fn partitions(&self) -> usize {
         self.leaders.len()
@@ -95,13 +70,6 @@ impl Routes {
         self
     }
 
-    /// The partitions that a broker leads.
-    pub fn led_by(&self, broker: &Endpoint) -> impl Iterator<Item = u32> {
-        let leads = move |leader: &Option<Endpoint>| leader.as_ref() == Some(broker);
-        let led = self.leaders.iter().enumerate().filter(move |(_, leader)| leads(leader));
-        led.map(|(partition, _)| partition as u32)
-    }
-
     /// The brokers that lead partitions, each once, in the order of their first partitions.
     pub fn brokers(&self) -> Vec<&Endpoint> {
         let mut brokers: Vec<&Endpoint> = Vec::new();
@@ -122,192 +90,19 @@ impl Routes {
     /// A client's broker, and the partitions that it uses there. `None` if no partition has a
     /// leader.
     pub fn pick(&self, share: Share) -> Option<(Endpoint, Vec<u32>)> {
-        match share {
-            Share::All { client } => self.share(client),
-            Share::Part { client, of } => {
-                let (broker, led) = self.share(client)?;
-                let brokers = self.brokers().len();
-                let here = of.saturating_sub(client % brokers).div_ceil(brokers).max(1);
-                let mine = led.into_iter().skip(client / brokers).step_by(here).collect();
-                Some((broker, mine))
-            }
-        }
-    }
-
-    /// The broker of client number `client`, and the partitions that it sends to. Clients are
-    /// spread evenly over the brokers, and each sends to all partitions that its broker leads.
-    /// `None` if no partition has a leader.
-    pub fn share(&self, client: usize) -> Option<(Endpoint, Vec<u32>)> {
+        let (Share::All { client } | Share::Part { client, .. }) = share;
         let brokers = self.brokers();
-        let broker = (*brokers.get(client % brokers.len().max(1))?).clone();
-        let partitions = self.led_by(&broker).collect();
-        Some((broker, partitions))
-    }
-}
-
-/// Finds or creates the topic, and waits until each partition has a leader that knows about it.
-///
-/// # Errors
-/// A message, if no broker can be reached, the topic can't be created, or it has another number of
-/// partitions.
-pub fn prepare(wish: &TopicWish) -> anyhow::Result<Routes> {
-    let mut cluster = reach(&wish.brokers, &wish.login)?;
-    let mut created = false;
-    let deadline = Instant::now() + LEADERS_TIMEOUT;
-    loop {
-        let metadata = cluster.metadata(Some(std::slice::from_ref(&wish.name)))?;
-        if metadata
-            .topics
-            .iter()
-            .any(|topic| ErrorCode(topic.error_code) == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
-        {
-            bail!(Denied::DESCRIBE);
-        }
-        match routes_of(&metadata, &wish.name) {
-            Some(routes) if routes.leaders.iter().all(Option::is_some) => {
-                let (have, want) = (routes.partitions(), wish.partitions);
-                if want.is_some_and(|want| want as usize != have) {
-                    bail!(
-                        "topic {} has {have} partition{}, not {}; choose another --topic, or \
-                         leave --partitions out",
-                        wish.name,
-                        if have == 1 { "" } else { "s" },
-                        want.unwrap_or_default()
-                    );
-                }
-                // For a while, Kafka names the leaders of a new topic before these brokers know
-                // about it themselves.
-                match created.then(|| offsets(wish, &routes, End::End)) {
-                    None | Some(Ok(_)) => return Ok(routes),
-                    Some(Err(error)) if Instant::now() > deadline => return Err(error),
-                    Some(Err(_)) => {}
-                }
+        let broker = *brokers.get(client % brokers.len().max(1))?;
+        let led = (0..self.partitions() as u32).filter(|it| self.leader(*it) == Some(broker));
+        let mine = match share {
+            Share::All { .. } => led.collect(),
+            Share::Part { of, .. } => {
+                let here = of.saturating_sub(client % brokers.len()).div_ceil(brokers.len()).max(1);
+                led.skip(client / brokers.len()).step_by(here).collect()
             }
-            Some(_) => {}
-            None if created => {}
-            None if !wish.create => bail!("there is no topic {}", wish.name),
-            None => created = create(&mut cluster, wish)?,
-        }
-        if Instant::now() > deadline {
-            bail!("topic {} has no leader for some partitions yet; is the cluster up?", wish.name);
-        }
-        thread::sleep(RETRY_PAUSE);
+        };
+        Some((broker.clone(), mine))
     }
-}
-
-/// Repeats a question to the leaders until it is answered, because they can move at any moment.
-///
-/// # Errors
-/// The last failure, after `LEADERS_TIMEOUT`.
-pub fn patiently<T>(mut ask: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let deadline = Instant::now() + LEADERS_TIMEOUT;
-    loop {
-        match ask() {
-            Err(_) if Instant::now() < deadline => thread::sleep(RETRY_PAUSE),
-            result => return result,
-        }
-    }
-}
-
-/// The leaders of a topic, as this broker knows them. `None` if it doesn't know the topic.
-///
-/// # Errors
-/// A message that names the broker.
-pub fn look_up(
-    broker: &Endpoint,
-    login: &Login,
-    name: &str,
-    timeout: Duration,
-) -> anyhow::Result<Option<Routes>> {
-    let metadata = Cluster::connect_as(slice::from_ref(broker), timeout, login)?
-        .metadata(Some(&[name.to_owned()]))?;
-    Ok(routes_of(&metadata, name))
-}
-
-/// Connects to a cluster through the first of these brokers that answers.
-///
-/// # Errors
-/// A message that says why the last broker couldn't be reached.
-pub fn reach(brokers: &[Endpoint], login: &Login) -> anyhow::Result<Cluster> {
-    Cluster::connect_as(brokers, ANSWER_TIMEOUT, login)
-}
-
-/// Returns false if the topic must be requested again, because the controller is moving.
-fn create(cluster: &mut Cluster, wish: &TopicWish) -> anyhow::Result<bool> {
-    if cluster.controller_id().is_err() {
-        return Ok(false);
-    }
-    let creatable = CreatableTopic::default()
-        .with_name(topic(&wish.name))
-        .with_num_partitions(wish.partitions.unwrap_or(1))
-        .with_replication_factor(wish.replication);
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![creatable])
-        .with_timeout_ms(LEADERS_TIMEOUT.as_millis() as i32);
-    let answer = cluster.ask_controller(&request, |answer| {
-        answer.topics.iter().map(|topic| topic.error_code).collect()
-    })?;
-    for topic in answer.topics {
-        if ErrorCode(topic.error_code) == ErrorCode::TOPIC_AUTHORIZATION_FAILED {
-            bail!(Denied::CREATE);
-        }
-        if [ErrorCode::NOT_CONTROLLER, ErrorCode::REQUEST_TIMED_OUT]
-            .contains(&ErrorCode(topic.error_code))
-        {
-            return Ok(false);
-        }
-        if topic.error_code != 0 && ErrorCode(topic.error_code) != ErrorCode::TOPIC_ALREADY_EXISTS {
-            let why = topic.error_message.map(|text| format!(": {text}")).unwrap_or_default();
-            bail!("can't create topic {}: {}{why}", wish.name, error_name(topic.error_code));
-        }
-    }
-    Ok(true)
-}
-
-fn routes_of(metadata: &MetadataResponse, name: &str) -> Option<Routes> {
-    let brokers: BTreeMap<i32, Endpoint> = metadata
-        .brokers
-        .iter()
-        .filter_map(|broker| {
-            let port = u16::try_from(broker.port).ok()?;
-            Some((*broker.node_id, Endpoint { host: broker.host.to_string(), port }))
-        })
-        .collect();
-    let wanted = |topic: &&_| {
-        let topic: &kafka_protocol::messages::metadata_response::MetadataResponseTopic = topic;
-        topic.name.as_ref().is_some_and(|found| found.as_str() == name)
-    };
-    let topic = metadata.topics.iter().find(wanted)?;
-    if topic.partitions.is_empty() {
-        return None;
-    }
-    let mut leaders = vec![None; topic.partitions.len()];
-    let mut epochs = vec![-1; topic.partitions.len()];
-    for partition in &topic.partitions {
-        let number = usize::try_from(partition.partition_index).ok()?;
-        *leaders.get_mut(number)? = brokers.get(&*partition.leader_id).cloned();
-        epochs[number] = partition.leader_epoch;
-    }
-    Some(Routes { leaders, epochs })
-}
-
-/// Connects to a broker. Tries each address of its name.
-///
-/// # Errors
-/// A message that names the broker.
-pub fn connect(at: &Endpoint) -> anyhow::Result<TcpStream> {
-    let mut failure = None;
-    let addresses = (at.host.as_str(), at.port)
-        .to_socket_addrs()
-        .with_context(|| format!("can't find {at}"))?;
-    for address in addresses {
-        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failure = Some(error),
-        }
-    }
-    let error = failure.map_or(anyhow!("the name has no address"), Into::into);
-    Err(error.context(format!("can't reach {at}")))
 }
 
 #[cfg(test)]

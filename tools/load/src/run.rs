@@ -2,20 +2,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
 
-use crate::args::{OutputArgs, PlaceArgs, SendArgs};
+use crate::args::{OutputArgs, PlaceArgs, ReportArgs};
 use crate::clock::Clock;
 use crate::cpus;
-use crate::pace::{Arrivals, Spacing};
 use crate::report::{Description, IntervalLog, LogFile, Run, Span, Summary, collect};
-use crate::router::{Ask, start_router};
-use crate::routes::TopicWish;
-use crate::worker::{Connected, Job, Plan, Worker};
+use crate::worker::{Plan, Slot, Worker, connect};
 
 /// How long before the first request the clock starts. The threads of the workers start in this
 /// time.
@@ -24,7 +21,9 @@ const SET_UP: Duration = Duration::from_millis(200);
 /// The part of the preparation that needs no topic. Wrong arguments are found here.
 pub struct Place {
     cpus: Option<Vec<usize>>,
+    spin: bool,
     log: Option<LogFile>,
+    interval: Duration,
     pub stop: Arc<AtomicBool>,
 }
 
@@ -39,7 +38,7 @@ impl Place {
         let log = output.open_log()?;
         let stop = Arc::new(AtomicBool::new(false));
         hutong_client::command_line::signals::stop_on_signal(stop.clone())?;
-        Ok(Place { cpus, log, stop })
+        Ok(Place { cpus, spin: target.spin, log, interval: output.interval, stop })
     }
 
     /// Begins the log, if there is one, for a measurement that starts after `wait`.
@@ -65,98 +64,67 @@ impl Place {
     }
 }
 
-/// The rate of an open loop, for all its clients together.
-#[derive(Clone, Copy, Debug)]
-pub struct Rate {
-    pub per_second: f64,
-    pub spacing: Spacing,
-    pub seed: u64,
-}
-
-impl Rate {
-    /// This many requests per second, spread over time as the arguments say.
-    pub fn new(per_second: f64, args: &SendArgs) -> Rate {
-        Rate { per_second, spacing: args.spacing, seed: args.seed }
-    }
-
-    /// The requests that are due for a worker. `part` is its part of the clients that send at a
-    /// rate.
-    fn arrivals(self, part: f64, begin: u64, worker: usize) -> Option<Arrivals> {
-        let seed = self.seed.wrapping_add(worker as u64);
-        let mine = self.per_second * part;
-        (mine > 0.0).then(|| Arrivals::new(mine, self.spacing, begin, seed))
-    }
-}
-
-/// Everything that a run needs.
+/// Everything that a run needs besides its clients.
 pub struct Setup {
-    pub wishes: Vec<TopicWish>,
-    pub threads: usize,
-    pub spin: bool,
-    pub rate: Option<Rate>,
     pub warmup: Duration,
     /// `None` means until all clients are done.
     pub duration: Option<Duration>,
-    pub interval: Duration,
     /// Whether this run writes the log. Only one run can.
     pub keeps_log: bool,
     pub description: Description,
+}
+
+impl Setup {
+    /// A run that takes as long as the arguments say.
+    pub fn new(args: &ReportArgs, description: Description) -> Setup {
+        Setup { warmup: args.warmup, duration: Some(args.duration), keeps_log: true, description }
+    }
 }
 
 /// Stands for a run without an end. It is longer than any run, and short enough to be counted in
 /// nanoseconds.
 const NO_END: Duration = Duration::from_secs(86_400 * 365);
 
-/// Runs the clients that `jobs` makes. `jobs` gets the sender of requests to the router, because
-/// some clients need it. Client number n runs on worker n mod `threads`.
+/// Runs the clients. Client number n runs on worker n mod the number of threads.
 ///
 /// # Errors
 /// A message, if the run couldn't begin.
-pub fn run(
-    place: &mut Place,
-    setup: Setup,
-    jobs: impl FnOnce(&Sender<Ask>) -> Vec<Job>,
-) -> anyhow::Result<Summary> {
-    let threads = setup.threads;
+pub fn run(place: &mut Place, setup: Setup, clients: Vec<Slot>) -> anyhow::Result<Summary> {
+    let threads = setup.description.threads;
     let (reports, inbox) = channel();
-    let (repliers, replies): (Vec<_>, Vec<_>) = (0..threads).map(|_| channel()).unzip();
-    // All topics of a run have the same login. A run without topics doesn't speak Kafka.
-    let login = setup.wishes.first().map(|wish| wish.login.clone()).unwrap_or_default();
-    let router = start_router(setup.wishes, repliers)?;
-    let mut shares: Vec<Vec<Job>> = (0..threads).map(|_| Vec::new()).collect();
-    for (number, job) in jobs(&router).into_iter().enumerate() {
-        shares[number % threads].push(job);
+    let paced = |slots: &[Slot]| -> Vec<_> {
+        slots.iter().map(|slot| slot.window.pace).filter(|pace| pace.rate().is_some()).collect()
+    };
+    let paced_all = paced(&clients).len() as f64;
+    let mut shares: Vec<Vec<Slot>> = (0..threads).map(|_| Vec::new()).collect();
+    for (number, slot) in clients.into_iter().enumerate() {
+        shares[number % threads].push(slot);
     }
-    let paced = |jobs: &[Job]| jobs.iter().filter(|job| job.client.is_paced()).count();
-    let paced: Vec<usize> = shares.iter().map(|jobs| paced(jobs)).collect();
-    let paced_all = paced.iter().sum::<usize>();
-    let connected = shares.into_iter().map(|jobs| Connected::open(jobs, &login));
-    let connected = connected.collect::<anyhow::Result<Vec<Connected>>>()?;
+    let links = shares.iter_mut().map(|slots| connect(slots));
+    let links = links.collect::<anyhow::Result<Vec<_>>>()?;
     // Requests are due from `begin` on. If they were due while clients still connect, their
     // latencies would contain the time for that.
     let clock = Clock::start();
     let begin = clock.nanos() + SET_UP.as_nanos() as u64;
     let duration = setup.duration.unwrap_or(NO_END);
-    let span = Span::new(begin, setup.warmup, duration, setup.interval);
+    let span = Span::new(begin, setup.warmup, duration, place.interval);
     let sending = Arc::new(AtomicUsize::new(threads));
     let mut workers = Vec::new();
-    for (worker, (connected, replies)) in connected.into_iter().zip(replies).enumerate() {
-        let part = paced[worker] as f64 / paced_all.max(1) as f64;
+    for (worker, (links, slots)) in links.into_iter().zip(shares).enumerate() {
+        let paced = paced(&slots);
+        let part = paced.len() as f64 / paced_all;
         let plan = Plan {
-            worker,
-            arrivals: setup.rate.and_then(|rate| rate.arrivals(part, span.begin(), worker)),
+            arrivals: paced.first().and_then(|pace| pace.arrivals(part, span.begin(), worker)),
             span,
-            spin: setup.spin,
+            spin: place.spin,
             clock,
-            router: router.clone(),
-            replies,
             reports: reports.clone(),
             stop: place.stop.clone(),
             sending: sending.clone(),
         };
-        workers.push(Worker::new(plan, connected));
+        workers.push(Worker::new(plan, links, slots));
     }
-    drop((reports, router));
+    drop(reports);
     let wait = Duration::from_nanos(span.measure_from().saturating_sub(clock.nanos()));
     let log = if setup.keeps_log { place.begin_log(wait)? } else { None };
     for (number, worker) in workers.into_iter().enumerate() {
@@ -168,16 +136,16 @@ pub fn run(
 
 #[cfg(test)]
 mod tests {
-    use std::io;
     use std::net::TcpListener;
 
     use hutong_client::connection::Endpoint;
 
     use super::*;
+    use crate::leaders::Leaders;
     use crate::net::connection::Connection;
-    use crate::report::Interval;
-    use crate::routes::{Routes, Share};
-    use crate::worker::{Client, Leads};
+    use crate::pace::{Pace, Spacing, Window};
+    use crate::routes::Share;
+    use crate::worker::{Client, Turn};
 
     const CONNECTS_IN: Duration = Duration::from_secs(1);
 
@@ -189,22 +157,14 @@ mod tests {
             thread::sleep(CONNECTS_IN);
         }
 
-        fn fill(&mut self, _: &mut Connection, _: u64, _: bool, _: &mut Interval) {}
+        fn fill(&mut self, _: &mut Connection, _: &mut Turn<'_>) {}
 
-        fn take(&mut self, _: &mut Connection, _: u64, _: &mut Interval) -> io::Result<Leads> {
-            Ok(Leads::AsBefore)
+        fn take(&mut self, _: &mut Connection, _: &mut Turn<'_>) -> anyhow::Result<()> {
+            Ok(())
         }
 
-        fn cut_off(&mut self) -> usize {
+        fn cut_off(&mut self, _: &mut Window) -> usize {
             0
-        }
-
-        fn is_paced(&self) -> bool {
-            true
-        }
-
-        fn is_waiting(&self) -> bool {
-            false
         }
     }
 
@@ -212,38 +172,23 @@ mod tests {
     fn no_request_is_due_before_all_clients_are_connected() {
         let broker = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let port = broker.local_addr().unwrap().port();
-        let routes = Arc::new(Routes::to_one(Endpoint { host: "127.0.0.1".into(), port }));
-        let job = Job {
-            client: Box::new(Slow),
-            topic: 0,
-            routes: routes.clone(),
-            share: Share::All { client: 0 },
-        };
+        let leaders = Leaders::fixed("", &Endpoint { host: "127.0.0.1".into(), port });
+        let pace = Pace::Open { rate: 1000.0, spacing: Spacing::Even, seed: 1 };
+        let slot = Slot::new(Slow, &leaders, Share::All { client: 0 }, pace);
         let setup = Setup {
-            wishes: Vec::new(),
-            threads: 1,
-            spin: false,
-            rate: Some(Rate { per_second: 1000.0, spacing: Spacing::Even, seed: 1 }),
             warmup: Duration::ZERO,
             duration: Some(Duration::from_millis(100)),
-            interval: CONNECTS_IN,
             keeps_log: false,
-            description: Description {
-                workload: "produce",
-                brokers: Vec::new(),
-                topic: String::new(),
-                partitions: 1,
-                connections: 1,
-                threads: 1,
-                pace: String::new(),
-                rate: None,
-                settings: serde_json::Value::Null,
-                says: String::new(),
-                command: Vec::new(),
-            },
+            description: Description { threads: 1, ..Description::default() },
         };
-        let mut place = Place { cpus: None, log: None, stop: Arc::default() };
-        let summary = run(&mut place, setup, |_| vec![job]).unwrap();
+        let mut place = Place {
+            cpus: None,
+            spin: false,
+            log: None,
+            interval: CONNECTS_IN,
+            stop: Arc::default(),
+        };
+        let summary = run(&mut place, setup, vec![slot]).unwrap();
         let lag = summary.generator_lag;
         assert!(lag.count > 0 && lag.max_ns < CONNECTS_IN.as_nanos() as f64 / 2.0, "{lag:?}");
     }

@@ -4,26 +4,32 @@
 //! are counted from the headers of their batches. That way the cost depends on the bytes that are
 //! moved, not on the number of records.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::Sender;
 
+use anyhow::{Context, ensure};
+use kafka_protocol::messages::FetchRequest;
+
+use super::FetchArgs;
 use super::requests::{Part, Requests};
 use crate::e2e::{Drain, Journey, read_stamp};
+use crate::leaders::Leaders;
 use crate::login::Denied;
 use crate::net::connection::Connection;
 use crate::offsets::Positions;
+use crate::pace::{Pace, Window};
 use crate::produce::STALE_ROUTES;
-use crate::report::{Interval, Kind, Trouble};
-use crate::router::Ask;
-use crate::worker::{Client, Leads};
+use crate::report::{Alike, Interval, Kind, Trouble};
+use crate::routes::Share;
+use crate::topic::ANSWER_TIMEOUT;
+use crate::worker::{Client, Moved, Slot, Turn};
+use hutong_client::connection;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{BatchHeader, CODEC_NONE, batches, crc_matches};
 
 /// What all consumers have in common that read a topic together.
 pub struct Reading {
-    pub topic: usize,
+    pub leaders: Arc<Leaders>,
     pub requests: Requests,
     pub positions: Arc<Positions>,
     /// For each partition, the offset where reading ends.
@@ -43,6 +49,47 @@ pub struct Behind {
 }
 
 impl Reading {
+    /// Reads from these offsets on, in the highest version of Fetch that all leaders know.
+    ///
+    /// # Errors
+    /// A message, if a leader can't be reached or is too old.
+    pub fn new(args: &FetchArgs, leaders: &Arc<Leaders>, from: &[i64]) -> anyhow::Result<Reading> {
+        let mut version = i16::MAX;
+        for broker in leaders.routes().brokers() {
+            let broker =
+                connection::Connection::open_as(broker, ANSWER_TIMEOUT, &leaders.topic.login)?;
+            version = version.min(broker.version::<FetchRequest>()?);
+        }
+        Ok(Reading {
+            leaders: leaders.clone(),
+            requests: Requests::new(&leaders.topic.name, version, args.appetite())?,
+            positions: Positions::new(from),
+            until: None,
+            check_crc: false,
+            behind: None,
+            journey: None,
+        })
+    }
+
+    /// So many consumers, which share the partitions.
+    pub fn consumers(self, count: usize) -> Vec<Slot> {
+        let reading = Arc::new(self);
+        let slot = |client| {
+            let consumer = Consumer {
+                reading: reading.clone(),
+                partitions: Vec::new(),
+                asked: None,
+                wanted: Vec::new(),
+                turn: 0,
+                expected: 0,
+                correlation: 0,
+            };
+            let share = Share::Part { client, of: count };
+            Slot::new(consumer, &reading.leaders, share, Pace::Closed { in_flight: 1 })
+        };
+        (0..count).map(slot).collect()
+    }
+
     fn next(&self, partition: u32) -> Option<i64> {
         self.positions.next(partition).filter(|_| !self.is_over(partition))
     }
@@ -62,12 +109,9 @@ impl Reading {
 }
 
 /// A consumer on one connection.
-pub struct Consumer {
-    /// The number of the worker that runs it.
-    worker: usize,
+struct Consumer {
     reading: Arc<Reading>,
     partitions: Vec<u32>,
-    router: Sender<Ask>,
     /// When the request in flight was sent.
     asked: Option<u64>,
     /// The partitions and offsets that the request in flight asks for. `turn` says which partition
@@ -82,21 +126,6 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// A consumer that the worker with this number runs.
-    pub fn new(worker: usize, reading: Arc<Reading>, router: Sender<Ask>) -> Consumer {
-        Consumer {
-            worker,
-            reading,
-            partitions: Vec::new(),
-            router,
-            asked: None,
-            wanted: Vec::new(),
-            turn: 0,
-            expected: 0,
-            correlation: 0,
-        }
-    }
-
     /// The offset that the request had for this partition.
     fn asked_from(&mut self, partition: u32) -> Option<i64> {
         let is_it = |wanted: &&(u32, i64)| wanted.0 == partition;
@@ -108,22 +137,18 @@ impl Consumer {
     /// Counts the records that came from a partition.
     fn take_part(&mut self, part: Part<'_>, now: u64, interval: &mut Interval) -> Got {
         let Some(from) = self.asked_from(part.partition) else { return Got::Nothing };
-        match ErrorCode(part.error) {
-            ErrorCode::NONE => {}
-            ErrorCode::OFFSET_OUT_OF_RANGE => {
-                interval.trouble(Trouble::Code(part.error), 1);
-                self.reset(part.partition, from);
-                return Got::Nothing;
+        if part.error == ErrorCode::TOPIC_AUTHORIZATION_FAILED {
+            return Got::Denied;
+        }
+        if !part.error.is_none() {
+            interval.trouble(Trouble::Code(part.error), 1);
+            let Reading { positions, leaders, .. } = &*self.reading;
+            if part.error == ErrorCode::OFFSET_OUT_OF_RANGE
+                && positions.forget(part.partition, from)
+            {
+                leaders.reset(positions.clone(), part.partition);
             }
-            ErrorCode::TOPIC_AUTHORIZATION_FAILED => return Got::Denied,
-            ErrorCode(code) => {
-                interval.trouble(Trouble::Code(code), 1);
-                return if STALE_ROUTES.contains(&ErrorCode(code)) {
-                    Got::Elsewhere
-                } else {
-                    Got::Nothing
-                };
-            }
+            return if STALE_ROUTES.contains(&part.error) { Got::Elsewhere } else { Got::Nothing };
         }
         let mut next = from;
         let mut seen = interval.consumed;
@@ -153,27 +178,14 @@ impl Consumer {
     fn arrived(&self, records: &[u8], from: i64, now: u64, interval: &mut Interval) {
         let Some(journey) = &self.reading.journey else { return };
         let mut received = 0;
-        let mut alike = (0, 0);
+        let mut alike = Alike::new(Kind::EndToEnd, now);
         for (range, header) in batches(records).filter(|(_, header)| header.codec() == CODEC_NONE) {
             let Some(due) = read_stamp(&records[range], journey.run) else { continue };
-            if alike.0 != due {
-                interval.done(Kind::EndToEnd, now, alike);
-                alike = (due, 0);
-            }
-            alike.1 += records_from(&header, from);
+            alike.add(interval, due, records_from(&header, from));
             received += records_from(&header, from);
         }
-        interval.done(Kind::EndToEnd, now, alike);
+        alike.record(interval);
         journey.received(received);
-    }
-
-    fn reset(&self, partition: u32, from: i64) {
-        if self.reading.positions.forget(partition, from) {
-            let positions = self.reading.positions.clone();
-            let (worker, topic) = (self.worker, self.reading.topic);
-            // The router lives as long as there are workers, so this can't fail.
-            let _ = self.router.send(Ask::Reset { worker, topic, partition, positions });
-        }
     }
 }
 
@@ -197,8 +209,9 @@ impl Client for Consumer {
         self.partitions = partitions;
     }
 
-    fn fill(&mut self, to: &mut Connection, now: u64, ending: bool, _: &mut Interval) {
-        if self.asked.is_some() || (ending && !self.is_waiting()) || self.partitions.is_empty() {
+    fn fill(&mut self, to: &mut Connection, turn: &mut Turn<'_>) {
+        if self.asked.is_some() || (turn.ending && !self.is_waiting()) || self.partitions.is_empty()
+        {
             return;
         }
         self.wanted.clear();
@@ -214,51 +227,39 @@ impl Client for Consumer {
         }
         self.correlation = self.correlation.wrapping_add(1);
         self.reading.requests.put(to.out(), self.correlation, &self.wanted);
-        self.asked = Some(now);
+        self.asked = Some(turn.now);
     }
 
-    fn take(
-        &mut self,
-        from: &mut Connection,
-        now: u64,
-        interval: &mut Interval,
-    ) -> io::Result<Leads> {
-        let mut leads = Leads::AsBefore;
+    fn take(&mut self, from: &mut Connection, turn: &mut Turn<'_>) -> anyhow::Result<()> {
+        let (now, interval, mut has_moved) = (turn.now, &mut *turn.interval, false);
         from.frames(|frame| {
-            let Some(asked) = self.asked.take() else {
-                return Err(invalid("it answered a request that was never sent"));
-            };
+            let asked = self.asked.take().context("it answered a request that was never sent")?;
             let (mut got_records, mut is_denied) = (false, false);
             self.expected = 0;
             let reading = self.reading.clone();
             let (correlation, error) =
                 reading.requests.read(frame, |part| match self.take_part(part, now, interval) {
                     Got::Records => got_records = true,
-                    Got::Elsewhere => leads = Leads::Elsewhere,
+                    Got::Elsewhere => has_moved = true,
                     Got::Denied => is_denied = true,
                     Got::Nothing => {}
                 })?;
-            if is_denied {
-                return Err(io::Error::other(Denied::READ));
-            }
-            if correlation != self.correlation {
-                return Err(invalid("it answered another request than the one that was sent"));
-            }
-            if error != 0 {
-                interval.trouble(Trouble::Code(error), 1);
-            }
+            ensure!(!is_denied, Denied::READ);
+            ensure!(correlation == self.correlation, "it answered another request");
+            interval.trouble(Trouble::Code(error), u64::from(!error.is_none()));
             // If the broker waited because there were no records, that doesn't count as its
             // latency.
             if got_records {
                 interval.consumed.requests += 1;
-                interval.done(Kind::Fetch, now, (asked, 1));
+                interval.done(Kind::Fetch, now, asked, 1);
             }
             Ok(())
         })?;
-        Ok(leads)
+        ensure!(!has_moved, Moved);
+        Ok(())
     }
 
-    fn cut_off(&mut self) -> usize {
+    fn cut_off(&mut self, _: &mut Window) -> usize {
         self.asked.take().map_or(0, |_| 1)
     }
 
@@ -272,8 +273,4 @@ impl Client for Consumer {
     fn is_waiting(&self) -> bool {
         self.reading.journey.as_ref().is_some_and(|journey| journey.under_way() > 0)
     }
-}
-
-fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
 }

@@ -1,19 +1,17 @@
 //! Fetch requests in versions 4 to 11. Version 11 is the last without the flexible encoding, and
 //! names topics by their names. Every broker since Kafka 0.11 knows one of these versions.
 
-use std::io;
-
-use anyhow::bail;
+use anyhow::{Context, Result, bail};
+use bytes::Buf;
 use kafka_protocol::messages::FetchRequest;
 
-use hutong_client::connection::frame_head;
+use crate::net::frames::{CORRELATION_AT, head};
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// Version 4 is the first with today's format of record batches. Version 11 is the last that this
 /// code writes.
 const VERSION_MIN: i16 = 4;
 const VERSION_MAX: i16 = 11;
-/// Where the correlation id is in a frame. This counts the length prefix.
-const CORRELATION_AT: usize = 8;
 
 /// The limits of a request.
 #[derive(Clone, Copy, Debug)]
@@ -40,8 +38,7 @@ pub struct Requests {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part<'a> {
     pub partition: u32,
-    /// Kafka's error code, 0 for none.
-    pub error: i16,
+    pub error: ErrorCode,
     /// The offset after the last record that consumers may read.
     pub high_watermark: i64,
     /// The first offset that still exists. It is -1 before version 5.
@@ -55,8 +52,8 @@ pub struct Part<'a> {
 impl Part<'_> {
     /// The producer id and the first offset of each aborted transaction among the records.
     pub fn aborted(&self) -> impl Iterator<Item = (i64, i64)> {
-        let mut rest = Rest(self.aborted);
-        std::iter::from_fn(move || rest.i64().ok().zip(rest.i64().ok()))
+        let mut rest = self.aborted;
+        std::iter::from_fn(move || rest.try_get_i64().ok().zip(rest.try_get_i64().ok()))
     }
 }
 
@@ -66,12 +63,12 @@ impl Requests {
     ///
     /// # Errors
     /// The broker is too old.
-    pub fn new(topic: &str, version: i16, appetite: Appetite) -> anyhow::Result<Requests> {
+    pub fn new(topic: &str, version: i16, appetite: Appetite) -> Result<Requests> {
         let version = version.min(VERSION_MAX);
         if version < VERSION_MIN {
             bail!("the broker is too old: it knows Fetch up to version {version} only");
         }
-        let mut head = frame_head::<FetchRequest>(version, 0, "hutong-load")?;
+        let mut head = head::<FetchRequest>(version);
         // The replica id: this client is no replica.
         head.extend((-1i32).to_be_bytes());
         for number in [appetite.max_wait_ms, appetite.min_bytes, appetite.max_bytes] {
@@ -124,14 +121,6 @@ impl Requests {
         out[correlation_at..correlation_at + 4].copy_from_slice(&correlation_id.to_be_bytes());
     }
 
-    /// The correlation id of a response (a frame without its length prefix).
-    ///
-    /// # Errors
-    /// The frame is too short.
-    pub fn correlation_of(frame: &[u8]) -> io::Result<i32> {
-        Rest(frame).i32()
-    }
-
     /// Reads a response (a frame without its length prefix) without copying it. Returns the
     /// correlation id and the error code of the whole response.
     ///
@@ -139,77 +128,47 @@ impl Requests {
     /// The frame is no response to such a request.
     pub fn read<'a>(
         &self,
-        frame: &'a [u8],
+        mut rest: &'a [u8],
         mut take: impl FnMut(Part<'a>),
-    ) -> io::Result<(i32, i16)> {
-        let mut rest = Rest(frame);
-        let correlation_id = rest.i32()?;
-        let _throttled_ms = rest.i32()?;
-        let mut error = 0;
+    ) -> Result<(i32, ErrorCode)> {
+        let correlation_id = rest.try_get_i32()?;
+        let _throttled_ms = rest.try_get_i32()?;
+        let mut error = ErrorCode::NONE;
         if self.version >= 7 {
-            error = rest.i16()?;
-            let _session = rest.i32()?;
+            error = ErrorCode(rest.try_get_i16()?);
+            let _session = rest.try_get_i32()?;
         }
-        for _ in 0..rest.i32()? {
-            let name_bytes = rest.i16()?.max(0) as usize;
-            rest.bytes(name_bytes)?;
-            for _ in 0..rest.i32()? {
+        for _ in 0..rest.try_get_i32()? {
+            let name_bytes = rest.try_get_i16()?;
+            take_bytes(&mut rest, name_bytes)?;
+            for _ in 0..rest.try_get_i32()? {
                 take(self.part(&mut rest)?);
             }
         }
         Ok((correlation_id, error))
     }
 
-    fn part<'a>(&self, rest: &mut Rest<'a>) -> io::Result<Part<'a>> {
-        let partition = rest.i32()? as u32;
-        let error = rest.i16()?;
-        let high_watermark = rest.i64()?;
-        let _last_stable = rest.i64()?;
-        let log_start = if self.version >= 5 { rest.i64()? } else { -1 };
+    fn part<'a>(&self, rest: &mut &'a [u8]) -> Result<Part<'a>> {
+        let partition = rest.try_get_i32()? as u32;
+        let error = ErrorCode(rest.try_get_i16()?);
+        let high_watermark = rest.try_get_i64()?;
+        let _last_stable = rest.try_get_i64()?;
+        let log_start = if self.version >= 5 { rest.try_get_i64()? } else { -1 };
         // Aborted transactions. Each has a producer id and an offset.
-        let aborted = rest.i32()?.max(0) as usize;
-        let aborted = rest.bytes(aborted.saturating_mul(16))?;
+        let aborted = rest.try_get_i32()?;
+        let aborted = take_bytes(rest, i64::from(aborted) * 16)?;
         if self.version >= 11 {
-            let _preferred_replica = rest.i32()?;
+            let _preferred_replica = rest.try_get_i32()?;
         }
-        let records_bytes = rest.i32()?.max(0) as usize;
-        let records = rest.bytes(records_bytes)?;
+        let records_bytes = rest.try_get_i32()?;
+        let records = take_bytes(rest, records_bytes)?;
         Ok(Part { partition, error, high_watermark, log_start, aborted, records })
     }
 }
 
-/// The part of a response that hasn't been read yet.
-struct Rest<'a>(&'a [u8]);
-
-impl<'a> Rest<'a> {
-    fn bytes(&mut self, count: usize) -> io::Result<&'a [u8]> {
-        match self.0.split_at_checked(count) {
-            Some((bytes, rest)) => {
-                self.0 = rest;
-                Ok(bytes)
-            }
-            None => {
-                let what = "an answer to a Fetch request ends in the middle";
-                Err(io::Error::new(io::ErrorKind::InvalidData, what))
-            }
-        }
-    }
-
-    fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        Ok(self.bytes(N)?.try_into().expect("it has this length"))
-    }
-
-    fn i16(&mut self) -> io::Result<i16> {
-        self.array().map(i16::from_be_bytes)
-    }
-
-    fn i32(&mut self) -> io::Result<i32> {
-        self.array().map(i32::from_be_bytes)
-    }
-
-    fn i64(&mut self) -> io::Result<i64> {
-        self.array().map(i64::from_be_bytes)
-    }
+/// Takes so many bytes from the front. A negative count stands for none.
+fn take_bytes<'a>(rest: &mut &'a [u8], count: impl Into<i64>) -> Result<&'a [u8]> {
+    rest.split_off(..count.into().max(0) as usize).context("an answer to Fetch ends in the middle")
 }
 
 #[cfg(test)]
@@ -259,7 +218,7 @@ mod tests {
             let part = |partition, records: &'static [u8]| {
                 PartitionData::default()
                     .with_partition_index(partition)
-                    .with_error_code(1)
+                    .with_error_code(ErrorCode::OFFSET_OUT_OF_RANGE.code())
                     .with_high_watermark(20)
                     .with_log_start_offset(if version >= 5 { 9 } else { -1 })
                     .with_records(Some(Bytes::from_static(records)))
@@ -272,12 +231,14 @@ mod tests {
             response.encode(&mut frame, version).unwrap();
             let mut parts = Vec::new();
             let requests = requests(version);
-            assert_eq!(requests.read(&frame, |part| parts.push(part)).unwrap(), (77, 0));
-            assert_eq!(Requests::correlation_of(&frame).unwrap(), 77);
+            assert_eq!(
+                requests.read(&frame, |part| parts.push(part)).unwrap(),
+                (77, ErrorCode::NONE)
+            );
             let log_start = if version >= 5 { 9 } else { -1 };
             let part = |partition, records| Part {
                 partition,
-                error: 1,
+                error: ErrorCode::OFFSET_OUT_OF_RANGE,
                 high_watermark: 20,
                 log_start,
                 aborted: &[],

@@ -4,21 +4,17 @@
 mod journey;
 mod stamp;
 
-use std::sync::Arc;
-
 use clap::Args;
 use hutong_client::login::LoginArgs;
 
 use crate::args::{NewTopicArgs, ReportArgs, SendArgs, TargetArgs, UsageError, at_least_one};
-use crate::compress::Codec;
-use crate::consume::{Consumer, FetchArgs, Reading, Requests};
-use crate::offsets::{End, Positions, fetch_version, offsets};
-use crate::pace::Pace;
-use crate::produce::{Producer, Sending, at_least_one_each, sending};
+use crate::consume::{FetchArgs, Reading};
+use crate::leaders::Leaders;
+use crate::offsets::End;
+use crate::payload::Codec;
+use crate::produce::{Sending, at_least_one_each};
 use crate::report::{Description, Summary};
-use crate::routes::{Routes, Share, prepare};
-use crate::run::{Place, Rate, Setup, run};
-use crate::worker::Job;
+use crate::run::{Place, Setup, run};
 pub use journey::{Drain, Journey};
 pub use stamp::{STAMP_BYTES, read_stamp, stamp};
 
@@ -63,53 +59,28 @@ pub struct E2eArgs {
 /// A message, if it couldn't begin.
 pub fn e2e(args: &E2eArgs) -> anyhow::Result<Summary> {
     check_record_bytes(args.send.record_bytes)?;
-    let login = args.login.login()?;
-    let mut place = Place::prepare(&args.target.place, &args.report.output)?;
-    let wish = args.target.wish(&args.created, login);
-    let routes = Arc::new(prepare(&wish)?);
-    let producers = at_least_one_each(args.target.connections, &routes);
-    let consumers = at_least_one_each(args.consumers, &routes);
-    let threads = args.target.place.threads.min(producers + consumers);
-    let rate = args.send.rate.or_else(|| args.send.in_flight.is_none().then_some(RATE));
-    let pace = match args.send.in_flight {
-        Some(in_flight) => Pace::Closed { in_flight },
-        None => Pace::Open,
-    };
+    let (target, send) = (&args.target, &args.send);
+    let topic = target.place.bootstrap.topic(&target.topic, args.login.login()?);
+    let mut place = Place::prepare(&target.place, &args.report.output)?;
+    let leaders = Leaders::prepare(topic, Some(args.created))?;
+    let producers = at_least_one_each(target.connections, &leaders);
+    let consumers = at_least_one_each(args.consumers, &leaders);
+    let rate = send.rate.or_else(|| send.in_flight.is_none().then_some(RATE));
+    let pace = SendArgs { rate, ..send.clone() }.pace();
     let journey = Journey::new(fastrand::u64(..), 1, None);
-    let sending = sending(&args.send, &wish.name, pace, Codec::None, &routes)?;
-    let sending = Arc::new(Sending { journey: Some(journey.clone()), ..sending });
-    let version = fetch_version(&routes.brokers(), &wish.login)?;
-    let reading = Arc::new(Reading {
-        topic: 0,
-        requests: Requests::new(&wish.name, version, args.fetch.appetite())?,
-        positions: Positions::new(&offsets(&wish, &routes, End::End)?),
-        until: None,
-        behind: None,
-        check_crc: false,
-        journey: Some(journey.clone()),
-    });
-    let setup = Setup {
-        wishes: vec![wish],
-        threads,
-        spin: args.target.place.spin,
-        rate: rate.map(|rate| Rate::new(rate, &args.send)),
-        warmup: args.report.warmup,
-        duration: Some(args.report.duration),
-        keeps_log: true,
-        interval: args.report.output.interval,
-        description: describe(args, rate, &routes, (producers, consumers), threads),
-    };
-    let mut summary = run(&mut place, setup, |router| {
-        let job = |client, share| Job { client, topic: 0, routes: routes.clone(), share };
-        let reads = (0..consumers).map(|client| {
-            let consumer = Consumer::new(client % threads, reading.clone(), router.clone());
-            job(Box::new(consumer), Share::Part { client, of: consumers })
-        });
-        let writes = (0..producers).map(|client| {
-            job(Box::new(Producer::new(client, sending.clone())), Share::All { client })
-        });
-        reads.chain(writes).collect()
-    })?;
+    let sending = Sending::new(send, &leaders, Codec::None)?;
+    let reading = Reading::new(&args.fetch, &leaders, &leaders.offsets(End::End)?)?;
+    let mut clients = Reading { journey: Some(journey.clone()), ..reading }.consumers(consumers);
+    clients
+        .extend(Sending { journey: Some(journey.clone()), ..sending }.producers(producers, pace));
+    let mut settings = send.settings();
+    settings["producers"] = producers.into();
+    settings["consumers"] = consumers.into();
+    settings["max_wait_ms"] = (args.fetch.max_wait.as_millis() as u64).into();
+    settings["min_bytes"] = args.fetch.min_bytes.into();
+    let plain = Description::new("e2e", &target.place, &leaders, clients.len());
+    let description = Description { settings, says: send.says(), ..plain.paced(pace, "requests") };
+    let mut summary = run(&mut place, Setup::new(&args.report, description), clients)?;
     summary.missing(journey.under_way());
     Ok(summary)
 }
@@ -126,35 +97,4 @@ pub fn check_record_bytes(record_bytes: usize) -> Result<(), UsageError> {
         )));
     }
     Ok(())
-}
-
-fn describe(
-    args: &E2eArgs,
-    rate: Option<f64>,
-    routes: &Routes,
-    (producers, consumers): (usize, usize),
-    threads: usize,
-) -> Description {
-    let pace = match (rate, args.send.in_flight) {
-        (Some(rate), _) => format!("open loop, {rate} requests/s"),
-        (None, in_flight) => format!("closed loop, {} in flight", in_flight.unwrap_or_default()),
-    };
-    let mut settings = args.send.settings();
-    settings["producers"] = producers.into();
-    settings["consumers"] = consumers.into();
-    settings["max_wait_ms"] = (args.fetch.max_wait.as_millis() as u64).into();
-    settings["min_bytes"] = args.fetch.min_bytes.into();
-    Description {
-        workload: "e2e",
-        brokers: args.target.place.bootstrap.brokers.iter().map(ToString::to_string).collect(),
-        topic: args.target.topic.clone(),
-        partitions: routes.partitions(),
-        connections: producers + consumers,
-        threads,
-        pace,
-        rate,
-        settings,
-        says: args.send.says(),
-        command: std::env::args().collect(),
-    }
 }

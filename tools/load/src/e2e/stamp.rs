@@ -7,13 +7,11 @@
 //! 0 run u64    8 due u64: nanoseconds of the run's clock    16 the rest of the value
 //! ```
 
-use hutong_protocol::kafka::crc::crc32c;
-use hutong_protocol::kafka::record_batch::BATCH_HEADER_BYTES;
+use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, update_crc};
+use hutong_protocol::kafka::varint::take_signed;
 
 /// How many bytes of the value a stamp takes.
 pub const STAMP_BYTES: usize = 16;
-const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
 
 /// Writes the stamp into a complete, uncompressed batch and updates its CRC. The first value must
 /// have room for the stamp.
@@ -21,8 +19,7 @@ pub fn stamp(batch: &mut [u8], run: u64, due: u64) {
     let at = first_value(batch).expect("we have built it");
     batch[at..at + 8].copy_from_slice(&run.to_be_bytes());
     batch[at + 8..at + 16].copy_from_slice(&due.to_be_bytes());
-    let crc = crc32c(&batch[ATTRIBUTES_AT..]);
-    batch[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
+    update_crc(batch);
 }
 
 /// When the records of a complete, uncompressed batch were due. `None` if they don't belong to this
@@ -35,29 +32,15 @@ pub fn read_stamp(batch: &[u8], run: u64) -> Option<u64> {
 
 /// Where the first record's value begins. `None` if it has no room for a stamp.
 fn first_value(batch: &[u8]) -> Option<usize> {
-    let mut at = BATCH_HEADER_BYTES;
-    let _record_bytes = varint(batch, &mut at)?;
-    // The record's attributes.
-    at += 1;
-    let _timestamp_delta = varint(batch, &mut at)?;
-    let _offset_delta = varint(batch, &mut at)?;
-    let key_bytes = varint(batch, &mut at)?;
-    at = at.checked_add(usize::try_from(key_bytes.max(0)).ok()?)?;
-    let value_bytes = varint(batch, &mut at)?;
-    (value_bytes >= STAMP_BYTES as i64).then_some(at)
-}
-
-fn varint(bytes: &[u8], at: &mut usize) -> Option<i64> {
-    let mut value = 0u64;
-    for shift in (0..64).step_by(7) {
-        let byte = *bytes.get(*at)?;
-        *at += 1;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some((value >> 1) as i64 ^ -((value & 1) as i64));
-        }
-    }
-    None
+    let mut rest = batch.get(BATCH_HEADER_BYTES..)?;
+    let _record_bytes = take_signed(&mut rest)?;
+    let _attributes = rest.split_off_first()?;
+    let _timestamp_delta = take_signed(&mut rest)?;
+    let _offset_delta = take_signed(&mut rest)?;
+    let key_bytes = take_signed(&mut rest)?;
+    rest.split_off(..usize::try_from(key_bytes.max(0)).ok()?)?;
+    let value_bytes = take_signed(&mut rest)?;
+    (value_bytes >= STAMP_BYTES as i64).then_some(batch.len() - rest.len())
 }
 
 #[cfg(test)]

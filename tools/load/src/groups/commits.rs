@@ -11,12 +11,13 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitResponse, TopicName};
 
-use super::wire::Links;
-use super::{Cpu, TOPIC, create_topic, groups, text};
+use super::{Cpu, TOPIC, connect, groups, hear};
 use crate::args::Bootstrap;
 use crate::net::frames::{CORRELATION_AT, answer, frame};
-use hutong_client::connection::explained;
+use crate::net::links::Links;
+use hutong_client::connection::check;
 use hutong_client::login::LoginArgs;
+use hutong_protocol::kafka::text;
 
 /// The version of the requests. Old brokers know it, too.
 const VERSION: i16 = 8;
@@ -64,14 +65,12 @@ pub fn commits(args: &CommitsArgs) -> anyhow::Result<()> {
         bail!("--groups, --connections and --window must be 1 at least");
     }
     let login = args.login.login()?;
-    create_topic(&args.bootstrap.brokers, &login)?;
     let mut links = Links::new(login.clone())?;
     // For each connection, its coordinator's groups and whose turn it is.
     let mut turns: Vec<(Vec<Template>, usize)> = Vec::new();
-    for (coordinator, ids) in groups(&args.bootstrap.brokers, &login, "load-commits", args.groups)?
-    {
+    for (coordinator, ids) in groups(&args.bootstrap, &login, "load-commits", args.groups)? {
         for _ in 0..args.connections {
-            links.connect(&coordinator)?;
+            connect(&mut links, &coordinator)?;
             turns.push((ids.iter().map(|id| template(id)).collect::<anyhow::Result<_>>()?, 0));
         }
     }
@@ -84,25 +83,26 @@ pub fn commits(args: &CommitsArgs) -> anyhow::Result<()> {
         let over = began.elapsed() >= args.duration;
         for (link, due) in due.iter_mut().enumerate().filter(|(_, due)| **due > 0 && !over) {
             let (templates, turn) = &mut turns[link];
+            let connection = links.up(link).context("the broker broke off")?;
             for _ in 0..std::mem::take(due) {
                 offset += 1;
                 *turn = (*turn + 1) % templates.len();
                 let template = &mut templates[*turn];
                 let at = template.offset_at;
                 template.frame[at..at + 8].copy_from_slice(&offset.to_be_bytes());
-                links.send(link, &template.frame);
+                connection.put(&template.frame);
                 under_way += 1;
             }
-            links.flush(link)?;
+            links.flush(link);
         }
         if under_way == 0 {
             break;
         }
-        links.hear(Duration::from_secs(10), |link, frame| {
+        hear(&mut links, Duration::from_secs(10), |link, frame| {
             // All responses are equal except for their correlation ids.
             let said = &frame[CORRELATION_AT - 4..];
             if expected != said {
-                check(frame)?;
+                check_commit(frame)?;
                 expected = said.to_vec();
             }
             answered += 1;
@@ -121,13 +121,11 @@ pub fn commits(args: &CommitsArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn check(frame: &[u8]) -> anyhow::Result<()> {
+fn check_commit(frame: &[u8]) -> anyhow::Result<()> {
     let response: OffsetCommitResponse = answer::<OffsetCommitRequest>(VERSION, frame)?;
     let mut codes = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
-    match codes.next().context("an answer without a partition")? {
-        0 => Ok(()),
-        code => bail!("a commit was refused: {}", explained(code)),
-    }
+    let code = codes.next().context("an answer without a partition")?;
+    check(code, None).context("a commit was refused")
 }
 
 fn template(group: &str) -> anyhow::Result<Template> {

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 use humantime::parse_duration;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -12,13 +12,14 @@ use kafka_protocol::messages::{
     TopicName,
 };
 
-use super::wire::Links;
-use super::{Cpu, TOPIC, create_topic, groups, text};
+use super::{Cpu, TOPIC, connect, groups, hear, send};
 use crate::args::Bootstrap;
 use crate::net::frames::{answer, frame};
+use crate::net::links::Links;
 use crate::report::histogram;
-use hutong_client::connection::explained;
+use hutong_client::connection::check;
 use hutong_client::login::LoginArgs;
+use hutong_protocol::kafka::text;
 
 /// The last version in which a member can join with a single request. In later ones, it gets an id
 /// first.
@@ -89,18 +90,16 @@ pub fn heartbeats(args: &HeartbeatsArgs) -> anyhow::Result<()> {
         bail!("--groups and --interval must be more than nothing");
     }
     let login = args.login.login()?;
-    create_topic(&args.bootstrap.brokers, &login)?;
     let mut links = Links::new(login.clone())?;
     let mut members = Vec::new();
     let name = format!("load-heartbeats-{}", std::process::id());
-    for (coordinator, ids) in groups(&args.bootstrap.brokers, &login, &name, args.groups)? {
+    for (coordinator, ids) in groups(&args.bootstrap, &login, &name, args.groups)? {
         for group in ids {
-            let link = links.connect(&coordinator)?;
+            let link = connect(&mut links, &coordinator)?;
             let id =
                 if args.protocol == Protocol::Consumer { group.clone() } else { String::new() };
             let member = Member { group, id, step: Step::Joining, beat: Vec::new(), sent: None };
-            links.send(link, &join(args.protocol, &member)?);
-            links.flush(link)?;
+            send(&mut links, link, &join(args.protocol, &member)?);
             members.push(member);
         }
     }
@@ -122,7 +121,7 @@ fn join_all(
         if Instant::now() > until {
             bail!("{missing} members have not joined in {} s", JOIN_TIMEOUT.as_secs());
         }
-        links.hear(Duration::from_millis(100), |link, frame| {
+        hear(links, Duration::from_millis(100), |link, frame| {
             let member = &mut members[link];
             if let Some(request) = step(args.protocol, member, frame)? {
                 next.push((link, request));
@@ -131,8 +130,7 @@ fn join_all(
             Ok(())
         })?;
         for (link, request) in next.drain(..) {
-            links.send(link, &request);
-            links.flush(link)?;
+            send(links, link, &request);
         }
     }
     Ok(())
@@ -161,10 +159,9 @@ fn stay(
                 continue;
             }
             member.sent = Some(Instant::now());
-            links.send(link, &member.beat);
-            links.flush(link)?;
+            send(links, link, &member.beat);
         }
-        links.hear(Duration::from_millis(1), |link, frame| {
+        hear(links, Duration::from_millis(1), |link, frame| {
             check_beat(args.protocol, frame)?;
             if let Some(sent) = members[link].sent.take() {
                 times.saturating_record(sent.elapsed().as_nanos() as u64);
@@ -248,10 +245,8 @@ fn step(
             (answer::<SyncGroupRequest>(SYNC_VERSION, answered)?.error_code, None)
         }
     };
-    match code {
-        0 => Ok(next),
-        code => bail!("group {} can't be joined: {}", member.group, explained(code)),
-    }
+    check(code, None).with_context(|| format!("group {} can't be joined", member.group))?;
+    Ok(next)
 }
 
 fn check_beat(protocol: Protocol, answered: &[u8]) -> anyhow::Result<()> {
@@ -261,8 +256,5 @@ fn check_beat(protocol: Protocol, answered: &[u8]) -> anyhow::Result<()> {
         }
         Protocol::Classic => answer::<HeartbeatRequest>(BEAT_VERSION, answered)?.error_code,
     };
-    match code {
-        0 => Ok(()),
-        code => bail!("a heartbeat was refused: {}", explained(code)),
-    }
+    check(code, None).context("a heartbeat was refused")
 }

@@ -5,116 +5,108 @@
 
 mod commits;
 mod heartbeats;
-mod wire;
 
 pub use commits::{CommitsArgs, commits};
 pub use heartbeats::{HeartbeatsArgs, heartbeats};
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context, bail};
-use kafka_protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, GroupId};
-use kafka_protocol::protocol::StrBytes;
+use anyhow::Context;
+use kafka_protocol::messages::DescribeGroupsRequest;
 
+use crate::args::{Bootstrap, NewTopicArgs};
+use crate::login::is_refusal;
+use crate::net::links::Links;
 use crate::process::cpu_of;
-use crate::routes::{ANSWER_TIMEOUT, TopicWish, prepare};
-use hutong_client::cluster::text;
-use hutong_client::connection::{Connection, Endpoint, explained};
+use hutong_client::connection::{Endpoint, check};
+use hutong_client::group::coordinator::{GROUP_KEY, find, group_id};
 use hutong_client::login::Login;
+use hutong_client::records::retry::Patience;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The topic that the groups subscribe to.
 const TOPIC: &str = "hutong-load-groups";
 /// How many groups one request names.
 const FOUND_AT_ONCE: usize = 1000;
-/// The error codes of a coordinator that is still loading its groups, isn't available yet, or has
-/// just moved.
-const NOT_YET: [ErrorCode; 3] = [
-    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-    ErrorCode::COORDINATOR_NOT_AVAILABLE,
-    ErrorCode::NOT_COORDINATOR,
-];
-/// How long coordinators may take until they serve their groups, and the pause between two
-/// requests.
+/// How long coordinators may take until they serve their groups.
 const SERVED_TIMEOUT: Duration = Duration::from_secs(30);
-const ASKED_AGAIN: Duration = Duration::from_millis(200);
 
-/// Creates the topic with one partition, unless it exists.
-fn create_topic(brokers: &[Endpoint], login: &Login) -> anyhow::Result<()> {
-    let wish = TopicWish {
-        brokers: brokers.to_vec(),
-        login: login.clone(),
-        name: TOPIC.to_owned(),
-        partitions: None,
-        create: true,
-        replication: -1,
-    };
-    prepare(&wish).map(drop)
-}
-
-/// Names `count` groups and returns them by their coordinators. Waits until these serve the groups,
-/// because a broker that is asked for the first time may have to create a topic for them.
+/// Creates the topic unless it exists, names `count` groups, and returns them by their
+/// coordinators. Waits until these serve the groups, because a broker that is asked for the first
+/// time may have to create a topic for them.
 fn groups(
-    brokers: &[Endpoint],
+    bootstrap: &Bootstrap,
     login: &Login,
     name: &str,
     count: usize,
 ) -> anyhow::Result<Vec<(Endpoint, Vec<String>)>> {
+    let topic = bootstrap.topic(TOPIC, login.clone());
+    topic.prepare(Some(NewTopicArgs { partitions: None, replication: -1 }))?;
+    let (mut cluster, patience) =
+        (topic.reach()?, Patience::new(SERVED_TIMEOUT, Arc::default(), |_| ()));
     let all: Vec<String> = (0..count).map(|number| format!("{name}-{number}")).collect();
-    let mut found: BTreeMap<(String, u16), Vec<String>> = BTreeMap::new();
-    let mut connection = Connection::open_first_as(brokers, ANSWER_TIMEOUT, login)?;
-    let patience = Instant::now() + SERVED_TIMEOUT;
+    let mut by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     for some in all.chunks(FOUND_AT_ONCE) {
-        let keys: Vec<StrBytes> = some.iter().map(|id| text(id)).collect();
-        let request = FindCoordinatorRequest::default().with_coordinator_keys(keys);
-        let coordinators = try_until(patience, || {
-            let answer = connection.send(&request)?;
-            let codes = answer.coordinators.iter().map(|it| it.error_code);
-            Ok((first_error(codes), answer.coordinators))
+        let ids: Vec<&str> = some.iter().map(String::as_str).collect();
+        let found = patience.retry(|| {
+            let found = find(&mut cluster, GROUP_KEY, &ids)?;
+            found.iter().try_for_each(|it| check(it.error_code, None)).map(|()| found)
         });
-        for coordinator in coordinators.context("can't find the groups' coordinators")? {
-            let port = u16::try_from(coordinator.port).context("a port that is none")?;
-            let at = (coordinator.host.to_string(), port);
-            found.entry(at).or_default().push(coordinator.key.to_string());
+        for it in found.context("can't find the groups' coordinators")? {
+            by_broker.entry(*it.node_id).or_default().push(it.key.to_string());
         }
     }
-    let found = found.into_iter().map(|((host, port), ids)| (Endpoint { host, port }, ids));
-    let found: Vec<(Endpoint, Vec<String>)> = found.collect();
-    for (coordinator, ids) in &found {
-        let mut connection = Connection::open_as(coordinator, ANSWER_TIMEOUT, login)?;
+    // This gets the brokers' addresses.
+    cluster.metadata(Some(&[]))?;
+    let served = |(broker, ids): (i32, Vec<String>)| {
+        let coordinator = cluster.dialer(broker)?.at;
         for some in ids.chunks(FOUND_AT_ONCE) {
-            let ids = some.iter().map(|id| GroupId(text(id))).collect();
+            let ids = some.iter().map(|id| group_id(id)).collect();
             let request = DescribeGroupsRequest::default().with_groups(ids);
-            try_until(patience, || {
-                let answer = connection.send(&request)?;
-                let codes = answer.groups.iter().map(|it| it.error_code);
-                let codes = codes.filter(|code| ErrorCode(*code) != ErrorCode::GROUP_ID_NOT_FOUND);
-                Ok((first_error(codes), ()))
-            })
-            .context(format!("{coordinator} doesn't serve its groups"))?;
+            let described = patience.retry(|| {
+                let groups = cluster.broker(broker)?.send(&request)?.groups;
+                let codes = groups.iter().map(|it| ErrorCode(it.error_code));
+                let mut codes = codes.filter(|code| *code != ErrorCode::GROUP_ID_NOT_FOUND);
+                codes.try_for_each(|code| check(code.code(), None))
+            });
+            described.with_context(|| format!("{coordinator} doesn't serve its groups"))?;
         }
+        Ok((coordinator, ids))
+    };
+    by_broker.into_iter().map(served).collect()
+}
+
+/// Makes one more connection, and returns the number of its link.
+fn connect(links: &mut Links, at: &Endpoint) -> anyhow::Result<usize> {
+    let count = links.len();
+    links.connect(at).map_err(|error| match is_refusal(&error) {
+        true => error,
+        false => error.context(format!("connection {count} (`ulimit -n` bounds their number)")),
+    })
+}
+
+/// Sends a frame at once.
+fn send(links: &mut Links, link: usize, frame: &[u8]) {
+    if let Some(connection) = links.up(link) {
+        connection.put(frame);
     }
-    Ok(found)
+    links.flush(link);
 }
 
-fn first_error(mut codes: impl Iterator<Item = i16>) -> i16 {
-    codes.find(|code| *code != 0).unwrap_or(0)
-}
-
-/// Repeats the request until `patience` is over, as long as the coordinator isn't available yet.
-fn try_until<T>(
-    patience: Instant,
-    mut ask: impl FnMut() -> anyhow::Result<(i16, T)>,
-) -> anyhow::Result<T> {
-    loop {
-        match ask()? {
-            (0, found) => return Ok(found),
-            (code, _) if NOT_YET.contains(&ErrorCode(code)) && Instant::now() < patience => {
-                std::thread::sleep(ASKED_AGAIN);
-            }
-            (code, _) => bail!(explained(code)),
-        }
+/// Like [`Links::hear`], but the first link that breaks ends the run.
+fn hear(
+    links: &mut Links,
+    timeout: Duration,
+    take: impl FnMut(usize, &[u8]) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    links.hear(timeout, take)?;
+    match links.next_broken().map(|broken| broken.cause) {
+        Some(cause) if cause.is::<io::Error>() => Err(cause.context("the broker broke off")),
+        Some(cause) => Err(cause),
+        None => Ok(()),
     }
 }
 

@@ -11,14 +11,15 @@ use anyhow::{Context, bail};
 use clap::Args;
 
 use crate::args::{PlaceArgs, ReportArgs, UsageError, at_least_one, rate};
+use crate::leaders::Leaders;
 use crate::pace::{Pace, Spacing};
-use crate::produce::IN_FLIGHT;
 use crate::report::{Description, Summary};
-use crate::routes::{ANSWER_TIMEOUT, Routes, Share, connect};
-use crate::run::{Place, Rate, Setup, run};
-use crate::worker::Job;
+use crate::routes::Share;
+use crate::run::{Place, Setup, run};
+use crate::topic::ANSWER_TIMEOUT;
+use crate::worker::Slot;
 use client::{Publisher, Publishing};
-use hutong_client::connection::Endpoint;
+use hutong_client::connection::{Endpoint, dial};
 use wire::Told;
 
 /// The largest message that a server takes as it comes.
@@ -93,38 +94,31 @@ pub fn jetstream(args: &JetstreamArgs) -> anyhow::Result<Summary> {
         return Err(UsageError("--bootstrap: jetstream takes one server".into()).into());
     };
     create_stream(server, &args.topic)?;
-    let in_flight = args.in_flight.unwrap_or(IN_FLIGHT);
-    let pace = if args.rate.is_some() { Pace::Open } else { Pace::Closed { in_flight } };
+    let pace = Pace::new(args.rate, args.in_flight, args.spacing, args.seed);
     let mut random = fastrand::Rng::with_seed(args.seed);
     let noise = (0..args.record_bytes + NOISE_BYTES).map(|_| random.u8(..)).collect();
     let subject = args.topic.clone();
-    let publishing = Arc::new(Publishing { subject, pace, record_bytes: args.record_bytes, noise });
-    let routes = Arc::new(Routes::to_one(server.clone()));
-    let jobs = (0..args.connections).map(|client| Job {
-        client: Box::new(Publisher::new(client, publishing.clone())),
-        topic: 0,
-        routes: routes.clone(),
-        share: Share::All { client },
+    let publishing = Arc::new(Publishing { subject, record_bytes: args.record_bytes, noise });
+    let leaders = Leaders::fixed(&args.topic, server);
+    let publishers = (0..args.connections).map(|client| {
+        Slot::new(Publisher::new(client, publishing.clone()), &leaders, Share::All { client }, pace)
     });
-    let threads = args.place.threads.min(args.connections);
-    let (spacing, seed) = (args.spacing, args.seed);
-    let setup = Setup {
-        wishes: Vec::new(),
-        threads,
-        spin: args.place.spin,
-        rate: args.rate.map(|per_second| Rate { per_second, spacing, seed }),
-        warmup: args.report.warmup,
-        duration: Some(args.report.duration),
-        keeps_log: true,
-        interval: args.report.output.interval,
-        description: describe(args, server, threads),
+    let plain = Description::new("jetstream", &args.place, &leaders, args.connections);
+    let description = Description {
+        settings: serde_json::json!({
+            "record_bytes": args.record_bytes,
+            "in_flight": args.in_flight,
+            "seed": args.seed,
+        }),
+        says: format!(", 1 message of {} bytes a request", args.record_bytes),
+        ..plain.paced(pace, "messages")
     };
-    run(&mut place, setup, |_| jobs.collect())
+    run(&mut place, Setup::new(&args.report, description), publishers.collect())
 }
 
 /// Creates the stream, unless there is one that is equal.
 fn create_stream(server: &Endpoint, name: &str) -> anyhow::Result<()> {
-    let mut stream = connect(server)?;
+    let mut stream = dial(server, ANSWER_TIMEOUT)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     let config = serde_json::json!({ "name": name, "subjects": [name], "storage": "file" });
     let (mut request, mut heard) = (Vec::new(), Vec::new());
@@ -154,30 +148,6 @@ fn create_stream(server: &Endpoint, name: &str) -> anyhow::Result<()> {
             0 => bail!("{server} has closed the connection"),
             count => heard.extend_from_slice(&piece[..count]),
         }
-    }
-}
-
-fn describe(args: &JetstreamArgs, server: &Endpoint, threads: usize) -> Description {
-    let pace = match (args.rate, args.in_flight) {
-        (Some(rate), _) => format!("open loop, {rate} messages/s"),
-        (None, in_flight) => format!("closed loop, {} in flight", in_flight.unwrap_or(IN_FLIGHT)),
-    };
-    Description {
-        workload: "jetstream",
-        brokers: vec![server.to_string()],
-        topic: args.topic.clone(),
-        partitions: 1,
-        connections: args.connections,
-        threads,
-        pace,
-        rate: args.rate,
-        settings: serde_json::json!({
-            "record_bytes": args.record_bytes,
-            "in_flight": args.in_flight,
-            "seed": args.seed,
-        }),
-        says: format!(", 1 message of {} bytes a request", args.record_bytes),
-        command: std::env::args().collect(),
     }
 }
 

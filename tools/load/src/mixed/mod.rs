@@ -9,17 +9,15 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::args::{Acks, OutputArgs, PlaceArgs, SendArgs};
-use crate::compress::Codec;
+use crate::args::{Acks, NewTopicArgs, OutputArgs, PlaceArgs, SendArgs};
 use crate::consume::FetchArgs;
-use crate::offsets::{End, offsets};
+use crate::leaders::Leaders;
+use crate::offsets::End;
 use crate::pace::{Pace, Spacing};
-use crate::payload::Source;
-use crate::produce::{Producer, Sending, at_least_one_each, sending};
+use crate::payload::{Codec, Source};
+use crate::produce::{Sending, at_least_one_each};
 use crate::report::{Backlog, Description, Summary};
-use crate::routes::{Routes, Share, TopicWish, prepare};
-use crate::run::{Place, Rate, Setup, run};
-use crate::worker::Job;
+use crate::run::{Place, Setup, run};
 use cast::Cast;
 use hutong_client::login::{Login, LoginArgs};
 use workload::{KeyDistributor, Workload};
@@ -69,8 +67,7 @@ pub struct MixedArgs {
 
 /// A topic of the workload.
 struct Topic {
-    wish: TopicWish,
-    routes: Arc<Routes>,
+    leaders: Arc<Leaders>,
     producers: usize,
     /// How many consumers each subscription has.
     consumers: usize,
@@ -104,38 +101,14 @@ impl Topic {
         workload: &Workload,
         number: usize,
     ) -> anyhow::Result<Topic> {
-        let wish = TopicWish {
-            brokers: args.place.bootstrap.brokers.clone(),
-            login: login.clone(),
-            name: format!("{}-{number}", args.topic),
-            partitions: Some(workload.partitions_per_topic),
-            create: true,
-            replication: args.replication,
-        };
-        let routes = Arc::new(prepare(&wish)?);
-        let producers = at_least_one_each(workload.producers_per_topic, &routes);
-        let consumers = at_least_one_each(workload.consumers_per_subscription, &routes);
-        let begin = offsets(&wish, &routes, End::End)?;
-        Ok(Topic { wish, routes, producers, consumers, begin })
-    }
-
-    fn sending(
-        &self,
-        args: &MixedArgs,
-        workload: &Workload,
-        pace: Pace,
-    ) -> anyhow::Result<Sending> {
-        sending(&send_args(args, workload), &self.wish.name, pace, Codec::None, &self.routes)
-    }
-
-    fn producers(&self, topic: usize, sending: &Arc<Sending>) -> Vec<Job> {
-        let job = |client| Job {
-            client: Box::new(Producer::new(client, sending.clone())),
-            topic,
-            routes: self.routes.clone(),
-            share: Share::All { client },
-        };
-        (0..self.producers).map(job).collect()
+        let topic = args.place.bootstrap.topic(&format!("{}-{number}", args.topic), login.clone());
+        let partitions = Some(workload.partitions_per_topic);
+        let new = NewTopicArgs { partitions, replication: args.replication };
+        let leaders = Leaders::prepare(topic, Some(new))?;
+        let producers = at_least_one_each(workload.producers_per_topic, &leaders);
+        let consumers = at_least_one_each(workload.consumers_per_subscription, &leaders);
+        let begin = leaders.offsets(End::End)?;
+        Ok(Topic { leaders, producers, consumers, begin })
     }
 }
 
@@ -144,7 +117,7 @@ fn send_args(args: &MixedArgs, workload: &Workload) -> SendArgs {
     SendArgs {
         rate: workload.request_rate(),
         spacing: Spacing::Poisson,
-        in_flight: None,
+        in_flight: Some(workload.in_flight),
         record_bytes: workload.message_size,
         batch_records: workload.batch_records,
         acks: args.acks,
@@ -164,15 +137,15 @@ fn build(
 ) -> anyhow::Result<Summary> {
     let pace = Pace::Closed { in_flight: BUILD_IN_FLIGHT };
     let bytes = workload.backlog_bytes() / topics.len() as i64;
-    let mut jobs = Vec::new();
-    for (number, topic) in topics.iter().enumerate() {
-        let sending = topic.sending(args, workload, pace)?;
-        let sending = Arc::new(Sending { quota: Some(bytes.into()), ..sending });
-        jobs.extend(topic.producers(number, &sending));
+    let mut clients = Vec::new();
+    for topic in topics {
+        let sending = Sending::new(&send_args(args, workload), &topic.leaders, Codec::None)?;
+        let sending = Sending { quota: Some(bytes.into()), ..sending };
+        clients.extend(sending.producers(topic.producers, pace));
     }
-    let description = describe(args, workload, topics, jobs.len());
-    let setup = setup(args, topics, description, None);
-    run(place, Setup { duration: None, keeps_log: false, ..setup }, |_| jobs)
+    let description = describe(args, workload, topics, clients.len());
+    let setup = Setup { warmup: Duration::ZERO, duration: None, keeps_log: false, description };
+    run(place, setup, clients)
 }
 
 fn measure(
@@ -182,18 +155,11 @@ fn measure(
     place: &mut Place,
 ) -> anyhow::Result<Summary> {
     let cast = Cast::new(args, workload, topics)?;
-    let rate = workload.request_rate();
-    let rate = rate.map(|rate| Rate::new(rate, &send_args(args, workload)));
-    let description = describe(args, workload, topics, cast.clients(topics));
+    let description = describe(args, workload, topics, cast.clients.len());
     // Building the backlog has already warmed up the brokers.
     let warmup = if cast.drain.is_some() { Duration::ZERO } else { workload.warmup() };
-    let setup = Setup {
-        warmup,
-        duration: Some(workload.duration()),
-        ..setup(args, topics, description, rate)
-    };
-    let threads = setup.threads;
-    let mut summary = run(place, setup, |router| cast.jobs(topics, threads, router))?;
+    let setup = Setup { warmup, duration: Some(workload.duration()), keeps_log: true, description };
+    let mut summary = run(place, setup, cast.clients)?;
     if workload.subscriptions() > 0 {
         summary.missing(cast.journeys.iter().map(|journey| journey.under_way()).sum());
     }
@@ -204,49 +170,22 @@ fn measure(
     Ok(summary)
 }
 
-fn setup(
-    args: &MixedArgs,
-    topics: &[Topic],
-    description: Description,
-    rate: Option<Rate>,
-) -> Setup {
-    Setup {
-        wishes: topics.iter().map(|topic| topic.wish.clone()).collect(),
-        threads: description.threads,
-        spin: args.place.spin,
-        rate,
-        warmup: Duration::ZERO,
-        duration: None,
-        keeps_log: true,
-        interval: args.output.interval,
-        description,
-    }
-}
-
 fn describe(
     args: &MixedArgs,
     workload: &Workload,
     topics: &[Topic],
     clients: usize,
 ) -> Description {
-    let pace = match workload.request_rate() {
-        Some(rate) => format!("open loop, {rate} requests/s"),
-        None => format!("closed loop, {} in flight", workload.in_flight),
-    };
+    let send = send_args(args, workload);
+    let plain = Description::new("mixed", &args.place, &topics[0].leaders, clients);
     Description {
-        workload: "mixed",
-        brokers: args.place.bootstrap.brokers.iter().map(ToString::to_string).collect(),
         topic: match topics {
-            [topic] => topic.wish.name.clone(),
+            [topic] => topic.leaders.topic.name.clone(),
             topics => format!("{}-0 to {}", args.topic, topics.len() - 1),
         },
-        partitions: topics.iter().map(|topic| topic.routes.partitions()).sum(),
-        connections: clients,
-        threads: args.place.threads.min(clients),
-        pace,
-        rate: workload.request_rate(),
+        partitions: topics.iter().map(|topic| topic.leaders.partitions).sum(),
         settings: serde_json::to_value(workload).unwrap_or_default(),
-        says: send_args(args, workload).says(),
-        command: std::env::args().collect(),
+        says: send.says(),
+        ..plain.paced(send.pace(), "requests")
     }
 }

@@ -3,17 +3,20 @@
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
 
+use anyhow::Result;
+
+use super::renewal::Renewal;
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_tls::records::{PLAIN_BYTES_MAX, RECORD_BYTES_MAX};
 use hutong_tls::sender::Sender;
 use hutong_tls::session::Session;
 
-use super::renewal::Renewal;
-
 /// The least number of bytes that a read asks for.
 const READ_BYTES_MIN: usize = 16 << 10;
 /// The most that a read asks for, unless a frame is larger.
 const READ_BYTES_MAX: usize = 512 << 10;
+/// With this many unsent bytes, a connection gets no more requests until some have been sent.
+pub const UNSENT_BYTES_MAX: usize = 256 << 10;
 /// The largest response. It may be larger than the largest request that a broker accepts, because
 /// there are more fields around the records.
 const ANSWER_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
@@ -94,6 +97,11 @@ impl Connection {
         self.out.len() - self.sent + self.tls.as_ref().map_or(0, |tls| tls.unsent())
     }
 
+    /// Whether further requests must wait until some bytes have been sent.
+    pub fn is_full(&self) -> bool {
+        self.unsent() >= UNSENT_BYTES_MAX
+    }
+
     /// Sends as much as the kernel accepts. Returns true if nothing waits for room in the socket.
     ///
     /// # Errors
@@ -164,12 +172,12 @@ impl Connection {
         }
     }
 
-    /// Reads what has arrived, at least up to the end of the next frame. Returns true if there may
-    /// be more to read.
+    /// Reads what has arrived, at least up to the end of the next frame. The poller reports the
+    /// socket again if there is more.
     ///
     /// # Errors
     /// The connection is closed or broken. The error is `UnexpectedEof` if the broker closed it.
-    pub fn read(&mut self) -> io::Result<bool> {
+    pub fn read(&mut self) -> io::Result<()> {
         // Whether these bytes can be a frame is for `frames` to say.
         let want = match next_frame_bytes(&self.input[..self.filled]) {
             Ok(Some(frame)) => frame.saturating_sub(self.filled),
@@ -198,10 +206,13 @@ impl Connection {
                     let doubled = self.input.len() * 2;
                     self.input.resize(doubled, 0);
                 }
-                Ok(is_full)
+                Ok(())
             }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
-            Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
+            {
+                Ok(())
+            }
             Err(error) => Err(error),
         }
     }
@@ -211,7 +222,7 @@ impl Connection {
     ///
     /// # Errors
     /// The bytes can't be a frame, or `take` returned an error. Both end the loop.
-    pub fn frames(&mut self, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    pub fn frames(&mut self, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let mut at = 0;
         while let Some(frame) = next_frame_bytes(&self.input[at..self.filled])? {
             if self.filled - at < frame {
@@ -236,7 +247,7 @@ impl Connection {
     ///
     /// # Errors
     /// `take` returned an error.
-    pub fn messages(&mut self, mut take: impl FnMut(&[u8]) -> io::Result<usize>) -> io::Result<()> {
+    pub fn messages(&mut self, mut take: impl FnMut(&[u8]) -> Result<usize>) -> Result<()> {
         let mut at = 0;
         loop {
             match take(&self.input[at..self.filled])? {

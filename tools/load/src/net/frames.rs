@@ -1,9 +1,13 @@
 //! Encodes any request and decodes its response. Produce and Fetch have faster code of their own.
 
 use bytes::Bytes;
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::messages::ResponseHeader;
+use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
 
+use hutong_client::connection::{put_frame, put_frame_head};
+
+/// How requests name their sender.
+pub const CLIENT_ID: &str = "hutong-load";
 /// Where the correlation id is in a request's frame. This counts the length prefix.
 pub const CORRELATION_AT: usize = 8;
 
@@ -14,29 +18,15 @@ pub fn frame<R: Request>(
     request: &R,
 ) -> anyhow::Result<Vec<u8>> {
     let mut frame = Vec::new();
-    put_frame(&mut frame, version, correlation_id, request)?;
+    put_frame(&mut frame, version, correlation_id, CLIENT_ID, request)?;
     Ok(frame)
 }
 
-/// Appends the complete frame of a request.
-pub fn put_frame<R: Request>(
-    out: &mut Vec<u8>,
-    version: i16,
-    correlation_id: i32,
-    request: &R,
-) -> anyhow::Result<()> {
-    let header = RequestHeader::default()
-        .with_request_api_key(R::KEY)
-        .with_request_api_version(version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(StrBytes::from_static_str("hutong-load")));
-    let at = out.len();
-    out.extend([0; 4]);
-    header.encode(out, R::header_version(version))?;
-    request.encode(out, version)?;
-    let bytes = i32::try_from(out.len() - at - 4)?;
-    out[at..at + 4].copy_from_slice(&bytes.to_be_bytes());
-    Ok(())
+/// The start of a request's frame. Its length and its correlation id are still 0.
+pub fn head<R: Request>(version: i16) -> Vec<u8> {
+    let mut head = Vec::new();
+    put_frame_head::<R>(&mut head, version, 0, CLIENT_ID).expect("it has nothing but constants");
+    head
 }
 
 /// Decodes a response from a frame without its length prefix.

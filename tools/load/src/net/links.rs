@@ -3,6 +3,7 @@
 //! No turn waits for a connection. Each one is made by a thread of its own, because that can
 //! hang for seconds if the broker's network is cut. Others must be served meanwhile.
 
+use std::collections::VecDeque;
 use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, Instant};
@@ -24,14 +25,21 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// started and doesn't know all users yet.
 const REFUSALS_MAX: u32 = 8;
 
-/// The connections of one thread. [`Links::to`] gives each broker's link a number.
+/// The connections of one thread, by the numbers that [`Links::add`] gives them.
 pub struct Links {
     poller: Poller,
     links: Vec<Link>,
     ready: Vec<Ready>,
+    broken: VecDeque<Broken>,
     login: Login,
-    /// The refusal that the next turn ends with.
+    /// The refusal that the next wait ends with.
     refusal: Option<anyhow::Error>,
+}
+
+/// A link that has lost its connection.
+pub struct Broken {
+    pub link: usize,
+    pub cause: anyhow::Error,
 }
 
 struct Link {
@@ -39,6 +47,8 @@ struct Link {
     state: State,
     pause: Duration,
     refusals: u32,
+    /// Why the last try to connect has failed.
+    failure: Option<String>,
 }
 
 enum State {
@@ -54,7 +64,8 @@ impl Links {
     /// The system has no descriptor left.
     pub fn new(login: Login) -> anyhow::Result<Links> {
         let poller = Poller::new().context("can't watch sockets")?;
-        Ok(Links { poller, links: Vec::new(), ready: Vec::new(), login, refusal: None })
+        let (links, ready, broken) = Default::default();
+        Ok(Links { poller, links, ready, broken, login, refusal: None })
     }
 
     /// The number of the link to a broker. A new link is created if there is none.
@@ -64,26 +75,52 @@ impl Links {
 
     /// Creates one more link to a broker, and returns its number.
     pub fn add(&mut self, at: &Endpoint) -> usize {
-        let state = State::Down { until: Instant::now() };
-        self.links.push(Link { at: at.clone(), state, pause: PAUSE_MIN, refusals: 0 });
+        self.links.push(Link::new(at));
         self.links.len() - 1
     }
 
-    /// Makes a link's connection now, and waits for it.
+    /// Creates one more link, and waits for its connection.
     ///
     /// # Errors
     /// A message that names the broker.
-    pub fn connect(&mut self, number: usize) -> anyhow::Result<()> {
-        let link = &mut self.links[number];
-        let connection = open(&link.at, &self.login)?;
+    pub fn connect(&mut self, at: &Endpoint) -> anyhow::Result<usize> {
+        let (connection, number) = (open(at, &self.login)?, self.add(at));
         self.poller.add(connection.socket(), number).context("can't watch sockets")?;
-        link.state = State::Up { connection, watched_for_writing: false };
-        Ok(())
+        self.links[number].state = State::Up { connection, watched_for_writing: false };
+        Ok(number)
+    }
+
+    /// Lets a link lead to this broker. Returns true if it led elsewhere, and is down now.
+    pub fn aim(&mut self, number: usize, at: &Endpoint) -> bool {
+        let moves = self.links[number].at != *at;
+        if moves {
+            self.links[number] = Link::new(at);
+        }
+        moves
     }
 
     /// How many links there are, connected or not.
     pub fn len(&self) -> usize {
         self.links.len()
+    }
+
+    /// The broker that a link leads to.
+    pub fn broker(&self, number: usize) -> &Endpoint {
+        &self.links[number].at
+    }
+
+    /// Why a link has no connection.
+    pub fn failure(&self, number: usize) -> String {
+        let Link { failure, at, .. } = &self.links[number];
+        failure.clone().unwrap_or_else(|| format!("can't reach {at}"))
+    }
+
+    /// The link's connection, if it has one.
+    pub fn up(&mut self, number: usize) -> Option<&mut Connection> {
+        match &mut self.links[number].state {
+            State::Up { connection, .. } => Some(connection),
+            _ => None,
+        }
     }
 
     /// The link's connection. If it is `None`, a new one is on its way.
@@ -93,96 +130,120 @@ impl Links {
             State::Down { until } if now >= *until => link.state = dial(&link.at, &self.login, now),
             State::Dialing(dialed) => match dialed.try_recv() {
                 Ok(Ok(connection)) => {
-                    link.refusals = 0;
-                    link.state = match self.poller.add(connection.socket(), number) {
-                        Ok(()) => State::Up { connection, watched_for_writing: false },
-                        Err(_) => link.down(now),
+                    (link.refusals, link.failure) = (0, None);
+                    match self.poller.add(connection.socket(), number) {
+                        Ok(()) => link.state = State::Up { connection, watched_for_writing: false },
+                        Err(_) => link.cut(now),
                     }
                 }
-                Ok(Err(error)) if is_refusal(&error) => {
-                    link.refusals += 1;
-                    link.state = link.down(now);
+                Ok(Err(error)) => {
+                    link.cut(now);
+                    link.failure = Some(format!("{error:#}"));
+                    link.refusals += u32::from(is_refusal(&error));
                     if link.refusals >= REFUSALS_MAX {
                         self.refusal = Some(error);
                     }
                 }
-                Ok(Err(_)) | Err(TryRecvError::Disconnected) => link.state = link.down(now),
+                Err(TryRecvError::Disconnected) => link.cut(now),
                 Err(TryRecvError::Empty) => {}
             },
             _ => {}
         }
-        match &mut link.state {
-            State::Up { connection, .. } => Some(connection),
-            _ => None,
+        self.up(number)
+    }
+
+    /// Drops the connection, and reports the link as broken.
+    pub fn cut(&mut self, number: usize, cause: anyhow::Error) {
+        self.links[number].cut(Instant::now());
+        self.broken.push_back(Broken { link: number, cause });
+    }
+
+    /// The next link that has broken, and that no call of this has returned yet.
+    pub fn next_broken(&mut self) -> Option<Broken> {
+        self.broken.pop_front()
+    }
+
+    /// Sends as much as the kernel accepts. The rest follows when the socket has room.
+    pub fn flush(&mut self, number: usize) {
+        if let Err(error) = self.links[number].flush(&self.poller, number) {
+            self.cut(number, error.into());
         }
     }
 
-    /// Drops the connection.
-    pub fn cut(&mut self, number: usize, now: Instant) {
-        let link = &mut self.links[number];
-        link.state = link.down(now);
-    }
-
-    /// Sends the queued requests, waits for up to `timeout`, and passes each received frame to
-    /// `take` with its link's number. Returns the links that broke meanwhile.
+    /// Waits for up to `timeout`. Returns true if a link is ready for [`Links::serve`].
     ///
     /// # Errors
     /// The system can't wait for sockets, or a broker keeps refusing the login.
-    pub fn turn(
-        &mut self,
-        timeout: Duration,
-        mut take: impl FnMut(usize, &[u8]) -> io::Result<()>,
-    ) -> anyhow::Result<Vec<usize>> {
+    pub fn wait(&mut self, timeout: Duration) -> anyhow::Result<bool> {
         if let Some(refusal) = self.refusal.take() {
             return Err(refusal);
         }
-        let mut broken = Vec::new();
-        for number in 0..self.links.len() {
-            if self.flush(number).is_err() {
-                broken.push(number);
-            }
-        }
-        let mut ready = std::mem::take(&mut self.ready);
-        ready.clear();
-        ready.extend(self.poller.wait(timeout).context("can't wait for sockets")?);
-        for Ready { token, .. } in ready.iter().filter(|ready| ready.readable) {
-            let link = &mut self.links[*token];
-            let State::Up { connection, .. } = &mut link.state else { continue };
-            let result = connection.read().and_then(|_| {
-                connection.frames(|frame| {
-                    link.pause = PAUSE_MIN;
-                    take(*token, frame)
-                })
-            });
-            if result.is_err() && !broken.contains(token) {
-                broken.push(*token);
-            }
-        }
-        self.ready = ready;
-        let now = Instant::now();
-        broken.iter().for_each(|&number| self.cut(number, now));
-        Ok(broken)
+        let timeout = if self.broken.is_empty() { timeout } else { Duration::ZERO };
+        self.ready.clear();
+        self.ready.extend(self.poller.wait(timeout).context("can't wait for sockets")?);
+        Ok(!self.ready.is_empty())
     }
 
-    fn flush(&mut self, number: usize) -> io::Result<()> {
-        let State::Up { connection, watched_for_writing } = &mut self.links[number].state else {
-            return Ok(());
-        };
-        let all_left = connection.flush()?;
-        if all_left == *watched_for_writing {
-            self.poller.watch_writing(connection.socket(), number, !all_left)?;
-            *watched_for_writing = !all_left;
+    /// Reads from each link that the last wait has found ready, passes it to `serve`, and flushes
+    /// it. An error of `serve` breaks the link.
+    pub fn serve(&mut self, mut serve: impl FnMut(usize, &mut Connection) -> anyhow::Result<()>) {
+        for place in 0..self.ready.len() {
+            let Ready { token: number, readable } = self.ready[place];
+            let link = &mut self.links[number];
+            let State::Up { connection, .. } = &mut link.state else { continue };
+            let mut read = Ok(());
+            if readable {
+                read = connection.read().inspect(|()| link.pause = PAUSE_MIN);
+            }
+            match read.map_err(Into::into).and_then(|()| serve(number, connection)) {
+                Ok(()) => self.flush(number),
+                Err(cause) => self.cut(number, cause),
+            }
         }
+    }
+
+    /// Waits for up to `timeout`, and passes each received frame to `take` with its link's number.
+    ///
+    /// # Errors
+    /// Those of [`Links::wait`].
+    pub fn hear(
+        &mut self,
+        timeout: Duration,
+        mut take: impl FnMut(usize, &[u8]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        self.wait(timeout)?;
+        self.serve(|number, connection| connection.frames(|frame| take(number, frame)));
         Ok(())
     }
 }
 
 impl Link {
-    fn down(&mut self, now: Instant) -> State {
-        let until = now + self.pause;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
-        State::Down { until }
+    fn new(at: &Endpoint) -> Link {
+        let state = State::Down { until: Instant::now() };
+        Link { at: at.clone(), state, pause: PAUSE_MIN, refusals: 0, failure: None }
     }
+
+    fn cut(&mut self, now: Instant) {
+        self.state = State::Down { until: now + self.pause };
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+    }
+
+    fn flush(&mut self, poller: &Poller, number: usize) -> io::Result<()> {
+        let State::Up { connection, watched_for_writing } = &mut self.state else { return Ok(()) };
+        let has_more = send(connection)?;
+        if has_more != *watched_for_writing {
+            poller.watch_writing(connection.socket(), number, has_more)?;
+            *watched_for_writing = has_more;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether there is more to send as soon as the socket has room. A client that has filled
+/// its buffer may have further requests, which must not wait for a response.
+fn send(connection: &mut Connection) -> io::Result<bool> {
+    let was_full = connection.is_full();
+    Ok(!connection.flush()? || (was_full && connection.unsent() == 0))
 }
 
 fn dial(at: &Endpoint, login: &Login, now: Instant) -> State {
@@ -207,4 +268,26 @@ fn dial(at: &Endpoint, login: &Login, now: Instant) -> State {
 /// start again, because its port is in use.
 fn is_to_itself(stream: &TcpStream) -> bool {
     matches!((stream.local_addr(), stream.peer_addr()), (Ok(here), Ok(there)) if here == there)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use nix::sys::socket::{setsockopt, sockopt};
+
+    use super::*;
+    use crate::net::connection::UNSENT_BYTES_MAX;
+
+    #[test]
+    fn a_client_that_has_filled_its_buffer_is_called_again_though_no_response_comes() {
+        for (bytes, goes_on) in [(100, false), (UNSENT_BYTES_MAX, true)] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            setsockopt(&socket, sockopt::SndBuf, &(4 * UNSENT_BYTES_MAX)).unwrap();
+            let mut connection = Connection::new(socket, None, None).unwrap();
+            connection.out().resize(bytes, 0);
+            assert_eq!(send(&mut connection).unwrap(), goes_on);
+        }
+    }
 }

@@ -35,9 +35,9 @@ pub struct Poller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ready {
     pub token: usize,
-    /// There are bytes to read, or the end of the connection, or an error.
+    /// There are bytes to read, or the end of the connection, or an error. Otherwise the
+    /// socket has room for writing.
     pub readable: bool,
-    pub writable: bool,
 }
 
 impl Poller {
@@ -89,13 +89,10 @@ impl Poller {
             Ready {
                 token: event.data() as usize,
                 readable: broken || flags.contains(EpollFlags::EPOLLIN),
-                writable: flags.contains(EpollFlags::EPOLLOUT),
             }
         }))
     }
-}
 
-impl Poller {
     /// Sets the timer for a short wait, and returns the timeout for epoll itself.
     fn sleep_at_most(&mut self, timeout: Duration) -> io::Result<EpollTimeout> {
         let sleep = timeout.saturating_sub(SPIN);

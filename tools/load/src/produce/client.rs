@@ -2,18 +2,22 @@
 //! response.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use anyhow::{Context, ensure};
+
 use super::requests::{Answer, Requests};
+use crate::args::SendArgs;
 use crate::e2e::{Journey, stamp};
+use crate::leaders::Leaders;
 use crate::login::Denied;
 use crate::net::connection::Connection;
-use crate::pace::Pace;
-use crate::payload::Pool;
-use crate::report::{Flow, Interval, Kind, Trouble};
-use crate::worker::{Client, Leads, UNSENT_BYTES_MAX};
+use crate::pace::{Pace, Window};
+use crate::payload::{Codec, Pool, Shape};
+use crate::report::{Alike, Flow, Kind, Trouble};
+use crate::routes::Share;
+use crate::worker::{Client, Moved, Slot, Turn};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// Kafka's error codes after which a client must ask again who leads.
@@ -28,8 +32,8 @@ pub const STALE_ROUTES: [ErrorCode; 5] = [
 /// What all producers of a topic have in common.
 #[derive(Debug)]
 pub struct Sending {
+    pub leaders: Arc<Leaders>,
     pub requests: Requests,
-    pub pace: Pace,
     pub acks: i16,
     pub batch_records: u64,
     pub pool: Pool,
@@ -40,6 +44,43 @@ pub struct Sending {
 }
 
 impl Sending {
+    /// Makes the batches and the head of the requests.
+    ///
+    /// # Errors
+    /// A message, if the batches can't be made.
+    pub fn new(args: &SendArgs, leaders: &Arc<Leaders>, codec: Codec) -> anyhow::Result<Sending> {
+        let &SendArgs { record_bytes, batch_records, keys, .. } = args;
+        let shape =
+            Shape { record_bytes, batch_records, keys, source: args.payload.clone(), codec };
+        let timeout_ms = args.request_timeout.as_millis() as i32;
+        Ok(Sending {
+            leaders: leaders.clone(),
+            requests: Requests::new(&leaders.topic.name, args.acks.0, timeout_ms),
+            acks: args.acks.0,
+            batch_records: batch_records as u64,
+            pool: Pool::new(&shape, leaders.partitions, args.seed)?,
+            quota: None,
+            journey: None,
+        })
+    }
+
+    /// So many producers. Each begins at a different partition and with a different batch.
+    pub fn producers(self, count: usize, pace: Pace) -> Vec<Slot> {
+        let sending = Arc::new(self);
+        let slot = |client| {
+            let producer = Producer {
+                sending: sending.clone(),
+                partitions: Vec::new(),
+                round: client,
+                in_flight: VecDeque::new(),
+                next_correlation: 0,
+                next_answer: 0,
+            };
+            Slot::new(producer, &sending.leaders, Share::All { client }, pace)
+        };
+        (0..count).map(slot).collect()
+    }
+
     /// Counts one request.
     fn one(&self, bytes: u64) -> Flow {
         Flow { requests: 1, batches: 1, records: self.batch_records, bytes }
@@ -63,37 +104,18 @@ struct Sent {
 }
 
 /// A producer on one connection.
-pub struct Producer {
+struct Producer {
     sending: Arc<Sending>,
     partitions: Vec<u32>,
     /// Counts requests. It decides which partition and which batch are next.
     round: usize,
-    /// In an open loop, when each request was due that hasn't been sent yet.
-    due: VecDeque<u64>,
-    /// How many requests wait for a response.
-    unanswered: usize,
-    /// When each of these requests was due. Equal requests are counted together.
+    /// When each request was due that waits for a response. Equal requests are counted together.
     in_flight: VecDeque<Sent>,
     next_correlation: i32,
     next_answer: i32,
 }
 
 impl Producer {
-    /// `number` is the number of this producer among all. Each begins at a different partition and
-    /// with a different batch.
-    pub fn new(number: usize, sending: Arc<Sending>) -> Producer {
-        Producer {
-            sending,
-            partitions: Vec::new(),
-            round: number,
-            due: VecDeque::new(),
-            unanswered: 0,
-            in_flight: VecDeque::new(),
-            next_correlation: 0,
-            next_answer: 0,
-        }
-    }
-
     /// The partition and the batch of the next request. `None` if no key belongs to a partition of
     /// this broker.
     fn next<'a>(partitions: &[u32], round: &mut usize, pool: &'a Pool) -> Option<(u32, &'a [u8])> {
@@ -109,21 +131,17 @@ impl Producer {
     }
 
     /// When the request of this response was due, and the size of its batch in bytes.
-    fn answered(&mut self, answer: Answer) -> io::Result<(u64, u64)> {
-        let Some(sent) = self.in_flight.front_mut() else {
-            return Err(invalid("it answered a request that was never sent".into()));
-        };
-        if answer.correlation_id != self.next_answer {
-            let (got, next) = (answer.correlation_id, self.next_answer);
-            return Err(invalid(format!("it answered request {got} before request {next}")));
-        }
+    fn answered(&mut self, answer: Answer) -> anyhow::Result<(u64, u64)> {
+        let sent =
+            self.in_flight.front_mut().context("it answered a request that was never sent")?;
+        let (got, next) = (answer.correlation_id, self.next_answer);
+        ensure!(got == next, "it answered request {got} before request {next}");
         let (due, bytes) = (sent.due, u64::from(sent.bytes));
         sent.count -= 1;
         if sent.count == 0 {
             self.in_flight.pop_front();
         }
         self.next_answer = self.next_answer.wrapping_add(1);
-        self.unanswered -= 1;
         Ok((due, bytes))
     }
 }
@@ -133,20 +151,20 @@ impl Client for Producer {
         self.partitions = partitions;
     }
 
-    fn fill(&mut self, to: &mut Connection, now: u64, ending: bool, interval: &mut Interval) {
-        let sending = &*self.sending;
-        if ending || self.is_done() {
+    fn fill(&mut self, to: &mut Connection, turn: &mut Turn<'_>) {
+        let (sending, window) = (&*self.sending, &mut *turn.window);
+        if turn.ending || self.is_done() {
             return;
         }
-        let mut left = sending.pace.left(self.due.len(), self.unanswered);
-        while left > 0 && to.unsent() < UNSENT_BYTES_MAX {
+        let mut left = window.room();
+        while left > 0 && !to.is_full() {
             let Some((partition, batch)) =
                 Producer::next(&self.partitions, &mut self.round, &sending.pool)
             else {
-                self.due.clear();
+                window.due.clear();
                 return;
             };
-            let due = self.due.pop_front().unwrap_or(now);
+            let due = window.due.pop_front().unwrap_or(turn.now);
             let correlation = self.next_correlation;
             sending.requests.put_head(to.out(), correlation, partition as i32, batch.len());
             if let Some(journey) = &sending.journey {
@@ -166,10 +184,10 @@ impl Client for Producer {
             left -= 1;
             let bytes = batch.len() as u32;
             if sending.acks == 0 {
-                interval.produced.add(sending.one(u64::from(bytes)));
+                turn.interval.produced.add(sending.one(u64::from(bytes)));
                 continue;
             }
-            self.unanswered += 1;
+            window.unanswered += 1;
             match self.in_flight.back_mut() {
                 Some(sent) if sent.due == due && sent.bytes == bytes => sent.count += 1,
                 _ => self.in_flight.push_back(Sent { due, bytes, count: 1 }),
@@ -177,79 +195,42 @@ impl Client for Producer {
         }
     }
 
-    fn take(
-        &mut self,
-        from: &mut Connection,
-        now: u64,
-        interval: &mut Interval,
-    ) -> io::Result<Leads> {
-        let mut leads = Leads::AsBefore;
-        // Responses to requests that were due at the same moment are recorded together.
-        let mut alike = (0, 0);
+    fn take(&mut self, from: &mut Connection, turn: &mut Turn<'_>) -> anyhow::Result<()> {
+        let Turn { now, window, interval, .. } = turn;
         let sending = self.sending.clone();
-        let journey = sending.journey.as_ref();
-        let draining = journey.is_some_and(|journey| journey.is_draining());
-        let kind = if draining { Kind::Draining } else { Kind::Produce };
+        let draining = sending.journey.as_ref().is_some_and(|journey| journey.is_draining());
+        let mut alike = Alike::new(if draining { Kind::Draining } else { Kind::Produce }, *now);
+        let mut has_moved = false;
         let result = from.frames(|frame| {
             let answer = sending.requests.read(frame)?;
             let (due, bytes) = self.answered(answer)?;
-            if answer.error != 0 {
-                if STALE_ROUTES.contains(&ErrorCode(answer.error)) {
-                    leads = Leads::Elsewhere;
-                }
+            window.unanswered -= 1;
+            if answer.error.is_none() {
+                interval.produced.add(sending.one(bytes));
+                alike.add(interval, due, 1);
+            } else {
+                has_moved |= STALE_ROUTES.contains(&answer.error);
                 interval.trouble(Trouble::Code(answer.error), 1);
                 sending.lost(1);
-                if ErrorCode(answer.error) == ErrorCode::TOPIC_AUTHORIZATION_FAILED {
-                    return Err(io::Error::other(Denied::WRITE));
-                }
-                return Ok(());
+                ensure!(answer.error != ErrorCode::TOPIC_AUTHORIZATION_FAILED, Denied::WRITE);
             }
-            interval.produced.add(sending.one(bytes));
-            if alike.0 != due {
-                interval.done(kind, now, alike);
-                alike = (due, 0);
-            }
-            alike.1 += 1;
             Ok(())
         });
-        interval.done(kind, now, alike);
-        result.map(|()| leads)
+        alike.record(interval);
+        result?;
+        ensure!(!has_moved, Moved);
+        Ok(())
     }
 
-    fn cut_off(&mut self) -> usize {
+    fn cut_off(&mut self, window: &mut Window) -> usize {
         self.in_flight.clear();
         self.next_answer = self.next_correlation;
-        self.sending.lost(self.unanswered as u64);
-        std::mem::take(&mut self.unanswered)
-    }
-
-    fn due(&mut self, moment: u64) -> usize {
-        self.due.push_back(moment);
-        self.due.len()
-    }
-
-    fn is_paced(&self) -> bool {
-        matches!(self.sending.pace, Pace::Open)
+        self.sending.lost(window.unanswered as u64);
+        std::mem::take(&mut window.unanswered)
     }
 
     fn is_done(&self) -> bool {
         let quota = self.sending.quota.as_ref();
         quota.is_some_and(|left| left.load(Ordering::Relaxed) <= 0)
     }
-
-    fn awaited(&self) -> usize {
-        self.unanswered
-    }
-
-    fn is_waiting(&self) -> bool {
-        self.unanswered > 0
-    }
-
-    fn unsent(&self) -> usize {
-        self.due.len()
-    }
-}
-
-fn invalid(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
 }

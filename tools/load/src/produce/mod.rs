@@ -4,24 +4,15 @@
 mod client;
 pub mod requests;
 
-use std::sync::Arc;
-
 use clap::Args;
 use hutong_client::login::LoginArgs;
 
 use crate::args::{NewTopicArgs, ReportArgs, SendArgs, TargetArgs};
-use crate::compress::Codec;
-use crate::pace::Pace;
-use crate::payload::{Pool, Shape};
+use crate::leaders::Leaders;
+use crate::payload::Codec;
 use crate::report::{Description, Summary};
-use crate::routes::{Routes, Share, prepare};
-use crate::run::{Place, Rate, Setup, run};
-use crate::worker::Job;
-pub use client::{Producer, STALE_ROUTES, Sending};
-use requests::Requests;
-
-/// How many requests are in flight by default, to send as fast as possible.
-pub const IN_FLIGHT: usize = 4096;
+use crate::run::{Place, Setup, run};
+pub use client::{STALE_ROUTES, Sending};
 
 #[derive(Args, Clone, Debug)]
 #[command(
@@ -56,97 +47,26 @@ pub struct ProduceArgs {
 /// # Errors
 /// A message, if it couldn't begin.
 pub fn produce(args: &ProduceArgs) -> anyhow::Result<Summary> {
-    let login = args.login.login()?;
-    let mut place = Place::prepare(&args.target.place, &args.report.output)?;
-    let wish = args.target.wish(&args.created, login);
-    let routes = Arc::new(prepare(&wish)?);
-    let clients = at_least_one_each(args.target.connections, &routes);
-    let pace = match args.send.rate {
-        Some(_) => Pace::Open,
-        None => Pace::Closed { in_flight: args.send.in_flight.unwrap_or(IN_FLIGHT) },
-    };
-    let sending = Arc::new(sending(&args.send, &wish.name, pace, args.compression, &routes)?);
-    let jobs = (0..clients).map(|client| Job {
-        client: Box::new(Producer::new(client, sending.clone())),
-        topic: 0,
-        routes: routes.clone(),
-        share: Share::All { client },
-    });
-    let threads = args.target.place.threads.min(clients);
-    let setup = Setup {
-        wishes: vec![wish],
-        threads,
-        spin: args.target.place.spin,
-        rate: args.send.rate.map(|rate| Rate::new(rate, &args.send)),
-        warmup: args.report.warmup,
-        duration: Some(args.report.duration),
-        keeps_log: true,
-        interval: args.report.output.interval,
-        description: describe(args, &routes, clients, threads),
-    };
-    run(&mut place, setup, |_| jobs.collect())
-}
-
-/// What the producers of a topic have in common.
-///
-/// # Errors
-/// A message, if the batches can't be made.
-pub fn sending(
-    args: &SendArgs,
-    topic: &str,
-    pace: Pace,
-    codec: Codec,
-    routes: &Routes,
-) -> anyhow::Result<Sending> {
-    let shape = Shape {
-        record_bytes: args.record_bytes,
-        batch_records: args.batch_records,
-        keys: args.keys,
-        source: args.payload.clone(),
-        codec,
-    };
-    let timeout_ms = args.request_timeout.as_millis() as i32;
-    Ok(Sending {
-        requests: Requests::new(topic, args.acks.0, timeout_ms),
-        pace,
-        acks: args.acks.0,
-        batch_records: args.batch_records as u64,
-        pool: Pool::new(&shape, routes.partitions(), args.seed)?,
-        quota: None,
-        journey: None,
-    })
+    let target = &args.target;
+    let topic = target.place.bootstrap.topic(&target.topic, args.login.login()?);
+    let mut place = Place::prepare(&target.place, &args.report.output)?;
+    let leaders = Leaders::prepare(topic, Some(args.created))?;
+    let (clients, pace) = (at_least_one_each(target.connections, &leaders), args.send.pace());
+    let producers = Sending::new(&args.send, &leaders, args.compression)?.producers(clients, pace);
+    let mut settings = args.send.settings();
+    settings["compression"] = format!("{:?}", args.compression).to_lowercase().into();
+    let plain = Description::new("produce", &target.place, &leaders, clients);
+    let description =
+        Description { settings, says: args.send.says(), ..plain.paced(pace, "requests") };
+    run(&mut place, Setup::new(&args.report, description), producers)
 }
 
 /// The number of connections, but at least one for each broker that leads partitions. Otherwise
 /// some partitions would get no records.
-pub fn at_least_one_each(wanted: usize, routes: &Routes) -> usize {
-    let brokers = routes.brokers().len();
+pub fn at_least_one_each(wanted: usize, leaders: &Leaders) -> usize {
+    let brokers = leaders.routes().brokers().len();
     if wanted < brokers {
         eprintln!("hutong-load: {brokers} connections, one for each broker that leads a partition");
     }
     wanted.max(brokers)
-}
-
-fn describe(args: &ProduceArgs, routes: &Routes, clients: usize, threads: usize) -> Description {
-    let pace = match (args.send.rate, args.send.in_flight) {
-        (Some(rate), _) => format!("open loop, {rate} requests/s"),
-        (None, in_flight) => {
-            format!("closed loop, {} in flight", in_flight.unwrap_or(IN_FLIGHT))
-        }
-    };
-    let mut settings = args.send.settings();
-    settings["compression"] = format!("{:?}", args.compression).to_lowercase().into();
-    Description {
-        workload: "produce",
-        brokers: args.target.place.bootstrap.brokers.iter().map(ToString::to_string).collect(),
-        topic: args.target.topic.clone(),
-        partitions: routes.partitions(),
-        connections: clients,
-        threads,
-        pace,
-        rate: args.send.rate,
-        settings,
-        says: args.send.says(),
-        command: std::env::args().collect(),
-    }
 }

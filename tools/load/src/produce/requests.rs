@@ -1,15 +1,13 @@
 //! Produce requests in version 7. It is the last version without the flexible encoding, and every
 //! broker since Kafka 2.1 knows it. Each request has one partition and one batch.
 
-use std::io;
-
+use anyhow::bail;
 use kafka_protocol::messages::ProduceRequest;
 
-use hutong_client::connection::frame_head;
+use crate::net::frames::{CORRELATION_AT, head};
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 const VERSION: i16 = 7;
-/// Where the correlation id is in a frame. This counts the length prefix.
-const CORRELATION_AT: usize = 8;
 /// The size of a partition's part: partition, error code, base offset, append time, log start
 /// offset.
 const PART_BYTES: usize = 4 + 2 + 8 + 8 + 8;
@@ -27,8 +25,7 @@ pub struct Requests {
 pub struct Answer {
     pub correlation_id: i32,
     pub partition: i32,
-    /// Kafka's error code, 0 for none.
-    pub error: i16,
+    pub error: ErrorCode,
     /// The offset of the batch's first record.
     pub base_offset: i64,
 }
@@ -36,8 +33,7 @@ pub struct Answer {
 impl Requests {
     /// Writes requests for this topic, with this `acks` and timeout.
     pub fn new(topic: &str, acks: i16, timeout_ms: i32) -> Requests {
-        let head = frame_head::<ProduceRequest>(VERSION, 0, "hutong-load");
-        let mut head = head.expect("the header has nothing but constants");
+        let mut head = head::<ProduceRequest>(VERSION);
         // No transactional id.
         head.extend((-1i16).to_be_bytes());
         head.extend(acks.to_be_bytes());
@@ -69,16 +65,13 @@ impl Requests {
     ///
     /// # Errors
     /// The frame is no response to such a request.
-    pub fn read(&self, frame: &[u8]) -> io::Result<Answer> {
+    pub fn read(&self, frame: &[u8]) -> anyhow::Result<Answer> {
         // The part follows the correlation id, the array of one topic with its name, and the length
         // of the array of partitions.
         let part_at = 4 + 4 + 2 + self.topic_bytes + 4;
         let part = frame.get(part_at..).and_then(|rest| rest.first_chunk::<PART_BYTES>());
         let (Some(correlation_id), Some(part)) = (frame.first_chunk::<4>(), part) else {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("an answer of {} bytes is too short for a Produce request", frame.len()),
-            ));
+            bail!("an answer of {} bytes is too short for a Produce request", frame.len());
         };
         let (partition, rest) = part.split_first_chunk::<4>().expect("is longer");
         let (error, rest) = rest.split_first_chunk::<2>().expect("is longer");
@@ -86,7 +79,7 @@ impl Requests {
         Ok(Answer {
             correlation_id: i32::from_be_bytes(*correlation_id),
             partition: i32::from_be_bytes(*partition),
-            error: i16::from_be_bytes(*error),
+            error: ErrorCode(i16::from_be_bytes(*error)),
             base_offset: i64::from_be_bytes(*base_offset),
         })
     }

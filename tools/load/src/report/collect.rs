@@ -49,23 +49,19 @@ pub fn collect(run: Run) -> Summary {
     let (mut done, mut sent_until) = (0, 0);
     while done < workers {
         // The workers hold the senders. An error means that they are gone without a final report.
-        let until = match inbox.recv() {
-            Ok(Report::Interval { end, interval }) => {
-                collector.take(end, &interval);
-                continue;
-            }
-            Ok(Report::Done { sent_until }) => sent_until,
-            Ok(Report::Failed { reason, sent_until }) => {
-                collector.fail(reason);
-                sent_until
+        match inbox.recv() {
+            Ok(Report::Interval { end, interval }) => collector.take(end, &interval),
+            Ok(Report::Done { sent_until: until, result }) => {
+                (done, sent_until) = (done + 1, sent_until.max(until));
+                if let Err(error) = result {
+                    collector.fail(format!("{error:#}"));
+                }
             }
             Err(_) => {
                 collector.fail("a thread of the generator ended without a word".into());
                 break;
             }
-        };
-        done += 1;
-        sent_until = sent_until.max(until);
+        }
     }
     let (total, failures) = collector.finish();
     let measured_nanos = sent_until.min(span.end()).saturating_sub(span.measure_from());
@@ -123,9 +119,9 @@ impl Collector {
             if end > self.span.end() {
                 self.after_end.add(&sum);
             }
-            let times = self.span.measured(end, self.last_end);
+            let (begin, length) = self.span.measured(end, self.last_end);
             if let Some(log) = &mut self.log
-                && let Err(error) = log.write(times, &sum)
+                && let Err(error) = log.write(begin, length, &sum)
             {
                 self.log = None;
                 self.fail(error.to_string());

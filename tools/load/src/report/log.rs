@@ -52,7 +52,8 @@ impl IntervalLog {
     /// The file can't be written.
     pub fn write(
         &mut self,
-        (begin, length): (Duration, Duration),
+        begin: Duration,
+        length: Duration,
         interval: &Interval,
     ) -> Result<(), WriteError> {
         for kind in Kind::ALL {

@@ -15,6 +15,7 @@ use std::fmt;
 
 use hdrhistogram::Histogram;
 use hutong_client::connection::error_name;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 pub use collect::{Run, collect};
 pub use log::{IntervalLog, LogFile};
@@ -25,7 +26,7 @@ pub use summary::{Backlog, Description, Summary};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
     /// The broker responded with this error code.
-    Code(i16),
+    Code(ErrorCode),
     /// The server didn't accept a message.
     Refused,
     /// A connection broke, or couldn't be used any more.
@@ -41,7 +42,7 @@ pub enum Trouble {
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::Code(code) => f.write_str(&error_name(*code)),
+            Trouble::Code(code) => f.write_str(&error_name(code.0)),
             Trouble::Refused => f.write_str("refused"),
             Trouble::Disconnected => f.write_str("connection broken"),
             Trouble::Unanswered => f.write_str("never answered"),
@@ -140,7 +141,7 @@ impl Default for Interval {
 
 impl Interval {
     /// Records that `count` requests or records that were due at the same moment are done now.
-    pub fn done(&mut self, kind: Kind, now: u64, (due, count): (u64, u64)) {
+    pub fn done(&mut self, kind: Kind, now: u64, due: u64, count: u64) {
         if count > 0 {
             let histogram = self.latency[kind as usize].get_or_insert_with(histogram);
             histogram.saturating_record_n(now.saturating_sub(due), count);
@@ -177,6 +178,34 @@ impl Interval {
     }
 }
 
+/// Gathers what is done at one moment. All that was also due at one moment is recorded together.
+pub struct Alike {
+    kind: Kind,
+    now: u64,
+    due: u64,
+    count: u64,
+}
+
+impl Alike {
+    pub fn new(kind: Kind, now: u64) -> Alike {
+        Alike { kind, now, due: 0, count: 0 }
+    }
+
+    /// Adds `count` requests or records that were due at this moment.
+    pub fn add(&mut self, interval: &mut Interval, due: u64, count: u64) {
+        if self.due != due {
+            self.record(interval);
+            self.due = due;
+        }
+        self.count += count;
+    }
+
+    /// Records what has been gathered. This must follow the last [`Alike::add`].
+    pub fn record(&mut self, interval: &mut Interval) {
+        interval.done(self.kind, self.now, self.due, std::mem::take(&mut self.count));
+    }
+}
+
 /// A histogram from 1 ns to an hour with three digits. Longer times count as an hour.
 pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, 3_600_000_000_000, 3).expect("the bounds are sound")
@@ -187,8 +216,7 @@ pub fn histogram() -> Histogram<u64> {
 pub enum Report {
     /// An interval is over. Intervals that belong together have the same `end` in all workers.
     Interval { end: u64, interval: Box<Interval> },
-    /// The worker has sent its last request at this moment, and has received its responses.
-    Done { sent_until: u64 },
-    /// The worker had to stop. It has already reported what it measured.
-    Failed { sent_until: u64, reason: String },
+    /// The worker has sent its last request at this moment, and has reported all that it measured.
+    /// It had to stop early if the result is an error.
+    Done { sent_until: u64, result: anyhow::Result<()> },
 }

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use hutong_hist::summary::{PERCENTILES, Summary as Percentiles};
-use hutong_hist::units::{count, duration};
 use serde::Serialize;
 
 use super::{Flow, Interval, Kind};
+use crate::args::PlaceArgs;
+use crate::leaders::Leaders;
+use crate::pace::Pace;
+use hutong_hist::summary::{PERCENTILES, Summary as Percentiles};
+use hutong_hist::units::{count, duration};
 
 /// How large the generator's own delay may be, as a part of the latency it reports. Above this, it
 /// prints a warning.
@@ -22,7 +25,7 @@ const CPU_PART_MAX: f64 = 0.95;
 const RATE_PART_MISSED: f64 = 0.01;
 
 /// The settings of a run.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Description {
     pub workload: &'static str,
     pub brokers: Vec<String>,
@@ -39,6 +42,36 @@ pub struct Description {
     #[serde(skip)]
     pub says: String,
     pub command: Vec<String>,
+}
+
+impl Description {
+    /// A run with so many connections to the leaders of one topic.
+    pub fn new(
+        workload: &'static str,
+        place: &PlaceArgs,
+        leaders: &Leaders,
+        connections: usize,
+    ) -> Description {
+        Description {
+            workload,
+            brokers: place.bootstrap.brokers.iter().map(ToString::to_string).collect(),
+            topic: leaders.topic.name.clone(),
+            partitions: leaders.partitions,
+            connections,
+            threads: place.threads.min(connections),
+            command: std::env::args().collect(),
+            ..Description::default()
+        }
+    }
+
+    /// The same run at this pace. `unit` names what a rate counts.
+    pub fn paced(self, pace: Pace, unit: &str) -> Description {
+        let text = match pace {
+            Pace::Open { rate, .. } => format!("open loop, {rate} {unit}/s"),
+            Pace::Closed { in_flight } => format!("closed loop, {in_flight} in flight"),
+        };
+        Description { pace: text, rate: pace.rate(), ..self }
+    }
 }
 
 /// Everything that was measured, and the part of it that came after the last request was sent.

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,41 +11,31 @@ use super::producer::Need;
 use super::requests::Ask;
 use super::{Application, Call, Producer, Settings};
 use crate::leaders::Leaders;
-use crate::net::links::Links;
+use crate::net::calls::Calls;
 use crate::report::{Interval, Trouble};
 use crate::routes::Routes;
-
-/// How often the driver looks for requests that have timed out.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// The producers of one thread, and their connections.
 pub struct Driver {
     /// The records that were acknowledged, and the errors.
     pub tally: Interval,
     settings: Settings,
-    leaders: Arc<Leaders>,
     producers: Vec<Producer>,
     /// For each producer, how many of its requests are under way.
     awaited: Vec<usize>,
-    links: Links,
+    calls: Calls<Request>,
     /// A lane has one link to each broker. Producer n uses lane n mod the number of lanes.
     lanes: Vec<Vec<(Endpoint, usize)>>,
-    /// For each link, the requests without a response, oldest first.
-    in_flight: Vec<VecDeque<Request>>,
     /// The producers that can go on.
     ready: VecDeque<usize>,
     paused: BinaryHeap<Reverse<(Instant, usize)>>,
     resting: Vec<usize>,
-    correlation_id: i32,
-    looked: Instant,
 }
 
 struct Request {
-    correlation_id: i32,
     /// `None` if nobody waits for the response.
     producer: Option<usize>,
     ask: Ask,
-    sent: Instant,
 }
 
 impl Driver {
@@ -63,16 +52,12 @@ impl Driver {
         Ok(Driver {
             tally: Interval::default(),
             awaited: vec![0; producers.len()],
-            links: Links::new(leaders.login.clone())?,
+            calls: Calls::new(leaders, settings.request_timeout)?,
             lanes: vec![Vec::new(); connections],
-            in_flight: Vec::new(),
             ready: VecDeque::new(),
             paused: BinaryHeap::new(),
             resting: (0..producers.len()).collect(),
-            correlation_id: 0,
-            looked: Instant::now(),
             settings,
-            leaders,
             producers,
         })
     }
@@ -82,10 +67,9 @@ impl Driver {
     /// # Errors
     /// A message that names the broker.
     pub fn connect(&mut self) -> anyhow::Result<()> {
-        for broker in self.leaders.routes().brokers() {
-            for lane in 0..self.lanes.len() {
-                let link = self.link(lane, broker);
-                self.links.connect(link)?;
+        for broker in self.calls.leaders.routes().brokers() {
+            for lane in &mut self.lanes {
+                lane.push((broker.clone(), self.calls.links.connect(broker)?));
             }
         }
         Ok(())
@@ -113,7 +97,7 @@ impl Driver {
         application: &mut impl Application,
         mut timeout: Duration,
     ) -> anyhow::Result<()> {
-        let (now, routes) = (Instant::now(), self.leaders.routes());
+        let (now, routes) = (Instant::now(), self.calls.leaders.routes());
         while let Some(&Reverse((until, number))) = self.paused.peek()
             && until <= now
         {
@@ -126,14 +110,7 @@ impl Driver {
         if let Some(Reverse((until, _))) = self.paused.peek() {
             timeout = timeout.min(until.saturating_duration_since(now));
         }
-        for link in self.hear(timeout)? {
-            self.lost(link);
-        }
-        if now >= self.looked + LOOK {
-            self.looked = now;
-            self.cut_silent_links(now);
-        }
-        Ok(())
+        self.hear(timeout)
     }
 
     /// Goes on with a producer until it must wait.
@@ -174,7 +151,7 @@ impl Driver {
     fn brokers_for(&self, number: usize, ask: Ask, routes: &Routes) -> Vec<Option<Endpoint>> {
         let producer = &self.producers[number];
         match ask {
-            Ask::Find => vec![fastrand::choice(&self.settings.brokers).cloned()],
+            Ask::Find => vec![fastrand::choice(&self.calls.leaders.topic.brokers).cloned()],
             Ask::Produce => {
                 let mut leaders: Vec<Option<Endpoint>> = Vec::new();
                 for leader in producer.unacknowledged().map(|it| routes.leader(it.partition)) {
@@ -198,25 +175,21 @@ impl Driver {
     ) -> anyhow::Result<()> {
         let link = broker.as_ref().map(|at| self.link(number % self.lanes.len(), at));
         let producer = &mut self.producers[number];
-        let connection = link.and_then(|link| self.links.connection(link, now));
-        let Some((link, connection)) = link.zip(connection) else {
-            self.leaders.are_stale();
+        let Some((connection, awaited)) = link.and_then(|link| self.calls.line(link, now)) else {
+            self.calls.leaders.are_stale();
             producer.lost(ask);
             return Ok(());
         };
-        self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
-        let correlation_id = self.correlation_id;
         let batches = producer
             .unacknowledged()
             .filter(|it| ask == Ask::Add || routes.leader(it.partition) == broker.as_ref());
-        ask.put(connection.out(), correlation_id, &producer.identity, &self.settings, batches)?;
+        ask.put(connection.out(), awaited.next_id(), &producer.identity, &self.settings, batches)?;
         let waits = ask == Ask::Find || !matches!(producer.call, Call::CommitBlindly);
         match waits {
             true => self.awaited[number] += 1,
             false => producer.finish(),
         }
-        let producer = waits.then_some(number);
-        self.in_flight[link].push_back(Request { correlation_id, producer, ask, sent: now });
+        awaited.push(Request { producer: waits.then_some(number), ask }, now);
         Ok(())
     }
 
@@ -224,52 +197,35 @@ impl Driver {
         if let Some((_, link)) = self.lanes[lane].iter().find(|(at, _)| at == broker) {
             return *link;
         }
-        let link = self.links.add(broker);
+        let link = self.calls.links.add(broker);
         self.lanes[lane].push((broker.clone(), link));
-        self.in_flight.push(VecDeque::new());
         link
     }
 
-    /// Passes responses to their producers. Returns the links that broke.
-    fn hear(&mut self, timeout: Duration) -> anyhow::Result<Vec<usize>> {
-        self.links.turn(timeout, |link, frame| {
-            let oldest = self.in_flight[link].front();
-            let request = oldest.filter(|it| frame.starts_with(&it.correlation_id.to_be_bytes()));
-            let request = request.ok_or_else(|| io::Error::other("it answered something else"))?;
-            if let Some(number) = request.producer {
-                let producer = &mut self.producers[number];
-                let heard = request.ask.read(producer.identity.version, frame);
-                producer.hear(heard.map_err(io::Error::other)?, &mut self.tally);
-                if request.ask == Ask::Produce && producer.must_retry() {
-                    self.leaders.are_stale();
-                }
-                self.awaited[number] -= 1;
-                self.ready.extend((self.awaited[number] == 0).then_some(number));
-            }
-            self.in_flight[link].pop_front();
-            Ok(())
-        })
-    }
-
-    fn cut_silent_links(&mut self, now: Instant) {
-        for link in 0..self.in_flight.len() {
-            let oldest = self.in_flight[link].front();
-            if oldest.is_some_and(|request| now - request.sent > self.settings.request_timeout) {
-                self.links.cut(link, now);
-                self.lost(link);
-            }
-        }
-    }
-
-    /// Notes that a connection is lost, and with it the responses to its requests.
-    fn lost(&mut self, link: usize) {
-        self.tally.trouble(Trouble::Disconnected, 1);
-        self.leaders.are_stale();
-        for request in self.in_flight[link].drain(..) {
-            let Some(number) = request.producer else { continue };
-            self.producers[number].lost(request.ask);
+    /// Passes responses to their producers, and tells those whose responses will never come.
+    fn hear(&mut self, timeout: Duration) -> anyhow::Result<()> {
+        let mut ended = |number: usize| {
             self.awaited[number] -= 1;
             self.ready.extend((self.awaited[number] == 0).then_some(number));
+        };
+        let mut is_stale = false;
+        let lost = self.calls.turn(timeout, |request, frame| {
+            let Some(number) = request.producer else { return Ok(()) };
+            let producer = &mut self.producers[number];
+            producer.hear(request.ask.read(producer.identity.version, frame)?, &mut self.tally);
+            is_stale |= request.ask == Ask::Produce && producer.must_retry();
+            ended(number);
+            Ok(())
+        })?;
+        if is_stale {
+            self.calls.leaders.are_stale();
         }
+        self.tally.trouble(Trouble::Disconnected, lost.len() as u64);
+        for request in lost.into_iter().flatten() {
+            let Some(number) = request.producer else { continue };
+            self.producers[number].lost(request.ask);
+            ended(number);
+        }
+        Ok(())
     }
 }

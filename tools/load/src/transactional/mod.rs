@@ -18,12 +18,12 @@ use clap::ValueEnum;
 use kafka_protocol::messages::{ApiVersionsRequest, EndTxnRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use hutong_client::connection::{Endpoint, error_name};
-use hutong_client::login::Login;
+use hutong_client::connection::error_name;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 use crate::login::Denied;
-use crate::routes::reach;
+use crate::net::frames::CLIENT_ID;
+use crate::topic::Topic;
 pub use driver::Driver;
 pub use producer::Producer;
 
@@ -43,15 +43,11 @@ impl Version {
     ///
     /// # Errors
     /// A message, if the cluster can't be asked or doesn't offer the version.
-    pub fn agree(
-        wanted: Option<Version>,
-        brokers: &[Endpoint],
-        login: &Login,
-    ) -> anyhow::Result<Version> {
-        let mut cluster = reach(brokers, login)?;
+    pub fn agree(wanted: Option<Version>, topic: &Topic) -> anyhow::Result<Version> {
+        let mut cluster = topic.reach()?;
         cluster.any().version::<EndTxnRequest>().context("the cluster offers no transactions")?;
         let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("hutong-load"))
+            .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let features = cluster.any().send(&request)?.finalized_features;
         let feature = features.iter().find(|it| it.name.as_str() == "transaction.version");
@@ -70,8 +66,6 @@ impl Version {
 /// What all producers of a driver have in common.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The brokers that may be asked for coordinators.
-    pub brokers: Vec<Endpoint>,
     pub topic: TopicName,
     pub transaction_timeout: Duration,
     /// A connection is closed if a response takes longer.

@@ -12,16 +12,14 @@ use super::requests::{Ask, Heard, Identity};
 use super::{Batch, Call, Failure, Settings, Version};
 use crate::report::{Interval, Trouble};
 use hutong_client::connection::Endpoint;
-use hutong_protocol::kafka::crc::crc32c;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::kafka::record_batch::{BatchHeader, update_crc};
 
 /// Java's client waits no longer than this if its last transaction is still ending when it adds
 /// partitions. It also serves as the wait for a connection.
 const SHORT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Places in the header of a batch. The epoch and the sequence follow the producer id.
-const CRC_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
 const PRODUCER_AT: usize = 43;
 const TRANSACTIONAL_BIT: u8 = 0x10;
@@ -91,8 +89,7 @@ impl Producer {
         fields[8..10].copy_from_slice(&self.identity.epoch.to_be_bytes());
         fields[10..14].copy_from_slice(&next.to_be_bytes());
         *next = next.wrapping_add(records) & i32::MAX;
-        let crc = crc32c(&bytes[ATTRIBUTES_AT..]);
-        bytes[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
+        update_crc(&mut bytes);
         let (records, bytes) = (records as u32, bytes.into());
         Batch { partition, offset: None, is_acknowledged: false, records, bytes }
     }
@@ -157,8 +154,8 @@ impl Producer {
 
     pub(super) fn hear(&mut self, heard: Heard, tally: &mut Interval) {
         match heard {
-            Heard::Coordinator(0, at) => self.coordinator = Some(at),
-            Heard::Epoch(0, producer_id, epoch) => {
+            Heard::Coordinator(ErrorCode::NONE, at) => self.coordinator = Some(at),
+            Heard::Epoch(ErrorCode::NONE, producer_id, epoch) => {
                 if producer_id >= 0 && !matches!(self.call, Call::Fence) {
                     (self.identity.producer_id, self.identity.epoch) = (producer_id, epoch);
                     self.sequences.clear();
@@ -167,21 +164,21 @@ impl Producer {
             }
             Heard::Coordinator(code, _) | Heard::Epoch(code, ..) => self.failed(code, tally),
             Heard::Added(codes) => {
-                let skipped = ErrorCode::OPERATION_NOT_ATTEMPTED.0;
-                let errors = codes.into_iter().filter(|code| *code != 0);
+                let skipped = ErrorCode::OPERATION_NOT_ATTEMPTED;
+                let errors = codes.into_iter().filter(|code| !code.is_none());
                 let Some(code) = errors.min_by_key(|code| *code == skipped) else {
                     self.progress.is_added = true;
                     return;
                 };
                 self.failed(code, tally);
-                if code == ErrorCode::CONCURRENT_TRANSACTIONS.0 {
+                if code == ErrorCode::CONCURRENT_TRANSACTIONS {
                     self.progress.pause = Some(SHORT_BACKOFF);
                 }
             }
             Heard::Produced(parts) => {
-                tally.produced.requests += u64::from(parts.iter().all(|part| part.0 == 0));
+                tally.produced.requests += u64::from(parts.iter().all(|part| part.0.is_none()));
                 for (code, partition, offset) in parts {
-                    match ErrorCode(code) {
+                    match code {
                         ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {
                             self.acknowledged(partition, offset, tally);
                         }
@@ -202,10 +199,9 @@ impl Producer {
         tally.produced.bytes += batch.bytes.len() as u64;
     }
 
-    fn failed(&mut self, code: i16, tally: &mut Interval) {
+    fn failed(&mut self, code: ErrorCode, tally: &mut Interval) {
         tally.trouble(Trouble::Code(code), 1);
-        let may_pass = ResponseError::try_from_code(code).is_some_and(|it| it.is_retriable());
-        let code = ErrorCode(code);
+        let may_pass = ResponseError::try_from_code(code.0).is_some_and(|it| it.is_retriable());
         if matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE) {
             self.coordinator = None;
         }

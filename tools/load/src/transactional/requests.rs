@@ -8,11 +8,11 @@ use kafka_protocol::messages::{
 };
 
 use super::{Batch, Settings, Version};
-use crate::net::frames::{answer, put_frame};
-use hutong_client::connection::Endpoint;
+use crate::net::frames::{CLIENT_ID, answer};
+use hutong_client::connection::{Endpoint, put_frame};
+use hutong_client::group::coordinator::TRANSACTION_KEY;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// The key type by which FindCoordinator asks about a transactional id.
-const TRANSACTION_KEY: i8 = 1;
 const ACKS_ALL: i16 = -1;
 
 /// The kinds of request.
@@ -25,15 +25,15 @@ pub enum Ask {
     End { commit: bool },
 }
 
-/// What a response says. The first number of each is an error code.
+/// What a response says.
 #[derive(Debug)]
 pub enum Heard {
-    Coordinator(i16, Endpoint),
+    Coordinator(ErrorCode, Endpoint),
     /// The producer id and the epoch. They are -1 if the response has none.
-    Epoch(i16, i64, i16),
-    Added(Vec<i16>),
+    Epoch(ErrorCode, i64, i16),
+    Added(Vec<ErrorCode>),
     /// With the partition and the offset.
-    Produced(Vec<(i16, u32, i64)>),
+    Produced(Vec<(ErrorCode, u32, i64)>),
 }
 
 /// Who sends a request.
@@ -73,13 +73,13 @@ impl Ask {
             Ask::Find => {
                 let request =
                     FindCoordinatorRequest::default().with_key(id.0).with_key_type(TRANSACTION_KEY);
-                put_frame(out, version, correlation_id, &request)
+                put_frame(out, version, correlation_id, CLIENT_ID, &request)
             }
             Ask::Init => {
                 let request = InitProducerIdRequest::default()
                     .with_transactional_id(Some(id))
                     .with_transaction_timeout_ms(millis(settings.transaction_timeout));
-                put_frame(out, version, correlation_id, &request)
+                put_frame(out, version, correlation_id, CLIENT_ID, &request)
             }
             Ask::Add => {
                 let topic = AddPartitionsToTxnTopic::default()
@@ -90,7 +90,7 @@ impl Ask {
                     .with_v3_and_below_producer_id(ProducerId(who.producer_id))
                     .with_v3_and_below_producer_epoch(who.epoch)
                     .with_v3_and_below_topics(vec![topic]);
-                put_frame(out, version, correlation_id, &request)
+                put_frame(out, version, correlation_id, CLIENT_ID, &request)
             }
             Ask::Produce => {
                 let part = |batch: &Batch| {
@@ -106,7 +106,7 @@ impl Ask {
                     .with_acks(ACKS_ALL)
                     .with_timeout_ms(millis(settings.request_timeout))
                     .with_topic_data(vec![topic]);
-                put_frame(out, version, correlation_id, &request)
+                put_frame(out, version, correlation_id, CLIENT_ID, &request)
             }
             Ask::End { commit } => {
                 let request = EndTxnRequest::default()
@@ -114,7 +114,7 @@ impl Ask {
                     .with_producer_id(ProducerId(who.producer_id))
                     .with_producer_epoch(who.epoch)
                     .with_committed(commit);
-                put_frame(out, version, correlation_id, &request)
+                put_frame(out, version, correlation_id, CLIENT_ID, &request)
             }
         }
     }
@@ -126,27 +126,28 @@ impl Ask {
             Ask::Find => {
                 let it = answer::<FindCoordinatorRequest>(version, frame)?;
                 let at = Endpoint { host: it.host.to_string(), port: it.port as u16 };
-                Heard::Coordinator(it.error_code, at)
+                Heard::Coordinator(ErrorCode(it.error_code), at)
             }
             Ask::Init => {
                 let it = answer::<InitProducerIdRequest>(version, frame)?;
-                Heard::Epoch(it.error_code, *it.producer_id, it.producer_epoch)
+                Heard::Epoch(ErrorCode(it.error_code), *it.producer_id, it.producer_epoch)
             }
             Ask::Add => {
                 let it = answer::<AddPartitionsToTxnRequest>(version, frame)?;
                 let topics = it.results_by_topic_v3_and_below.iter();
                 let parts = topics.flat_map(|topic| &topic.results_by_partition);
-                Heard::Added(parts.map(|part| part.partition_error_code).collect())
+                Heard::Added(parts.map(|part| ErrorCode(part.partition_error_code)).collect())
             }
             Ask::Produce => {
                 let it = answer::<ProduceRequest>(version, frame)?;
                 let parts = it.responses.iter().flat_map(|topic| &topic.partition_responses);
-                let parts = parts.map(|it| (it.error_code, it.index as u32, it.base_offset));
+                let parts =
+                    parts.map(|it| (ErrorCode(it.error_code), it.index as u32, it.base_offset));
                 Heard::Produced(parts.collect())
             }
             Ask::End { .. } => {
                 let it = answer::<EndTxnRequest>(version, frame)?;
-                Heard::Epoch(it.error_code, *it.producer_id, it.producer_epoch)
+                Heard::Epoch(ErrorCode(it.error_code), *it.producer_id, it.producer_epoch)
             }
         })
     }

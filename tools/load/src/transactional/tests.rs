@@ -8,7 +8,8 @@ use super::requests::{Ask, Heard};
 use super::*;
 use crate::report::Interval;
 
-const BUSY: i16 = ErrorCode::CONCURRENT_TRANSACTIONS.0;
+const OK: ErrorCode = ErrorCode::NONE;
+const BUSY: ErrorCode = ErrorCode::CONCURRENT_TRANSACTIONS;
 const COMMIT: Need = Need::Request(Ask::End { commit: true });
 const DONE: Need = Need::NextCall(Ok(()));
 
@@ -23,14 +24,13 @@ impl Rig {
         let mut rig = Rig { producer: Producer::new("id".into(), version), now: Instant::now() };
         assert_eq!(rig.call(Call::Init), Need::Request(Ask::Find));
         assert_eq!(rig.found(), Need::Request(Ask::Init));
-        assert_eq!(rig.hear(Heard::Epoch(0, 7, 3)), DONE);
+        assert_eq!(rig.hear(Heard::Epoch(OK, 7, 3)), DONE);
         rig
     }
 
     fn need(&mut self) -> Need {
         let time = Duration::from_secs(10);
         let settings = Settings {
-            brokers: Vec::new(),
             topic: topic("topic"),
             transaction_timeout: time,
             request_timeout: time,
@@ -51,7 +51,7 @@ impl Rig {
     }
 
     fn found(&mut self) -> Need {
-        self.hear(Heard::Coordinator(0, "localhost:1".parse().unwrap()))
+        self.hear(Heard::Coordinator(OK, "localhost:1".parse().unwrap()))
     }
 
     fn pause(&self, millis: u64) -> Need {
@@ -80,19 +80,19 @@ fn retries_pause_as_in_javas_client_and_repeat_only_what_failed() {
     assert_eq!(rig.call(Call::Send(batches)), Need::Request(Ask::Add));
     assert_eq!(rig.hear(Heard::Added(vec![BUSY, BUSY])), rig.pause(20));
     assert_eq!(rig.need(), Need::Request(Ask::Add));
-    assert_eq!(rig.hear(Heard::Added(vec![0, 0])), Need::Request(Ask::Produce));
-    assert_eq!(rig.hear(Heard::Produced(vec![(0, 5, 40), (BUSY, 2, -1)])), rig.pause(100));
+    assert_eq!(rig.hear(Heard::Added(vec![OK, OK])), Need::Request(Ask::Produce));
+    assert_eq!(rig.hear(Heard::Produced(vec![(OK, 5, 40), (BUSY, 2, -1)])), rig.pause(100));
     assert_eq!(rig.need(), Need::Request(Ask::Produce));
     assert!(rig.producer.unacknowledged().map(|batch| batch.partition).eq([2]));
-    assert_eq!(rig.hear(Heard::Produced(vec![(0, 2, 9)])), DONE);
+    assert_eq!(rig.hear(Heard::Produced(vec![(OK, 2, 9)])), DONE);
 }
 
 #[test]
 fn sequences_begin_anew_only_with_an_epoch_that_the_producer_takes() {
     for (version, call, heard, expected) in [
-        (Version::One, Call::End { commit: true }, Heard::Epoch(0, -1, -1), (7, 3, 2)),
-        (Version::Two, Call::End { commit: true }, Heard::Epoch(0, 8, 0), (8, 0, 0)),
-        (Version::Two, Call::Fence, Heard::Epoch(0, 7, 5), (7, 3, 2)),
+        (Version::One, Call::End { commit: true }, Heard::Epoch(OK, -1, -1), (7, 3, 2)),
+        (Version::Two, Call::End { commit: true }, Heard::Epoch(OK, 8, 0), (8, 0, 0)),
+        (Version::Two, Call::Fence, Heard::Epoch(OK, 7, 5), (7, 3, 2)),
     ] {
         let mut rig = Rig::new(version);
         assert_eq!(rig.numbers(), (7, 3, 0));
@@ -108,13 +108,13 @@ fn a_refusal_tells_whether_an_earlier_try_may_have_succeeded() {
     let refused = |repeated| Need::NextCall(Err(Failure::Refused { code, repeated }));
     let mut rig = Rig::new(Version::Two);
     assert_eq!(rig.call(Call::End { commit: true }), COMMIT);
-    assert_eq!(rig.hear(Heard::Epoch(code.0, -1, -1)), refused(false));
+    assert_eq!(rig.hear(Heard::Epoch(code, -1, -1)), refused(false));
     rig.call(Call::End { commit: true });
     rig.producer.lost(Ask::End { commit: true });
     assert_eq!(rig.need(), rig.pause(20));
     assert_eq!(rig.need(), Need::Request(Ask::Find));
     assert_eq!(rig.found(), COMMIT);
-    assert_eq!(rig.hear(Heard::Epoch(code.0, -1, -1)), refused(true));
+    assert_eq!(rig.hear(Heard::Epoch(code, -1, -1)), refused(true));
 }
 
 #[test]
@@ -123,6 +123,6 @@ fn a_call_is_given_up_when_the_patience_is_over() {
     rig.call(Call::Init);
     assert_eq!(rig.hear(Heard::Epoch(BUSY, -1, -1)), rig.pause(100));
     rig.now += Duration::from_secs(11);
-    let gave_up = Need::NextCall(Err(Failure::GaveUp(Some(ErrorCode(BUSY)))));
+    let gave_up = Need::NextCall(Err(Failure::GaveUp(Some(BUSY))));
     assert_eq!(rig.hear(Heard::Epoch(BUSY, -1, -1)), gave_up);
 }

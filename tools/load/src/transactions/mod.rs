@@ -7,17 +7,16 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use anyhow::bail;
-use hutong_client::cluster::topic;
+use hutong_client::cluster;
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 
 use crate::args::UsageError;
 use crate::clock::Clock;
-use crate::compress::Codec;
 use crate::leaders::Leaders;
-use crate::payload::{Pool, Shape, Source};
+use crate::payload::{Codec, Pool, Shape, Source};
 use crate::report::{Description, Run, Span, Summary, collect};
-use crate::routes::{TopicWish, prepare};
 use crate::run::Place;
+use crate::topic::Topic;
 use crate::transactional::{Settings, Version};
 pub use args::TransactionsArgs;
 use worker::{Shared, Worker};
@@ -32,16 +31,9 @@ pub fn transactions(args: &TransactionsArgs) -> anyhow::Result<Summary> {
         let why = "a transaction doesn't fit a request; lower --batch-records or --record-bytes";
         bail!(UsageError(why.into()));
     }
-    let wish = TopicWish {
-        brokers: args.place.bootstrap.brokers.clone(),
-        login: args.login.login()?,
-        name: args.topic.clone(),
-        partitions: args.created.partitions,
-        create: true,
-        replication: args.created.replication,
-    };
+    let topic = args.place.bootstrap.topic(&args.topic, args.login.login()?);
     let mut place = Place::prepare(&args.place, &args.report.output)?;
-    let shared = Arc::new(share(args, wish, &place)?);
+    let shared = Arc::new(share(args, topic, &place)?);
     let workers = (0..args.threads()).map(|number| Worker::prepare(number, &shared));
     let workers = workers.collect::<anyhow::Result<Vec<Worker>>>()?;
     let (clock, report) = (Clock::start(), &args.report);
@@ -58,9 +50,9 @@ pub fn transactions(args: &TransactionsArgs) -> anyhow::Result<Summary> {
 }
 
 /// Finds or creates the topic, and makes what all workers need.
-fn share(args: &TransactionsArgs, wish: TopicWish, place: &Place) -> anyhow::Result<Shared> {
-    let version = Version::agree(args.transaction_version, &wish.brokers, &wish.login)?;
-    let routes = prepare(&wish)?;
+fn share(args: &TransactionsArgs, topic: Topic, place: &Place) -> anyhow::Result<Shared> {
+    let version = Version::agree(args.transaction_version, &topic)?;
+    let leaders = Leaders::prepare(topic, Some(args.created))?;
     let shape = Shape {
         record_bytes: args.record_bytes,
         batch_records: args.batch_records,
@@ -68,37 +60,29 @@ fn share(args: &TransactionsArgs, wish: TopicWish, place: &Place) -> anyhow::Res
         source: Source::Random,
         codec: Codec::None,
     };
-    let brokers = routes.and_brokers(&wish.brokers);
     Ok(Shared {
         args: args.clone(),
         version,
-        pool: Pool::new(&shape, routes.partitions(), 1)?,
+        pool: Pool::new(&shape, leaders.partitions, 1)?,
         settings: Settings {
-            brokers: brokers.clone(),
-            topic: topic(&args.topic),
+            topic: cluster::topic(&args.topic),
             transaction_timeout: args.transaction_timeout,
             request_timeout: args.request_timeout,
             patience: args.request_timeout,
             retry_backoff: args.retry_backoff,
         },
-        leaders: Leaders::start(brokers, wish.login, wish.name, routes)?,
+        leaders,
         stop: place.stop.clone(),
     })
 }
 
 fn describe(shared: &Shared) -> Description {
     let (args, version) = (&shared.args, shared.version as u8);
-    let routes = shared.leaders.routes();
+    let connections = args.connections() * shared.leaders.routes().brokers().len();
     let plural = |n: usize, one: &str| format!("{n} {one}{}", if n == 1 { "" } else { "s" });
     Description {
-        workload: "transactions",
-        brokers: args.place.bootstrap.brokers.iter().map(ToString::to_string).collect(),
-        topic: args.topic.clone(),
-        partitions: routes.partitions(),
-        connections: args.connections() * routes.brokers().len(),
         threads: args.threads(),
         pace: format!("closed loop, {}", plural(args.producers as usize, "producer")),
-        rate: None,
         settings: serde_json::json!({
             "producers": args.producers,
             "transaction_version": version,
@@ -114,6 +98,6 @@ fn describe(shared: &Shared) -> Description {
             args.record_bytes,
             plural(args.transaction_partitions, "partition"),
         ),
-        command: std::env::args().collect(),
+        ..Description::new("transactions", &args.place, &shared.leaders, connections)
     }
 }

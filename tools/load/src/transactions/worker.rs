@@ -115,10 +115,7 @@ impl Worker {
         let sent_until = clock.nanos();
         let result = result.and_then(|()| self.drain(sent_until + DRAIN.as_nanos() as u64));
         let _ = reports.send(self.end_interval(u64::MAX));
-        let _ = reports.send(match result {
-            Ok(()) => Report::Done { sent_until },
-            Err(error) => Report::Failed { sent_until, reason: format!("{error:#}") },
-        });
+        let _ = reports.send(Report::Done { sent_until, result });
     }
 
     /// Ends the open transactions, which would otherwise hold up the topic's consumers.
@@ -169,9 +166,9 @@ impl Application for Load {
                 return Ok(Call::End { commit });
             }
             Call::End { commit } => {
-                self.interval.done(Kind::Produce, it.ending, (it.began, 1));
-                self.interval.done(Kind::End, now, (it.ending, 1));
-                self.interval.done(Kind::Transaction, now, (it.began, 1));
+                self.interval.done(Kind::Produce, it.ending, it.began, 1);
+                self.interval.done(Kind::End, now, it.ending, 1);
+                self.interval.done(Kind::Transaction, now, it.began, 1);
                 self.interval.aborted += u64::from(!commit);
             }
             _ => {}

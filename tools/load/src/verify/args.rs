@@ -7,7 +7,7 @@ use clap::Args;
 use hutong_client::login::LoginArgs;
 
 use super::record::RECORD_BYTES_MIN;
-use crate::args::{Acks, Bootstrap, UsageError, at_least_one, rate, time};
+use crate::args::{Acks, Bootstrap, NewTopicArgs, UsageError, at_least_one, rate, time};
 use crate::transactional::Version;
 
 /// How many batches of an idempotent producer a broker remembers, so that it can tell them apart.
@@ -31,13 +31,8 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "NAME", default_value = "verify")]
     pub topic: String,
 
-    /// Partitions it is made with, or must have [default: 1, or what it has]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=1_000_000))]
-    pub partitions: Option<i32>,
-
-    /// Replicas of each partition when the topic is made; -1 is the broker's default
-    #[arg(long, value_name = "N", default_value_t = -1, allow_negative_numbers = true)]
-    pub replication: i16,
+    #[command(flatten)]
+    pub created: NewTopicArgs,
 
     /// Producers, each with connections of its own
     #[arg(long, value_name = "N", default_value = "2", value_parser = at_least_one)]

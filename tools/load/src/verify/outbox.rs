@@ -55,9 +55,8 @@ const REFUSALS: [ErrorCode; 13] = [
 /// How an attempt to send a batch ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// The broker responded with this error code (0 for none), and with the offset of the first
-    /// record.
-    Answered { error: i16, base_offset: i64 },
+    /// The broker responded with this error code, and with the offset of the first record.
+    Answered { error: ErrorCode, base_offset: i64 },
     /// The connection was lost before a response came.
     Lost,
     /// No response was requested.
@@ -188,15 +187,13 @@ impl Outbox {
         let mut acknowledged = 0;
         match ending {
             Ending::Unasked => self.unknown(at),
-            Ending::Answered { error, base_offset } if WRITTEN.contains(&ErrorCode(error)) => {
+            Ending::Answered { error, base_offset } if WRITTEN.contains(&error) => {
                 acknowledged = self.acknowledged(at, base_offset);
                 self.is_known = true;
                 (self.pause, self.not_before) = (PAUSE_MIN, None);
             }
-            Ending::Answered { error, .. } if REFUSALS.contains(&ErrorCode(error)) => {
-                self.refused(at)
-            }
-            Ending::Answered { error, .. } if NOT_IN_SEQUENCE.contains(&ErrorCode(error)) => {
+            Ending::Answered { error, .. } if REFUSALS.contains(&error) => self.refused(at),
+            Ending::Answered { error, .. } if NOT_IN_SEQUENCE.contains(&error) => {
                 self.failed(at, State::Failed { not_in_sequence: at == 0 });
             }
             Ending::Answered { .. } | Ending::Lost => {
@@ -328,7 +325,7 @@ mod tests {
             .collect()
     }
 
-    fn answered(error: i16, base_offset: i64) -> Ending {
+    fn answered(error: ErrorCode, base_offset: i64) -> Ending {
         Ending::Answered { error, base_offset }
     }
 
@@ -336,10 +333,10 @@ mod tests {
     fn the_first_batch_of_an_idempotent_producer_goes_alone() {
         let (mut outbox, now) = outbox(1);
         outbox.send(now).unwrap();
-        outbox.ended(0, Ending::Answered { error: 6, base_offset: -1 }, now);
+        outbox.ended(0, answered(ErrorCode::NOT_LEADER_OR_FOLLOWER, -1), now);
         assert_eq!(outbox.window(5), 1);
         outbox.send(now + TIMEOUT).unwrap();
-        outbox.ended(0, Ending::Answered { error: 0, base_offset: 7 }, now + TIMEOUT);
+        outbox.ended(0, answered(ErrorCode::NONE, 7), now + TIMEOUT);
         assert_eq!(outbox.window(5), 5);
         assert_eq!(Outbox::new(None).window(5), 5);
     }
@@ -348,8 +345,8 @@ mod tests {
     fn what_is_acknowledged_is_kept_with_its_offset() {
         let (mut outbox, now) = outbox(2);
         assert_eq!(sent(&mut outbox, now), [(0, 0, 0), (10, 0, 10)]);
-        assert_eq!(outbox.ended(0, answered(0, 100), now), 10);
-        assert_eq!(outbox.ended(10, answered(46, -1), now), 10);
+        assert_eq!(outbox.ended(0, answered(ErrorCode::NONE, 100), now), 10);
+        assert_eq!(outbox.ended(10, answered(ErrorCode::DUPLICATE_SEQUENCE_NUMBER, -1), now), 10);
         let told = outbox.finish();
         assert_eq!(told.acked.iter().map(|run| (run.sequence, run.offset)).next(), Some((0, 100)));
         assert!(told.acked_somewhere.iter().flatten().eq(10..20));
@@ -374,9 +371,9 @@ mod tests {
     fn the_oldest_out_of_sequence_begins_a_new_epoch() {
         let (mut outbox, now) = outbox(3);
         sent(&mut outbox, now);
-        outbox.ended(0, answered(0, 0), now);
-        outbox.ended(10, answered(45, -1), now);
-        outbox.ended(20, answered(45, -1), now);
+        outbox.ended(0, answered(ErrorCode::NONE, 0), now);
+        outbox.ended(10, answered(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1), now);
+        outbox.ended(20, answered(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1), now);
         let later = now + PAUSE_MAX;
         outbox.add(10, later);
         assert_eq!(sent(&mut outbox, later), [(10, 1, 0), (20, 1, 10), (30, 1, 20)]);
@@ -387,8 +384,8 @@ mod tests {
     fn out_of_sequence_behind_another_failure_only_waits_for_that_one() {
         let (mut outbox, now) = outbox(2);
         sent(&mut outbox, now);
-        outbox.ended(0, answered(6, -1), now);
-        outbox.ended(10, answered(45, -1), now);
+        outbox.ended(0, answered(ErrorCode::NOT_LEADER_OR_FOLLOWER, -1), now);
+        outbox.ended(10, answered(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1), now);
         assert_eq!(sent(&mut outbox, now + PAUSE_MAX), [(0, 0, 0), (10, 0, 10)]);
     }
 
@@ -396,11 +393,11 @@ mod tests {
     fn a_refusal_is_for_good_unless_an_earlier_try_may_have_worked() {
         let (mut outbox, now) = outbox(2);
         sent(&mut outbox, now);
-        outbox.ended(0, answered(10, -1), now);
+        outbox.ended(0, answered(ErrorCode::MESSAGE_TOO_LARGE, -1), now);
         outbox.ended(10, Ending::Lost, now);
         let later = now + PAUSE_MAX;
         assert_eq!(sent(&mut outbox, later), [(10, 0, 10)]);
-        outbox.ended(10, answered(10, -1), later);
+        outbox.ended(10, answered(ErrorCode::MESSAGE_TOO_LARGE, -1), later);
         let told = outbox.finish();
         assert!(told.refused.iter().flatten().eq(0..10));
         assert!(told.unknown.iter().flatten().eq(10..20));

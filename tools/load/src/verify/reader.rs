@@ -12,7 +12,7 @@ use super::runs::Run;
 use crate::consume::requests::{Appetite, Part, Requests};
 use crate::leaders::Leaders;
 use crate::login::Denied;
-use crate::net::links::Links;
+use crate::net::calls::Calls;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, batches, crc_matches};
 
@@ -39,14 +39,9 @@ const APPETITE: Appetite = Appetite {
 /// A consumer of all partitions.
 pub struct Reader {
     requests: Requests,
-    leaders: Arc<Leaders>,
-    links: Links,
-    request_timeout: Duration,
-    /// For each link, the request that has no response yet.
-    asked: BTreeMap<usize, Asked>,
+    calls: Calls<Asked>,
     /// For each link, when it may get the next request.
     not_before: BTreeMap<usize, Instant>,
-    correlation_id: i32,
     /// The partition with which the next requests begin. There may be more partitions than fit into
     /// one request.
     first: usize,
@@ -75,7 +70,6 @@ impl Reader {
     /// # Errors
     /// The system has no descriptor left.
     pub fn new(
-        topic: &str,
         run: u64,
         leaders: Arc<Leaders>,
         request_timeout: Duration,
@@ -86,13 +80,9 @@ impl Reader {
         let view = |&from: &i64| View { from, until: from, ..View::default() };
         let views = begins.iter().map(view).collect();
         Ok(Reader {
-            requests: Requests::new(topic, FETCH_VERSION, APPETITE)?,
-            links: Links::new(leaders.login.clone())?,
-            leaders,
-            request_timeout,
-            asked: BTreeMap::new(),
+            requests: Requests::new(&leaders.topic.name, FETCH_VERSION, APPETITE)?,
+            calls: Calls::new(leaders, request_timeout)?,
             not_before: BTreeMap::new(),
-            correlation_id: 0,
             first: 0,
             log: Log {
                 run,
@@ -113,40 +103,19 @@ impl Reader {
     /// # Errors
     /// The system can't wait for sockets, or the broker refuses the login or the right to read.
     pub fn turn(&mut self) -> anyhow::Result<u64> {
-        let now = Instant::now();
-        self.ask(now);
+        self.ask(Instant::now());
         let before = self.log.records;
-        let (asked, not_before, log) = (&mut self.asked, &mut self.not_before, &mut self.log);
-        let requests = &self.requests;
-        let mut late: Vec<usize> = Vec::new();
-        for (&link, request) in asked.iter() {
-            if now > request.sent + self.request_timeout {
-                late.push(link);
-            }
-        }
-        let mut broken = self.links.turn(IDLE_WAIT, |link, frame| {
-            let correlation = Requests::correlation_of(frame)?;
-            let expected = asked.remove(&link).filter(|it| it.correlation == correlation);
-            let Some(request) = expected else {
-                return Err(std::io::Error::other("it answered something else"));
-            };
-            let (_, error) = requests.read(frame, |part| log.take(part, &request))?;
-            log.failed |= error != 0;
-            if std::mem::take(&mut log.failed) {
-                not_before.insert(link, Instant::now() + ERROR_PAUSE);
+        self.calls.turn(IDLE_WAIT, |request, frame| {
+            let (_, error) = self.requests.read(frame, |part| self.log.take(part, request))?;
+            if std::mem::take(&mut self.log.failed) || !error.is_none() {
+                self.not_before.insert(request.link, Instant::now() + ERROR_PAUSE);
             }
             Ok(())
         })?;
-        if self.log.is_denied {
-            return Err(Denied::READ.into());
+        anyhow::ensure!(!self.log.is_denied, Denied::READ);
+        if std::mem::take(&mut self.log.stale) {
+            self.calls.leaders.are_stale();
         }
-        late.retain(|link| self.asked.contains_key(link));
-        late.iter().for_each(|&link| self.links.cut(link, now));
-        broken.extend(late);
-        if std::mem::take(&mut self.log.stale) || !broken.is_empty() {
-            self.leaders.are_stale();
-        }
-        self.asked.retain(|link, _| !broken.contains(link));
         Ok(self.log.records - before)
     }
 
@@ -169,17 +138,17 @@ impl Reader {
     }
 
     fn ask(&mut self, now: Instant) {
-        let routes = self.leaders.routes();
+        let routes = self.calls.leaders.routes();
         let mut wanted: BTreeMap<usize, Vec<(u32, i64)>> = BTreeMap::new();
         let count = self.log.views.len();
         let (mut first, mut is_cut) = (0, false);
         for number in (0..count).map(|number| (number + self.first) % count) {
             let (view, end) = (&self.log.views[number], self.log.ends[number]);
             let Some(leader) = routes.leader(number as u32) else {
-                self.leaders.are_stale();
+                self.calls.leaders.are_stale();
                 continue;
             };
-            let from = wanted.entry(self.links.to(leader)).or_default();
+            let from = wanted.entry(self.calls.links.to(leader)).or_default();
             if view.until < end && from.len() < PARTITIONS_MAX {
                 from.push((number as u32, view.until));
             } else if view.until < end && !is_cut {
@@ -189,25 +158,19 @@ impl Reader {
         self.first = first;
         for (link, from) in wanted {
             let may = self.not_before.get(&link).is_none_or(|moment| now >= *moment);
-            if from.is_empty() || self.asked.contains_key(&link) || !may {
+            if from.is_empty() || !self.calls.is_idle(link) || !may {
                 continue;
             }
-            let Some(connection) = self.links.connection(link, now) else {
-                self.leaders.are_stale();
-                continue;
-            };
-            self.correlation_id = self.correlation_id.wrapping_add(1);
-            self.requests.put(connection.out(), self.correlation_id, &from);
-            let correlation = self.correlation_id;
-            self.asked.insert(link, Asked { correlation, sent: now, from });
+            let Some((connection, awaited)) = self.calls.line(link, now) else { continue };
+            self.requests.put(connection.out(), awaited.next_id(), &from);
+            awaited.push(Asked { link, from }, now);
         }
     }
 }
 
 /// A request that has no response yet.
 struct Asked {
-    correlation: i32,
-    sent: Instant,
+    link: usize,
     /// The partitions, and the requested offset of each. While leaders change, two brokers may get
     /// requests for the same partition. Each response must be judged by its own request.
     from: Vec<(u32, i64)>,
@@ -217,7 +180,7 @@ impl Log {
     fn take(&mut self, part: Part<'_>, request: &Asked) {
         let asked = request.from.iter().find(|(number, _)| *number == part.partition);
         let Some(view) = self.views.get_mut(part.partition as usize) else { return };
-        match ErrorCode(part.error) {
+        match part.error {
             ErrorCode::NONE => {
                 let before = view.records.records();
                 let from = asked.map_or(view.until, |(_, from)| *from);
@@ -342,7 +305,8 @@ mod tests {
     }
 
     fn part(records: &[u8]) -> Part<'_> {
-        Part { partition: 2, error: 0, high_watermark: 0, log_start: 0, aborted: &[], records }
+        let error = ErrorCode::NONE;
+        Part { partition: 2, error, high_watermark: 0, log_start: 0, aborted: &[], records }
     }
 
     fn read(view: &mut View, records: &[u8]) {
@@ -358,8 +322,7 @@ mod tests {
             None => batch(first, 1, 50, 0, producer),
         };
         batch[22] = if marker.is_some() { 0x30 } else { 0x10 };
-        let crc = hutong_protocol::kafka::crc::crc32c(&batch[21..]);
-        batch[17..21].copy_from_slice(&crc.to_be_bytes());
+        hutong_protocol::kafka::record_batch::update_crc(&mut batch);
         set_base_offset_and_epoch(&mut batch, offset, 0);
         batch
     }

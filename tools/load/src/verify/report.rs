@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::checker::{Anomaly, Findings, Found};
 use super::evidence::{Outcome, Told, Transaction, View};
+use super::state::State;
 use hutong_hist::units::count;
 
 /// The findings of a run.
@@ -74,27 +75,19 @@ impl Transactions {
     }
 }
 
-/// The run's settings, as far as the report needs them.
-#[derive(Clone, Debug, Default)]
-pub struct Setting {
-    pub topic: String,
-    pub run: u64,
-    pub idempotent: bool,
-    pub answers_asked_for: bool,
-}
-
 impl Report {
-    /// A report without findings. `told` has the outcomes for each producer and partition.
-    pub fn new(setting: &Setting, told: &[Vec<Told>]) -> Report {
+    /// A report without findings.
+    pub fn new(state: &State) -> Report {
+        let told = &state.told;
         let sum = |of: fn(&Told) -> u64| told.iter().flatten().map(of).sum::<u64>();
         let mut report = Report {
-            topic: setting.topic.clone(),
-            run: format!("{:016x}", setting.run),
+            topic: state.topic.clone(),
+            run: format!("{:016x}", state.run),
             partitions: told.first().map_or(0, Vec::len),
             producers: told.len(),
             consumers: 0,
-            idempotent: setting.idempotent,
-            transactions: None,
+            idempotent: state.idempotent,
+            transactions: Transactions::count(&state.transactions),
             sent: sum(|told| told.given_out),
             acknowledged: sum(|told| told.acked.records() + told.acked_somewhere.len()),
             unknown: sum(|told| told.unknown.len()),
@@ -110,7 +103,7 @@ impl Report {
             anomalies: Anomaly::ALL.map(|anomaly| (anomaly, Found::default())).into(),
             failures: Vec::new(),
         };
-        if report.acknowledged == 0 && setting.answers_asked_for {
+        if report.acknowledged == 0 && state.answers_asked_for {
             report.failures.push("nothing was acknowledged, so nothing is proven".into());
         }
         report

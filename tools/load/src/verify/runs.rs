@@ -10,6 +10,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use hutong_protocol::kafka::varint::{put_signed, put_unsigned, take_signed, take_unsigned};
+
 /// Records of one producer that follow each other in sequence and in offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
@@ -108,14 +110,11 @@ impl Runs {
         let mut rest = self.bytes.as_slice();
         let mut expected = Expected::default();
         let packed = std::iter::from_fn(move || {
-            if rest.is_empty() {
-                return None;
-            }
-            let offset = expected.offset + unzigzag(varint(&mut rest));
-            let producer = varint(&mut rest) as u32;
-            let distance = unzigzag(varint(&mut rest));
+            let offset = expected.offset + take_signed(&mut rest)?;
+            let producer = take_unsigned(&mut rest)? as u32;
+            let distance = take_signed(&mut rest)?;
             let sequence = expected.sequence(producer).wrapping_add_signed(distance);
-            let run = Run { producer, sequence, offset, count: varint(&mut rest) };
+            let run = Run { producer, sequence, offset, count: take_unsigned(&mut rest)? };
             expected.passed(&run);
             Some(run)
         });
@@ -128,43 +127,13 @@ impl Runs {
     }
 
     fn encode(&mut self, run: &Run) {
-        put_varint(&mut self.bytes, zigzag(run.offset - self.expected.offset));
-        put_varint(&mut self.bytes, u64::from(run.producer));
+        put_signed(&mut self.bytes, run.offset - self.expected.offset);
+        put_unsigned(&mut self.bytes, run.producer);
         let distance = run.sequence.wrapping_sub(self.expected.sequence(run.producer)) as i64;
-        put_varint(&mut self.bytes, zigzag(distance));
-        put_varint(&mut self.bytes, run.count);
+        put_signed(&mut self.bytes, distance);
+        put_unsigned(&mut self.bytes, run.count);
         self.expected.passed(run);
     }
-}
-
-fn zigzag(number: i64) -> u64 {
-    ((number << 1) ^ (number >> 63)) as u64
-}
-
-fn unzigzag(number: u64) -> i64 {
-    (number >> 1) as i64 ^ -((number & 1) as i64)
-}
-
-fn put_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-/// Reads a number from the front. If bytes are missing, their bits count as zeros.
-fn varint(bytes: &mut &[u8]) -> u64 {
-    let mut number = 0;
-    for shift in (0..64).step_by(7) {
-        let Some((byte, rest)) = bytes.split_first() else { break };
-        *bytes = rest;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            break;
-        }
-    }
-    number
 }
 
 /// A set of numbers, stored as ranges.

@@ -16,33 +16,30 @@ use super::evidence::{Told, Transaction, View};
 use super::isolation::Undecided;
 use super::producer::{Plan, Producer};
 use super::reader::Reader;
-use super::report::{Report, Setting, Transactions};
-use super::settle::{END, offsets, settle};
+use super::report::Report;
+use super::settle::settle;
 use super::state::State;
 use super::transactor::Transactor;
+use crate::args::NewTopicArgs;
 use crate::leaders::Leaders;
-use crate::routes::{TopicWish, patiently, prepare};
+use crate::offsets::End;
+use crate::topic::{RETRY_PAUSE, patiently};
 use crate::transactional::{self, Driver, Settings, Version};
 use hutong_client::cluster::topic;
-use hutong_client::connection::{Connection, Endpoint, explained};
+use hutong_client::connection::{Connection, explained};
 use hutong_client::login::Login;
 
 /// How long to try to get a producer id.
 const ID_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long consumers continue to read after everything has settled.
 const CATCH_UP: Duration = Duration::from_secs(2);
-/// The pause between two tries.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// What the threads of a run share.
 struct Session<'a> {
     args: &'a VerifyArgs,
-    topic: String,
     run: u64,
-    brokers: Vec<Endpoint>,
     leaders: Arc<Leaders>,
     progress: &'a Arc<Progress>,
-    partitions: usize,
     undecided: Arc<Undecided>,
 }
 
@@ -81,11 +78,9 @@ fn produce_and_check(
         // If the file can't be written, it is better to know that now than after an hour.
         state.save(file)?;
     }
-    let session = Session::begin(args, login, progress, args.topic.clone(), run, args.partitions)?;
+    let session = Session::begin(args, login, progress, &state, args.created.partitions)?;
     // The consumers' start offsets are read before the first record of this run is written.
-    let begins = patiently(|| {
-        offsets(&session.brokers, &session.leaders.login, &session.topic, session.partitions, END)
-    })?;
+    let begins = patiently(|| session.leaders.offsets(End::End))?;
     let consumers_stop = Arc::new(AtomicBool::new(false));
     let consumers: Vec<_> = (0..args.consumers)
         .map(|_| session.start_consumer(&begins, &consumers_stop, stop))
@@ -111,8 +106,7 @@ fn check_later(
         bail!("the run that kept this state did not get to the end of its sending");
     };
     let partitions = Some(told.len() as i32);
-    let session =
-        Session::begin(args, login, progress, state.topic.clone(), state.run, partitions)?;
+    let session = Session::begin(args, login, progress, &state, partitions)?;
     session.finish(&state, || Ok(Vec::new()))
 }
 
@@ -133,14 +127,15 @@ fn all_joined<T>(threads: impl Iterator<Item = Started<T>>) -> anyhow::Result<Ve
     threads.collect::<anyhow::Result<Vec<_>>>()?.into_iter().map(joined).collect()
 }
 
-fn spawn_producer<T: Send + 'static>(
-    number: u32,
+/// Starts a thread that sets `stop` if it fails.
+fn spawn<T: Send + 'static>(
+    name: String,
     stop: &Arc<AtomicBool>,
     run: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> Started<T> {
     let stop = stop.clone();
     thread::Builder::new()
-        .name(format!("producer-{number}"))
+        .name(name)
         .spawn(move || stop_on_error(run(), &stop))
         .context("can't start a thread")
 }
@@ -150,27 +145,16 @@ impl<'a> Session<'a> {
         args: &'a VerifyArgs,
         login: Login,
         progress: &'a Arc<Progress>,
-        topic: String,
-        run: u64,
+        state: &State,
         partitions: Option<i32>,
     ) -> anyhow::Result<Session<'a>> {
-        let wish = TopicWish {
-            create: true,
-            brokers: args.bootstrap.brokers.clone(),
-            login,
-            name: topic.clone(),
-            partitions,
-            replication: args.replication,
-        };
-        let routes = prepare(&wish)?;
-        let partitions = routes.partitions();
-        let brokers = routes.and_brokers(&args.bootstrap.brokers);
-        let leaders = Leaders::start(brokers.clone(), wish.login, topic.clone(), routes)?;
+        let topic = args.bootstrap.topic(&state.topic, login);
+        let leaders = Leaders::prepare(topic, Some(NewTopicArgs { partitions, ..args.created }))?;
         let undecided = match args.transactions && args.check.is_none() {
-            true => Arc::new(Undecided::new(args.producers, partitions)),
+            true => Arc::new(Undecided::new(args.producers, leaders.partitions)),
             false => Arc::default(),
         };
-        Ok(Session { args, topic, run, brokers, leaders, progress, partitions, undecided })
+        Ok(Session { args, run: state.run, leaders, progress, undecided })
     }
 
     /// Runs all producers to their end, and adds what they were told to `state`.
@@ -181,20 +165,20 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let wanted = self.args.transaction_version;
-        let highest = Version::agree(wanted, &self.brokers, &self.leaders.login)?;
+        let highest = Version::agree(wanted, &self.leaders.topic)?;
         let versions = [highest, wanted.unwrap_or(Version::One)].into_iter().cycle();
         let start = |(number, version)| self.start_transactor(number, version, stop);
         state.transactions = all_joined(numbers.zip(versions).map(start))?;
-        let told = state.transactions.iter().map(|it| Told::of_transactions(it, self.partitions));
+        let told =
+            state.transactions.iter().map(|it| Told::of_transactions(it, self.leaders.partitions));
         state.told = told.collect();
         Ok(())
     }
 
     fn start_producer(&self, number: u32, stop: &Arc<AtomicBool>) -> Started<Vec<Told>> {
         let producer_id = self.args.idempotent.then(|| self.producer_id()).transpose()?;
-        let plan = Plan { producer_id, ..self.plan(number, stop) };
-        let producer = Producer::new(plan, self.leaders.clone(), self.progress.clone())?;
-        spawn_producer(number, stop, move || producer.run())
+        let producer = Producer::new(self.plan(number, stop), producer_id)?;
+        spawn(format!("producer-{number}"), stop, move || producer.run())
     }
 
     fn start_transactor(
@@ -204,36 +188,28 @@ impl<'a> Session<'a> {
         stop: &Arc<AtomicBool>,
     ) -> Started<Vec<Transaction>> {
         let settings = Settings {
-            brokers: self.brokers.clone(),
-            topic: topic(&self.topic),
+            topic: topic(&self.leaders.topic.name),
             transaction_timeout: self.args.transaction_timeout,
             request_timeout: self.args.request_timeout,
             patience: self.args.delivery_timeout,
-            retry_backoff: PAUSE,
+            retry_backoff: RETRY_PAUSE,
         };
         let id = format!("verify-{:016x}-{number}", self.run);
         let producers = vec![transactional::Producer::new(id, version)];
         let driver = Driver::new(settings, self.leaders.clone(), producers, 1)?;
-        let transactor =
-            Transactor::new(self.plan(number, stop), self.progress.clone(), self.undecided.clone());
-        spawn_producer(number, stop, move || transactor.run(driver))
+        let transactor = Transactor::new(self.plan(number, stop), self.undecided.clone());
+        spawn(format!("producer-{number}"), stop, move || transactor.run(driver))
     }
 
     fn plan(&self, number: u32, stop: &Arc<AtomicBool>) -> Plan {
         let args = self.args;
         Plan {
             number,
-            producer_id: None,
             run: self.run,
-            topic: self.topic.clone(),
-            partitions: self.partitions,
-            acks: args.acks.0,
+            args: args.clone(),
+            leaders: self.leaders.clone(),
+            progress: self.progress.clone(),
             rate: args.rate.map(|rate| rate / args.producers as f64),
-            in_flight: args.in_flight,
-            record_bytes: args.record_bytes,
-            batch_records: args.batch_records as u32,
-            request_timeout: args.request_timeout,
-            delivery_timeout: args.delivery_timeout,
             end: Instant::now() + args.duration,
             stop: stop.clone(),
         }
@@ -245,8 +221,8 @@ impl<'a> Session<'a> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_transaction_timeout_ms(ID_TIMEOUT.as_millis() as i32);
-        for broker in self.brokers.iter().cycle() {
-            let answer = Connection::open_as(broker, ID_TIMEOUT, &self.leaders.login)
+        for broker in self.leaders.topic.brokers.iter().cycle() {
+            let answer = Connection::open_as(broker, ID_TIMEOUT, &self.leaders.topic.login)
                 .and_then(|mut connection| connection.send(&request));
             let failure = match answer {
                 Ok(answer) if answer.error_code == 0 => return Ok(*answer.producer_id),
@@ -256,7 +232,7 @@ impl<'a> Session<'a> {
             if Instant::now() > deadline {
                 return Err(failure.context("can't get a producer id"));
             }
-            thread::sleep(PAUSE);
+            thread::sleep(RETRY_PAUSE);
         }
         bail!("no broker is named")
     }
@@ -267,23 +243,19 @@ impl<'a> Session<'a> {
         stop: &Arc<AtomicBool>,
         stop_sending: &Arc<AtomicBool>,
     ) -> Started<Vec<View>> {
-        let mut reader = self.reader(begins, vec![i64::MAX; self.partitions])?;
+        let mut reader = self.reader(begins, vec![i64::MAX; self.leaders.partitions])?;
         let (stop, progress) = (stop.clone(), self.progress.clone());
-        let stop_sending = stop_sending.clone();
-        thread::Builder::new()
-            .name("consumer".into())
-            .spawn(move || {
-                while !stop.load(Ordering::Relaxed) {
-                    progress.consumed(stop_on_error(reader.turn(), &stop_sending)?);
-                }
-                Ok(reader.finish())
-            })
-            .context("can't start a thread")
+        spawn("consumer".into(), stop_sending, move || {
+            while !stop.load(Ordering::Relaxed) {
+                progress.consumed(reader.turn()?);
+            }
+            Ok(reader.finish())
+        })
     }
 
     fn reader(&self, begins: &[i64], ends: Vec<i64>) -> anyhow::Result<Reader> {
         let (timeout, undecided) = (self.args.request_timeout, self.undecided.clone());
-        Reader::new(&self.topic, self.run, self.leaders.clone(), timeout, begins, ends, undecided)
+        Reader::new(self.run, self.leaders.clone(), timeout, begins, ends, undecided)
     }
 
     /// Lets everything settle, stops the consumers, reads the whole log, and compares.
@@ -292,18 +264,10 @@ impl<'a> Session<'a> {
         state: &State,
         end_consumers: impl FnOnce() -> anyhow::Result<Vec<Vec<View>>>,
     ) -> anyhow::Result<Report> {
-        let setting = Setting {
-            topic: state.topic.clone(),
-            run: state.run,
-            idempotent: state.idempotent,
-            answers_asked_for: state.answers_asked_for,
-        };
-        let mut report = Report::new(&setting, &state.told);
-        report.transactions = Transactions::count(&state.transactions);
+        let mut report = Report::new(state);
         self.progress.next_phase();
-        let acked_ends = state.acked_ends(self.partitions);
-        let settled =
-            settle(&self.brokers, &self.leaders.login, &self.topic, &acked_ends, self.args.settle);
+        let acked_ends = state.acked_ends(self.leaders.partitions);
+        let settled = settle(&self.leaders, &acked_ends, self.args.settle);
         let live = end_consumers()?;
         report.consumed(&live);
         self.progress.next_phase();

@@ -2,18 +2,17 @@
 //! records what it was told about each.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 
-use super::Progress;
 use super::evidence::{Outcome, Transaction, Write};
 use super::isolation::Undecided;
-use super::producer::{Plan, now_ms};
+use super::producer::Plan;
 use super::record::{Stamp, batch};
 use crate::transactional::{Application, Batch, Call, Driver, Failure, Producer};
+use hutong_client::records::now_ms;
 
 /// How long to wait for sockets at most.
 const IDLE_WAIT: Duration = Duration::from_millis(50);
@@ -34,7 +33,6 @@ const NOT_COMMITTED: [ErrorCode; 5] = [
 /// A producer of transactions.
 pub struct Transactor {
     plan: Plan,
-    progress: Arc<Progress>,
     undecided: Arc<Undecided>,
     /// The next sequence for each partition.
     sequences: Vec<u64>,
@@ -49,15 +47,14 @@ pub struct Transactor {
 
 impl Transactor {
     /// A producer that hasn't sent anything yet.
-    pub fn new(plan: Plan, progress: Arc<Progress>, undecided: Arc<Undecided>) -> Transactor {
+    pub fn new(plan: Plan, undecided: Arc<Undecided>) -> Transactor {
         Transactor {
-            sequences: vec![0; plan.partitions],
+            sequences: vec![0; plan.leaders.partitions],
             open: Vec::new(),
             is_fenced: false,
             ended: Vec::new(),
             due: Instant::now(),
             plan,
-            progress,
             undecided,
         }
     }
@@ -74,14 +71,10 @@ impl Transactor {
         Ok(self.ended)
     }
 
-    fn is_over(&self) -> bool {
-        Instant::now() >= self.plan.end || self.plan.stop.load(Ordering::Relaxed)
-    }
-
     /// Begins a transaction, if one is due.
     fn begin(&mut self, producer: &mut Producer) -> Call {
         let now = Instant::now();
-        if self.is_over() {
+        if self.plan.is_over() {
             return Call::Rest;
         }
         if now < self.due {
@@ -92,8 +85,10 @@ impl Transactor {
     }
 
     fn send(&mut self, producer: &mut Producer) -> Call {
-        let Plan { run, number, batch_records: count, record_bytes, .. } = self.plan;
-        let any = |_| fastrand::u32(..self.plan.partitions as u32);
+        let Plan { run, number, .. } = self.plan;
+        let (count, record_bytes) =
+            (self.plan.args.batch_records as u32, self.plan.args.record_bytes);
+        let any = |_| fastrand::u32(..self.plan.leaders.partitions as u32);
         let mut partitions: Vec<u32> = (0..fastrand::usize(1..=PARTITIONS_MAX)).map(any).collect();
         partitions.sort_unstable();
         partitions.dedup();
@@ -145,8 +140,8 @@ impl Transactor {
         self.undecided.release(self.plan.number, &self.open);
         let transaction = Transaction { outcome, writes: std::mem::take(&mut self.open) };
         match outcome {
-            Outcome::Committed => self.progress.count(transaction.records(), 0),
-            Outcome::Unknown => self.progress.count(0, transaction.records()),
+            Outcome::Committed => self.plan.progress.count(transaction.records(), 0),
+            Outcome::Unknown => self.plan.progress.count(0, transaction.records()),
             Outcome::Aborted | Outcome::CommittedWhenFenced => {}
         }
         self.ended.push(transaction);
@@ -169,12 +164,12 @@ impl Application for Transactor {
         if let Err(failure @ Failure::Refused { code, .. }) = result
             && !NOT_COMMITTED.contains(&code)
             && !self.is_fenced
-            && self.progress.acknowledged() == 0
+            && self.plan.progress.acknowledged() == 0
         {
             return Err(failure.fatal(producer));
         }
         Ok(match (last, result) {
-            (Call::Init, Err(_)) if self.is_over() => Call::Rest,
+            (Call::Init, Err(_)) if self.plan.is_over() => Call::Rest,
             (Call::Rest, _) | (Call::Init, Err(_)) => Call::Init,
             (Call::End { commit: true }, Ok(())) if self.is_fenced => {
                 self.start_anew(Outcome::CommittedWhenFenced)

@@ -1,19 +1,21 @@
 //! The interface between a worker's loop and a client, which owns one connection.
 
-use std::io;
-
 use crate::net::connection::Connection;
+use crate::pace::Window;
 use crate::report::Interval;
 
-/// With this many unsent bytes, a client adds no more requests until some have been sent.
-pub const UNSENT_BYTES_MAX: usize = 256 << 10;
+/// The broker doesn't lead a client's partitions any more, so the leaders must be looked up again.
+#[derive(Debug, thiserror::Error)]
+#[error("another broker leads the partition")]
+pub struct Moved;
 
-/// Whether the broker still leads the client's partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leads {
-    AsBefore,
-    /// Another broker leads them now, so the leaders must be looked up again.
-    Elsewhere,
+/// What a worker lends a client for a call.
+pub struct Turn<'a> {
+    pub now: u64,
+    /// Whether the run is ending. A client then only sends requests that others wait for.
+    pub ending: bool,
+    pub window: &'a mut Window,
+    pub interval: &'a mut Interval,
 }
 
 /// One client. The worker keeps its connection and lends it to each call.
@@ -22,52 +24,26 @@ pub trait Client: Send {
     /// leads them all.
     fn assign(&mut self, partitions: Vec<u32>);
 
-    /// Adds requests to the output, as many as are due and fit. While the run is `ending`, it only
-    /// adds those that others wait for.
-    fn fill(&mut self, to: &mut Connection, now: u64, ending: bool, interval: &mut Interval);
+    /// Adds requests to the output, as many as are due and fit.
+    fn fill(&mut self, to: &mut Connection, turn: &mut Turn<'_>);
 
     /// Handles all responses that have been read.
     ///
     /// # Errors
-    /// The broker sent something else than the next response, so the connection can't be used any
-    /// more. An error with a [`crate::login::Denied`] inside ends the run.
-    fn take(
-        &mut self,
-        from: &mut Connection,
-        now: u64,
-        interval: &mut Interval,
-    ) -> io::Result<Leads>;
+    /// The client needs another connection: its partitions have [`Moved`], or the broker sent
+    /// something else than the next response. [`crate::login::Denied`] ends the run.
+    fn take(&mut self, from: &mut Connection, turn: &mut Turn<'_>) -> anyhow::Result<()>;
 
     /// Notes that the connection is lost. Returns how many responses will never come.
-    fn cut_off(&mut self) -> usize;
-
-    /// In an open loop, notes that a request is due at this moment. Returns how many requests are
-    /// waiting now.
-    fn due(&mut self, moment: u64) -> usize {
-        let _ = moment;
-        0
-    }
-
-    /// Whether the client sends at a rate, so that [`Client::due`] must be called.
-    fn is_paced(&self) -> bool {
-        false
-    }
+    fn cut_off(&mut self, window: &mut Window) -> usize;
 
     /// Whether the client has nothing more to do.
     fn is_done(&self) -> bool {
         false
     }
 
-    /// Whether the end of the run should wait for something that this client is still to receive.
-    fn is_waiting(&self) -> bool;
-
-    /// How many responses are missing.
-    fn awaited(&self) -> usize {
-        0
-    }
-
-    /// How many requests were due but haven't been sent.
-    fn unsent(&self) -> usize {
-        0
+    /// Whether the end of the run should wait for more than the responses of the client's window.
+    fn is_waiting(&self) -> bool {
+        false
     }
 }

@@ -5,22 +5,18 @@ mod slot;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, Sender};
-use std::time::Duration;
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use hutong_client::login::Login;
+use anyhow::{bail, ensure};
 
 use crate::clock::{Clock, thread_cpu_nanos};
 use crate::login::Denied;
-use crate::net::poller::{Poller, Ready};
+use crate::net::links::{Broken, Links};
 use crate::pace::Arrivals;
 use crate::report::{Interval, Report, Span, Trouble};
-use crate::router::{Ask, Reply};
-use crate::routes::{Routes, Share};
-pub use client::{Client, Leads, UNSENT_BYTES_MAX};
-pub use slot::Job;
-use slot::Slot;
+pub use client::{Client, Moved, Turn};
+pub use slot::Slot;
 
 /// How many requests of an open loop may wait in each client because the broker doesn't accept
 /// them. No broker could ever catch up with that many. The limit bounds the memory, and ends the
@@ -28,7 +24,7 @@ use slot::Slot;
 const DUE_MAX: usize = 20_000_000;
 /// How long to wait for responses after the last request was sent.
 const DRAIN: Duration = Duration::from_secs(10);
-/// How long to wait for sockets before the clock and the router are checked again.
+/// How long to wait for sockets before the clock is checked again.
 const IDLE_WAIT: Duration = Duration::from_millis(5);
 /// After this time without a pause, an open loop sleeps for a moment, so that the kernel can do its
 /// own work on this CPU. On many disks, that is the second half of each durable write, and the
@@ -38,56 +34,47 @@ const BUSY_MAX_NANOS: u64 = 200_000;
 const REST: Duration = Duration::from_micros(50);
 /// If a wait for sockets took this long, others had the CPU meanwhile.
 const RESTED_NANOS: u64 = 20_000;
-/// How often clients are checked that got no event, and the shortest time between two connections
-/// of one client.
+/// How often clients are checked that got no event, and how often while one has no connection.
 const LOOK_NANOS: u64 = 100_000_000;
+const LOOK_WHILE_LOST_NANOS: u64 = 10_000_000;
+/// How long a client may be without a connection before the run gives up.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 
 /// What a worker does, and what it needs for that.
 pub struct Plan {
-    pub worker: usize,
     /// In an open loop, when requests are due for this worker's clients.
     pub arrivals: Option<Arrivals>,
     pub span: Span,
     /// Whether the worker never sleeps.
     pub spin: bool,
     pub clock: Clock,
-    pub router: Sender<Ask>,
-    pub replies: Receiver<Reply>,
     pub reports: Sender<Report>,
     pub stop: Arc<AtomicBool>,
     /// How many workers still send records that others may wait for.
     pub sending: Arc<AtomicUsize>,
 }
 
-/// The clients of a worker, once they are connected.
-pub struct Connected {
-    poller: Poller,
-    slots: Vec<Slot>,
-}
-
-impl Connected {
-    /// Connects all clients.
-    ///
-    /// # Errors
-    /// A message, if a broker can't be reached or the system has no more sockets.
-    pub fn open(jobs: Vec<Job>, login: &Login) -> anyhow::Result<Connected> {
-        let poller = Poller::new().context("can't watch sockets")?;
-        let slots = jobs.into_iter().enumerate();
-        let slots = slots.map(|(token, job)| Slot::open(job, login, &poller, token));
-        let slots = slots.collect::<anyhow::Result<Vec<Slot>>>()?;
-        Ok(Connected { poller, slots })
+/// Connects the clients of a worker. All topics of a run have the same login.
+///
+/// # Errors
+/// A message, if a broker can't be reached or the system has no more sockets.
+pub fn connect(slots: &mut [Slot]) -> anyhow::Result<Links> {
+    let login = slots.first().map(|slot| slot.leaders.topic.login.clone());
+    let mut links = Links::new(login.unwrap_or_default())?;
+    for slot in slots {
+        links.connect(&slot.assign())?;
     }
+    Ok(links)
 }
 
 /// A worker with its clients.
 pub struct Worker {
     plan: Plan,
-    poller: Poller,
+    links: Links,
     slots: Vec<Slot>,
     /// The clients that send at a rate. `next_paced` says which of them gets the next due request.
     paced: Vec<usize>,
     next_paced: usize,
-    ready: Vec<Ready>,
     interval: Interval,
     interval_end: u64,
     /// How much CPU time the thread had used when the interval began.
@@ -104,16 +91,16 @@ pub struct Worker {
 
 impl Worker {
     /// Gives a worker its plan and its clients.
-    pub fn new(plan: Plan, Connected { poller, slots }: Connected) -> Worker {
-        let paced = (0..slots.len()).filter(|&token| slots[token].client.is_paced()).collect();
+    pub fn new(plan: Plan, links: Links, slots: Vec<Slot>) -> Worker {
+        let paced =
+            (0..slots.len()).filter(|&link| slots[link].window.pace.rate().is_some()).collect();
         Worker {
             interval_end: plan.span.interval_end(0),
             plan,
-            poller,
+            links,
             slots,
             paced,
             next_paced: 0,
-            ready: Vec::new(),
             interval: Interval::default(),
             cpu_nanos: 0,
             spun_nanos: 0,
@@ -131,12 +118,8 @@ impl Worker {
         }
         let sent_until = self.sent_until.unwrap_or_else(|| self.plan.clock.nanos());
         self.end_interval(self.plan.clock.nanos());
-        let report = match result {
-            Ok(()) => Report::Done { sent_until },
-            Err(error) => Report::Failed { sent_until, reason: format!("{error:#}") },
-        };
         // If nobody receives this, the process is ending.
-        let _ = self.plan.reports.send(report);
+        let _ = self.plan.reports.send(Report::Done { sent_until, result });
     }
 
     fn work(&mut self) -> anyhow::Result<()> {
@@ -157,11 +140,11 @@ impl Worker {
             if over || self.slots.iter().all(|slot| slot.client.is_done()) {
                 break;
             }
-            self.look(now);
+            self.look(now)?;
             self.rest(now);
             self.take_arrivals(clock.nanos())?;
-            self.turn(self.timeout(now))?;
-            if self.plan.spin && self.ready.is_empty() {
+            let had_work = self.turn(self.timeout(now))?;
+            if self.plan.spin && !had_work {
                 // A thread that never sleeps uses a whole CPU. So time without any work is
                 // subtracted.
                 self.spun_nanos += clock.nanos() - now;
@@ -184,43 +167,53 @@ impl Worker {
         }
         let deadline = now + DRAIN.as_nanos() as u64;
         loop {
-            let waiting = self.slots.iter().any(|slot| slot.client.is_waiting());
+            let waiting =
+                self.slots.iter().any(|it| it.window.unanswered > 0 || it.client.is_waiting());
             let others = self.plan.sending.load(Ordering::Relaxed);
             let now = clock.nanos();
             if (!waiting && others == 0) || now > deadline {
                 break;
             }
-            self.look(now);
+            self.look(now)?;
             self.turn(IDLE_WAIT)?;
         }
-        let awaited = self.slots.iter().map(|slot| slot.client.awaited()).sum::<usize>();
-        self.interval.trouble(Trouble::Unanswered, awaited as u64);
-        let unsent = self.slots.iter().map(|slot| slot.client.unsent()).sum::<usize>();
-        self.interval.trouble(Trouble::Unsent, unsent as u64);
-        match self.slots.iter().find(|slot| slot.connection.is_none()) {
-            Some(slot) => anyhow::bail!("the connection to {} was broken at the end", slot.broker),
+        for Slot { window, .. } in &self.slots {
+            self.interval.trouble(Trouble::Unanswered, window.unanswered as u64);
+            self.interval.trouble(Trouble::Unsent, window.due.len() as u64);
+        }
+        match (0..self.slots.len()).find(|&link| self.links.up(link).is_none()) {
+            Some(link) => {
+                bail!("the connection to {} was broken at the end", self.links.broker(link))
+            }
             None => Ok(()),
         }
     }
 
-    fn turn(&mut self, timeout: Duration) -> anyhow::Result<()> {
-        let mut ready = std::mem::take(&mut self.ready);
-        ready.clear();
-        let began = self.plan.clock.nanos();
-        ready.extend(self.poller.wait(timeout).context("can't wait for sockets")?);
-        let ended = self.plan.clock.nanos();
+    /// Waits for sockets, and lets their clients read and send. Returns true if one was ready.
+    fn turn(&mut self, timeout: Duration) -> anyhow::Result<bool> {
+        let (clock, ending) = (self.plan.clock, self.sent_until.is_some());
+        let began = clock.nanos();
+        let is_ready = self.links.wait(timeout)?;
+        let ended = clock.nanos();
         if ended - began >= RESTED_NANOS {
             self.busy_since = ended;
         }
-        for ready in &ready {
-            let now = match ready.readable {
-                true => self.read(ready.token)?,
-                false => self.plan.clock.nanos(),
-            };
-            self.send(ready.token, now);
+        self.links.serve(|link, connection| {
+            let Slot { client, window, .. } = &mut self.slots[link];
+            let mut turn =
+                Turn { now: clock.nanos(), ending, window, interval: &mut self.interval };
+            client.take(connection, &mut turn)?;
+            client.fill(connection, &mut turn);
+            Ok(())
+        });
+        while let Some(Broken { link, cause }) = self.links.next_broken() {
+            if cause.is::<Denied>() {
+                return Err(cause);
+            }
+            self.interval.trouble(Trouble::Disconnected, u64::from(!cause.is::<Moved>()));
+            self.lose(link);
         }
-        self.ready = ready;
-        self.take_replies()
+        Ok(is_ready)
     }
 
     /// Sleeps for a moment if no other thread could use the CPU for a long time.
@@ -235,20 +228,26 @@ impl Worker {
     }
 
     /// At intervals, checks all clients. Some may have something to send although they got no
-    /// event. Others have lost their connection again too soon, and must wait before they get a new
-    /// one.
-    fn look(&mut self, now: u64) {
+    /// event. Others need a new connection.
+    fn look(&mut self, now: u64) -> anyhow::Result<()> {
         if now < self.look_at {
-            return;
+            return Ok(());
         }
         self.look_at = now + LOOK_NANOS;
-        for token in 0..self.slots.len() {
-            match self.slots[token].ask_at {
-                Some(at) if at <= now => self.ask(token, now),
-                Some(at) => self.look_at = self.look_at.min(at),
-                None => self.send(token, now),
+        for link in 0..self.slots.len() {
+            if self.slots[link].lost.is_none() && self.slots[link].follow(&mut self.links, link) {
+                self.lose(link);
+            }
+            let slot = &mut self.slots[link];
+            match slot.reconnect(&mut self.links, link) {
+                Ok(()) => self.send(link, now),
+                Err(why) if slot.lost.is_some_and(|lost| lost.elapsed() > GIVE_UP_AFTER) => {
+                    bail!("{why}, for {} seconds now", GIVE_UP_AFTER.as_secs());
+                }
+                Err(_) => self.look_at = now + LOOK_WHILE_LOST_NANOS,
             }
         }
+        Ok(())
     }
 
     /// Gives due requests to the clients in turn, and lets these clients send.
@@ -259,10 +258,12 @@ impl Worker {
         while let Some(due) = arrivals.pop(now) {
             // This delay is the generator's own fault.
             self.interval.lag.saturating_record(now - due);
-            let client = &mut self.slots[self.paced[self.next_paced]].client;
-            if client.due(due) > DUE_MAX {
-                anyhow::bail!("the broker is {DUE_MAX} requests behind: lower --rate");
-            }
+            let waiting = &mut self.slots[self.paced[self.next_paced]].window.due;
+            waiting.push_back(due);
+            ensure!(
+                waiting.len() <= DUE_MAX,
+                "the broker is {DUE_MAX} requests behind: lower --rate"
+            );
             self.next_paced += 1;
             if self.next_paced == clients {
                 self.next_paced = 0;
@@ -286,95 +287,21 @@ impl Worker {
         }
     }
 
-    fn send(&mut self, token: usize, now: u64) {
+    fn send(&mut self, link: usize, now: u64) {
+        let Some(connection) = self.links.up(link) else { return };
+        let Slot { client, window, .. } = &mut self.slots[link];
         let ending = self.sent_until.is_some();
-        let slot = &mut self.slots[token];
-        let Some(connection) = &mut slot.connection else { return };
-        slot.client.fill(connection, now, ending, &mut self.interval);
-        if slot.flush(&self.poller, token).is_err() {
-            self.disconnected(token);
-        }
+        client.fill(connection, &mut Turn { now, ending, window, interval: &mut self.interval });
+        self.links.flush(link);
     }
 
-    /// Reads responses, and returns the time when they were read.
-    fn read(&mut self, token: usize) -> Result<u64, Denied> {
-        let slot = &mut self.slots[token];
-        let Some(connection) = &mut slot.connection else { return Ok(self.plan.clock.nanos()) };
-        let read = connection.read();
-        let now = self.plan.clock.nanos();
-        match read.and_then(|_| slot.client.take(connection, now, &mut self.interval)) {
-            Ok(Leads::AsBefore) => {}
-            Ok(Leads::Elsewhere) => self.reroute(token),
-            Err(error) => match Denied::inside(&error) {
-                Some(denied) => return Err(denied),
-                None => self.disconnected(token),
-            },
-        }
-        Ok(now)
-    }
-
-    fn disconnected(&mut self, token: usize) {
-        self.interval.trouble(Trouble::Disconnected, 1);
-        self.reroute(token);
-    }
-
-    /// Closes the client's connection, and asks the router for one to the current leader.
-    fn reroute(&mut self, token: usize) {
-        let slot = &mut self.slots[token];
-        slot.connection = None;
-        slot.watched_for_writing = false;
-        let lost = slot.client.cut_off();
-        self.interval.trouble(Trouble::Unanswered, lost as u64);
-        let now = self.plan.clock.nanos();
-        if now > slot.asked + LOOK_NANOS || slot.asked == 0 {
-            self.ask(token, now);
-        } else {
-            // Brokers need a moment to agree on a new leader. Until then, the client would only be
-            // sent back and forth.
-            slot.ask_at = Some(slot.asked + LOOK_NANOS);
-            self.look_at = self.look_at.min(slot.asked + LOOK_NANOS);
-        }
-    }
-
-    fn ask(&mut self, token: usize, now: u64) {
-        let slot = &mut self.slots[token];
-        slot.ask_at = None;
-        slot.asked = now;
-        let (worker, topic, share) = (self.plan.worker, slot.topic, slot.share);
-        // The router lives as long as there are workers, so this can't fail.
-        let _ = self.plan.router.send(Ask::Reroute { worker, token, topic, share });
-    }
-
-    fn take_replies(&mut self) -> anyhow::Result<()> {
-        while let Ok(reply) = self.plan.replies.try_recv() {
-            match reply {
-                Reply::Failed(reason) => anyhow::bail!(reason),
-                Reply::Moved { topic, routes } => self.share_again(topic, &routes),
-                Reply::Rerouted { token, routes, connection } => {
-                    self.slots[token].reopen(&routes, connection, &self.poller, token)?;
-                    self.send(token, self.plan.clock.nanos());
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// After partitions have moved, divides them among the clients again.
-    fn share_again(&mut self, topic: usize, routes: &Routes) {
-        for token in 0..self.slots.len() {
-            let slot = &mut self.slots[token];
-            let is_part = matches!(slot.share, Share::Part { .. });
-            if slot.topic != topic || !is_part || slot.connection.is_none() {
-                continue;
-            }
-            match routes.pick(slot.share) {
-                Some((broker, partitions)) if broker == slot.broker => {
-                    slot.client.assign(partitions);
-                    self.send(token, self.plan.clock.nanos());
-                }
-                _ => self.reroute(token),
-            }
-        }
+    /// Notes that a client's connection is closed. Requests that are due go out on the next one.
+    fn lose(&mut self, link: usize) {
+        let slot = &mut self.slots[link];
+        let unanswered = slot.client.cut_off(&mut slot.window);
+        self.interval.trouble(Trouble::Unanswered, unanswered as u64);
+        slot.lost.get_or_insert_with(Instant::now);
+        self.look_at = self.look_at.min(self.plan.clock.nanos() + LOOK_WHILE_LOST_NANOS);
     }
 
     fn end_interval(&mut self, now: u64) {

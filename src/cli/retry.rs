@@ -1,0 +1,25 @@
+//! The option that says how long `produce` and `consume` keep trying.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use clap::Args;
+
+use hutong_client::records::retry::Patience;
+
+// This is no doc comment, because clap would show it instead of the command's own description.
+#[derive(Debug, Args)]
+pub struct RetryArgs {
+    /// How long to keep trying when a broker fails or a leader changes
+    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    retry_for: u32,
+}
+
+impl RetryArgs {
+    /// Keeps trying for that long, or until `stop` is set.
+    pub fn patience(&self, stop: Arc<AtomicBool>) -> Patience {
+        let limit = Duration::from_secs(self.retry_for.into());
+        Patience::new(limit, stop, super::complain).set_by("--retry-for")
+    }
+}
