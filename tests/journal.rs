@@ -9,16 +9,19 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use hutong::config::{Config, RawConfig};
-use hutong::kafka::record_batch::{Producer, build_batch};
-use hutong::runtime::data_dir::DataDir;
+use kafka_protocol::protocol::Request;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
+use hutong::config::{Config, RawConfig};
+use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong::runtime::data_dir::DataDir;
+use hutong_testkit::requests::{delete_before, produce_batch};
+use hutong_testkit::transactions::produced;
+use hutong_testkit::{CORRELATION_ID, decode, frame};
+
 const SEGMENT_BYTES: u64 = 32 << 20;
-const PRODUCE: i16 = 0;
-const DELETE_RECORDS: i16 = 21;
 
 /// A data directory that is deleted at the end of the test.
 struct TestDir(PathBuf);
@@ -86,7 +89,6 @@ impl Drop for TestDir {
 struct Broker {
     process: Child,
     address: String,
-    correlation_id: i32,
 }
 
 impl Broker {
@@ -103,7 +105,7 @@ impl Broker {
         };
         // The broker must not block when it logs more lines.
         std::thread::spawn(move || lines.for_each(drop));
-        Broker { process, address, correlation_id: 0 }
+        Broker { process, address }
     }
 
     fn create_topic(&self, name: &str) {
@@ -113,50 +115,27 @@ impl Broker {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Sends a request in a version without tagged fields. Returns the answer without its header.
-    fn ask(&mut self, api_key: i16, api_version: i16, body: &[u8]) -> Vec<u8> {
+    fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        self.correlation_id += 1;
-        let mut request = Vec::new();
-        request.extend(api_key.to_be_bytes());
-        request.extend(api_version.to_be_bytes());
-        request.extend(self.correlation_id.to_be_bytes());
-        request.extend((-1i16).to_be_bytes());
-        request.extend(body);
-        stream.write_all(&(request.len() as u32).to_be_bytes()).unwrap();
-        stream.write_all(&request).unwrap();
+        stream.write_all(&frame(version, request)).unwrap();
         let mut length = [0; 4];
         stream.read_exact(&mut length).unwrap();
         let mut answer = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut answer).unwrap();
-        assert_eq!(answer[..4], self.correlation_id.to_be_bytes());
-        answer.split_off(4)
+        assert_eq!(answer[..4], CORRELATION_ID.to_be_bytes());
+        decode(version, answer.into())
     }
 
     /// Produces a batch of two records to partition 0 with `acks=-1`. Returns its offset.
     fn produce(&mut self, topic: &str) -> i64 {
         let records = [(Some(&b"key"[..]), &b"value"[..]), (None, b"another value")];
         let batch = build_batch(&records, 1_700_000_000_000, Producer::NONE);
-        let mut body = Vec::new();
-        body.extend((-1i16).to_be_bytes());
-        body.extend((-1i16).to_be_bytes());
-        body.extend(10_000i32.to_be_bytes());
-        put_topic(&mut body, topic);
-        body.extend((batch.len() as u32).to_be_bytes());
-        body.extend(batch);
-        let answer = self.ask(PRODUCE, 3, &body);
-        let at = 4 + 2 + topic.len() + 4 + 4;
-        assert_eq!(answer[at..at + 2], [0, 0], "no error");
-        i64::from_be_bytes(answer[at + 2..at + 10].try_into().unwrap())
+        produced(&self.ask(3, &produce_batch(topic, 0, batch))).expect("no error")
     }
 
     fn delete_records(&mut self, topic: &str, before: i64) {
-        let mut body = Vec::new();
-        put_topic(&mut body, topic);
-        body.extend(before.to_be_bytes());
-        body.extend(10_000i32.to_be_bytes());
-        let answer = self.ask(DELETE_RECORDS, 0, &body);
-        assert_eq!(answer[answer.len() - 2..], [0, 0], "no error");
+        let answer = self.ask(0, &delete_before(topic, 0, before).with_timeout_ms(10_000));
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
 
     fn stop(mut self, signal: Signal) {
@@ -170,15 +149,6 @@ impl Drop for Broker {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-/// Appends an array with one topic, which has an array with partition 0.
-fn put_topic(body: &mut Vec<u8>, topic: &str) {
-    body.extend(1i32.to_be_bytes());
-    body.extend((topic.len() as i16).to_be_bytes());
-    body.extend(topic.as_bytes());
-    body.extend(1i32.to_be_bytes());
-    body.extend(0i32.to_be_bytes());
 }
 
 /// The positions of the entries with records of a topic.

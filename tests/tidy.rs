@@ -155,7 +155,6 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// Functions that may be longer, with the reason. It is better to split a function than to add a
 /// line here.
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[
-    ("tests/api_versions.rs", "body", "a list: one short arm for each API"),
     ("src/core/shard/turn/nodes.rs", "on_peer_event", "a list: one short arm for each event"),
     ("src/core/shard/turn/dispatch.rs", "dispatch", "a list: one short arm for each API"),
 ];

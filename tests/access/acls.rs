@@ -1,23 +1,23 @@
 //! The APIs for ACLs, the settings that turn them on, and which ACLs count for a client.
 
-use hutong::shard::boundary::access::TlsPeer;
-
 use crate::code::*;
-use crate::manage::On::{Cluster, Group, Topic};
-use crate::manage::*;
-use crate::node::{Node, PLAINTEXT, SSL, errors};
-use crate::requests::*;
+use hutong::shard::boundary::access::TlsPeer;
+use hutong_testkit::admin::On::{Cluster, Group, Topic};
+use hutong_testkit::admin::*;
+use hutong_testkit::node::{Node, PLAINTEXT, SSL};
+use hutong_testkit::requests::*;
+use hutong_testkit::{Errors, errors};
 
 #[test]
 fn while_acls_are_off_everybody_may_do_everything_but_turn_them_on() {
     let mut node = Node::start();
     let acl = allow("eve", ALL, Cluster);
-    let answers = (
-        node.ask_as("root", &all_acls()),
-        node.ask_as("root", &delete_acl(&acl)),
-        node.ask_as("root", &create_acls(&[acl])),
-    );
-    assert_eq!(errors(&answers), [SECURITY_DISABLED; 3]);
+    let answers: [&dyn Errors; 3] = [
+        &node.ask_as("root", &all_acls()),
+        &node.ask_as("root", &delete_acl(&acl)),
+        &node.ask_as("root", &create_acls(&[acl])),
+    ];
+    assert_eq!(answers.map(errors).concat(), [SECURITY_DISABLED; 3]);
     assert_ne!(errors(&node.ask_as("eve", &set(Cluster, AUTHORIZER, "true"))), FINE);
     assert_ne!(errors(&node.ask_as("eve", &replace(Cluster, AUTHORIZER, "true"))), FINE);
     assert_eq!(errors(&node.ask_as("eve", &create_topics(&["orders"], 1))), FINE);
@@ -54,7 +54,7 @@ fn the_right_to_alter_settings_does_not_reach_those_of_security() {
 #[test]
 fn bad_values_and_settings_that_name_files_or_code_are_refused() {
     let mut node = Node::guarded();
-    let writes = node.journal_writes;
+    let writes = node.cluster.journal_writes;
     for (key, value) in [
         (AUTHORIZER, "perhaps"),
         ("super.users", "eve"),
@@ -66,7 +66,7 @@ fn bad_values_and_settings_that_name_files_or_code_are_refused() {
         assert_ne!(errors(&node.ask_as("root", &set(Cluster, key, value))), FINE, "{key}");
     }
     node.must(&set(Cluster, AUTHORIZER, "false").with_validate_only(true));
-    assert_eq!(node.journal_writes, writes);
+    assert_eq!(node.cluster.journal_writes, writes);
 }
 
 #[test]

@@ -2,23 +2,24 @@
 
 use hutong::security::audit::AuditEvent;
 
-use crate::manage::On::{Cluster, Topic};
-use crate::manage::*;
-use crate::node::{HOST, Node, SASL_SSL, frame};
-use crate::requests::*;
-use crate::sasl::*;
+use hutong_testkit::admin::On::{Cluster, Topic};
+use hutong_testkit::admin::*;
+use hutong_testkit::frame;
+use hutong_testkit::node::{HOST, Node, SASL_SSL};
+use hutong_testkit::requests::*;
+use hutong_testkit::sasl::*;
 
 /// Takes all events so far, and returns those of one kind.
 fn events(node: &mut Node, kind: &str) -> Vec<AuditEvent> {
-    node.audit.drain(..).filter(|event| event.kind == kind).collect()
+    node.cluster.audit.drain(..).filter(|event| event.kind == kind).collect()
 }
 
 #[test]
 fn a_login_is_told_with_who_when_from_where_and_whether_it_worked() {
     let mut node = Node::start().with_ann();
     for password in [PASSWORD, "wrong"] {
-        node.audit.clear();
-        let at = node.now.wallclock;
+        node.cluster.audit.clear();
+        let at = node.cluster.clocks().wallclock;
         node.session(SHA_256, "ann", password);
         let [event] = &events(&mut node, "login")[..] else { panic!("not one event") };
         let texts = [&event.principal, &event.host, &event.listener, &event.action];
@@ -33,11 +34,11 @@ fn a_guess_is_told_even_if_its_client_does_not_wait_for_the_answer() {
     let mut node = Node::start().with_ann();
     node.session(PLAIN, "ann", PASSWORD).unwrap();
     let client = node.shaken(PLAIN);
-    node.held_checks = Some(Vec::new());
+    node.cluster.held_checks = Some(Vec::new());
     node.send(client, &frame(2, &token("\0ann\0guess")));
-    node.run_until_idle();
-    node.hang_up(client);
-    node.release_checks();
+    node.cluster.run_until_idle();
+    node.cluster.hang_up(client);
+    node.cluster.release_checks();
     assert_eq!(events(&mut node, "login").iter().filter(|it| it.failure.is_some()).count(), 1);
 }
 
@@ -127,9 +128,13 @@ fn logs_get_no_secret_and_no_control_character_of_a_client() {
     node.session("a\n\x1b[2J", "ann", PASSWORD);
     node.pass(11_000);
     node.may_write("eve", "a\n\x1b[2J");
-    let all = format!("{:?} {:?}", node.audit, node.log);
+    let all = format!("{:?} {:?}", node.cluster.audit, node.cluster.log_of(0));
     assert!(all.contains("User:ann") && !all.contains(PASSWORD) && !all.contains(NONCE), "{all}");
-    assert!(!node.log.concat().contains(char::is_control), "{:?}", node.log);
+    assert!(
+        !node.cluster.log_of(0).concat().contains(char::is_control),
+        "{:?}",
+        node.cluster.log_of(0)
+    );
 }
 
 #[test]
@@ -139,5 +144,5 @@ fn without_an_audit_log_there_are_no_events() {
     node.session(SHA_256, "ann", "wrong");
     node.may_write("eve", "orders");
     node.pass(11_000);
-    assert_eq!(node.audit, []);
+    assert_eq!(node.cluster.audit, []);
 }

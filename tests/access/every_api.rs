@@ -1,22 +1,22 @@
 //! Each version of each API is allowed with exactly the rights in this table, and is denied
 //! without any one of them. An API without an entry fails the test.
 
-use std::fmt::Debug;
-
 use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 use uuid::Uuid;
 
 use crate::code::*;
-use crate::manage::On::{Cluster, Group, Topic, Transaction};
-use crate::manage::*;
-use crate::node::{Node, decode, errors, frame, with_length};
-use crate::requests::*;
-use crate::sasl::{PASSWORD, SHA_256, delete_user, handshake, put_user, token};
-use crate::transactions::{REFUND, Transactor, describe_transaction};
+use crate::transactions::{REFUND, begin, describe_transaction, init, produce_in};
 use hutong::kafka::api::APIS;
 use hutong::model::release::FeatureLevel;
+use hutong_testkit::admin::On::{Cluster, Group, Topic, Transaction};
+use hutong_testkit::admin::*;
+use hutong_testkit::node::Node;
+use hutong_testkit::requests::*;
+use hutong_testkit::sasl::{PASSWORD, SHA_256, delete_user, handshake, put_user, token};
+use hutong_testkit::transactions::{Producer, marker_request};
+use hutong_testkit::{Errors, decode, errors, frame, with_length};
 
 // All names have six letters, so that one can replace another in a frame.
 const T: &str = "orders";
@@ -35,7 +35,7 @@ struct Case {
     rights: Vec<Right>,
     version: i16,
     frame: Vec<u8>,
-    print: fn(i16, Bytes) -> String,
+    decode: fn(i16, Bytes) -> Box<dyn Errors>,
     /// An error that the request may get although it is allowed.
     tolerated: i16,
     /// The error of a denial, if the kind of the resource doesn't say it.
@@ -44,12 +44,16 @@ struct Case {
     or: Option<i8>,
 }
 
-fn case<R: Request<Response: Debug>>(version: i16, rights: &[Right], request: R) -> Case {
+fn case<R: Request<Response: Errors + 'static>>(
+    version: i16,
+    rights: &[Right],
+    request: R,
+) -> Case {
     Case {
         rights: rights.to_vec(),
         version,
         frame: frame(version, &request),
-        print: |version, answer| format!("{:?}", decode::<R::Response>(version, answer)),
+        decode: |version, answer| Box::new(decode::<R::Response>(version, answer)),
         tolerated: 0,
         denial: None,
         or: None,
@@ -75,10 +79,10 @@ impl Case {
         self
     }
 
-    fn ask(&self, node: &mut Node, user: &str, frame: &[u8]) -> String {
+    fn ask(&self, node: &mut Node, user: &str, frame: &[u8]) -> Box<dyn Errors> {
         let client = node.client(user);
         node.send(client, frame);
-        (self.print)(self.version, node.receive(client).expect("an answer"))
+        (self.decode)(self.version, node.receive(client).expect("an answer"))
     }
 }
 
@@ -134,11 +138,9 @@ fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
         "OffsetDelete" => case(v, &[delete, read_topic], delete_offsets(G, &[T])),
         "FindCoordinator" => case(v, &[describe], find_coordinator(v, G)),
         "JoinGroup" => case(v, &[read], join(G)).tolerating(MEMBER_ID_REQUIRED),
-        "Heartbeat" => case(v, &[read], HeartbeatRequest::default().with_group_id(text(G)))
-            .tolerating(UNKNOWN_MEMBER),
+        "Heartbeat" => case(v, &[read], heartbeat(G, "", 0)).tolerating(UNKNOWN_MEMBER),
         "SyncGroup" => {
-            let request = SyncGroupRequest::default()
-                .with_group_id(text(G))
+            let request = sync(G, "", 0)
                 .with_protocol_type((v >= 5).then(|| text("consumer")))
                 .with_protocol_name((v >= 5).then(|| text("range")));
             case(v, &[read], request).tolerating(UNKNOWN_MEMBER)
@@ -148,14 +150,10 @@ fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
             request.members.extend((v >= 3).then(Default::default));
             case(v, &[read], request).tolerating(UNKNOWN_MEMBER)
         }
-        "DescribeGroups" => {
-            case(v, &[describe], DescribeGroupsRequest::default().with_groups(vec![text(G)]))
-        }
+        "DescribeGroups" => case(v, &[describe], describe_groups(&[G])),
         // It leaves out what is forbidden, which `groups` tests.
         "ListGroups" => case(v, &[], ListGroupsRequest::default()),
-        "DeleteGroups" => {
-            case(v, &[delete], DeleteGroupsRequest::default().with_groups_names(vec![text(G)]))
-        }
+        "DeleteGroups" => case(v, &[delete], delete_groups(&[G])),
         "ConsumerGroupHeartbeat" => {
             case(v, &[(READ, Group(MODERN)), describe_topic], subscribe(MODERN, "second", &[T]))
         }
@@ -167,7 +165,7 @@ fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
 }
 
 /// The requests that name a transactional id, or ask about transactions.
-fn transaction_cases(api: &str, v: i16, id: Uuid, open: Transactor) -> Vec<Case> {
+fn transaction_cases(api: &str, v: i16, id: Uuid, open: &Producer) -> Vec<Case> {
     let (write, describe) = ((WRITE, Transaction(REFUND)), (DESCRIBE, Transaction(REFUND)));
     let (write_topic, read_topic, read_group) =
         ((WRITE, Topic(T)), (READ, Topic(T)), (READ, Group(G)));
@@ -175,14 +173,16 @@ fn transaction_cases(api: &str, v: i16, id: Uuid, open: Transactor) -> Vec<Case>
         "FindCoordinator" if v > 0 => {
             case(v, &[describe], find_coordinator(v, REFUND).with_key_type(1))
         }
-        "InitProducerId" => case(v, &[write], Transactor::init(REFUND)),
-        "Produce" => case(v, &[write, write_topic], with_ids(open.produce(T, 1), &[id])),
-        "AddPartitionsToTxn" => case(v, &[write, write_topic], open.add_partitions(&[T])),
-        "AddOffsetsToTxn" => case(v, &[write, read_group], open.add_offsets(G)),
-        "TxnOffsetCommit" => case(v, &[write, read_group, read_topic], open.stage(G, &[T])),
-        "EndTxn" => case(v, &[write], open.commit()),
+        "InitProducerId" => case(v, &[write], init(REFUND)),
+        "Produce" => case(v, &[write, write_topic], with_ids(produce_in(open, T, 1), &[id])),
+        "AddPartitionsToTxn" => case(v, &[write, write_topic], open.add_request(&[(T, 0)])),
+        "AddOffsetsToTxn" => case(v, &[write, read_group], open.add_offsets_request(G)),
+        "TxnOffsetCommit" => {
+            case(v, &[write, read_group, read_topic], open.offset_request(G, (T, 0), 0))
+        }
+        "EndTxn" => case(v, &[write], open.end_request(true)),
         "WriteTxnMarkers" => {
-            let either = |right| case(v, &[(right, Cluster)], open.abort_marker(T));
+            let either = |right| case(v, &[(right, Cluster)], marker_request(open, (T, 0), false));
             let cases = [(ALTER, CLUSTER_ACTION), (CLUSTER_ACTION, ALTER)];
             return cases.map(|(right, other)| Case { or: Some(other), ..either(right) }).into();
         }
@@ -192,13 +192,6 @@ fn transaction_cases(api: &str, v: i16, id: Uuid, open: Transactor) -> Vec<Case>
         "ListTransactions" => case(v, &[], ListTransactionsRequest::default()),
         _ => return Vec::new(),
     }]
-}
-
-fn find_coordinator(version: i16, key: &str) -> FindCoordinatorRequest {
-    match version {
-        4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![text(key)]),
-        _ => FindCoordinatorRequest::default().with_key(text(key)),
-    }
 }
 
 fn describe_modern() -> ConsumerGroupDescribeRequest {
@@ -226,23 +219,14 @@ fn config_cases(api: &str, v: i16) -> Option<Vec<Case>> {
 fn cluster_case(api: &str, v: i16) -> Option<Case> {
     let (describe, alter) = (&[(DESCRIBE, Cluster)], &[(ALTER, Cluster)]);
     Some(match api {
-        "ApiVersions" if v < 3 => case(v, &[], ApiVersionsRequest::default()),
-        "ApiVersions" => {
-            let request = ApiVersionsRequest::default().with_client_software_name(text("test"));
-            case(v, &[], request.with_client_software_version(text("1")))
-        }
+        "ApiVersions" => case(v, &[], api_versions(v)),
         "SaslHandshake" => case(v, &[], handshake(SHA_256)).tolerating(ILLEGAL_SASL_STATE),
         "SaslAuthenticate" => case(v, &[], token("")).tolerating(ILLEGAL_SASL_STATE),
         "DescribeCluster" => case(v, &[], DescribeClusterRequest::default()),
         // Before version 3, the response has no place for an error, and is only empty.
         "DescribeLogDirs" => case(v, describe, DescribeLogDirsRequest::default().with_topics(None))
             .denied_with(if v < 3 { 0 } else { CLUSTER_DENIED }),
-        "DescribeQuorum" => {
-            let topic = describe_quorum_request::TopicData::default()
-                .with_topic_name(text("__cluster_metadata"))
-                .with_partitions(vec![Default::default()]);
-            case(v, describe, DescribeQuorumRequest::default().with_topics(vec![topic]))
-        }
+        "DescribeQuorum" => case(v, describe, describe_quorum(&[0])),
         "ListPartitionReassignments" => {
             case(v, describe, ListPartitionReassignmentsRequest::default())
         }
@@ -281,7 +265,11 @@ fn furnished(keeper: &AlterUserScramCredentialsRequest) -> Node {
 
 /// Members of groups are partly kept in memory. Each other change is written to a journal.
 fn state(node: &mut Node) -> impl PartialEq + use<> {
-    (node.must(&ListGroupsRequest::default()), node.must(&describe_modern()), node.journal_writes)
+    (
+        node.must(&ListGroupsRequest::default()),
+        node.must(&describe_modern()),
+        node.cluster.journal_writes,
+    )
 }
 
 fn check_denied(node: &mut Node, case: &Case, user: &str, on: On) -> Result<(), String> {
@@ -290,10 +278,10 @@ fn check_denied(node: &mut Node, case: &Case, user: &str, on: On) -> Result<(), 
     let (code, name) = match on {
         Topic(name) => (TOPIC_DENIED, Some(name)),
         Group(name) => (GROUP_DENIED, Some(name)),
-        Cluster => (CLUSTER_DENIED, None),
+        Cluster | On::Broker(_) => (CLUSTER_DENIED, None),
         Transaction(name) => (TRANSACTION_DENIED, Some(name)),
     };
-    let mut codes = errors(&answer);
+    let (mut codes, answer) = (errors(&answer), format!("{answer:?}"));
     codes.dedup();
     if codes != Vec::from_iter(Some(case.denial.unwrap_or(code)).filter(|code| *code != 0)) {
         return Err(format!("the errors are {codes:?}: {answer}"));
@@ -307,7 +295,7 @@ fn check_denied(node: &mut Node, case: &Case, user: &str, on: On) -> Result<(), 
     if let Some(name) = name
         && let Some(frame) = swap(&case.frame, name.as_bytes(), other.as_bytes())
     {
-        let twin = case.ask(node, user, &frame).replace(other, name);
+        let twin = format!("{:?}", case.ask(node, user, &frame)).replace(other, name);
         if twin != answer {
             return Err(format!("the denial tells whether {name} exists: {answer} or {twin}"));
         }
@@ -334,7 +322,7 @@ fn check(node: &mut Node, case: &Case) -> Result<(), String> {
     let answer = case.ask(node, "ann", &case.frame);
     match errors(&answer).iter().all(|code| *code == case.tolerated) {
         true => Ok(()),
-        false => Err(format!("refused with all these rights: {answer}")),
+        false => Err(format!("refused with all these rights: {answer:?}")),
     }
 }
 
@@ -343,18 +331,18 @@ fn each_version_of_each_api_needs_exactly_its_rights() {
     let keeper = put_user("keeper", SHA_256, PASSWORD);
     // The seed makes the ids the same on each node.
     let id = furnished(&keeper).topic_id(T);
-    let open = Transactor::begin(&mut furnished(&keeper), &[T], G);
+    let open = begin(&mut furnished(&keeper), &[T], G);
     let mut wrong = Vec::new();
     for api in APIS {
         for version in api.accepted_min..=api.max {
             let plain = cases(api.name, version, id).into_iter().map(|case| (case, false));
-            let others = transaction_cases(api.name, version, id, open).into_iter();
+            let others = transaction_cases(api.name, version, id, &open).into_iter();
             let all: Vec<_> = plain.chain(others.map(|case| (case, true))).collect();
             assert!(!all.is_empty(), "this table doesn't say which rights {} needs", api.name);
             for (case, in_transaction) in all {
                 let node = &mut furnished(&keeper);
                 if in_transaction {
-                    Transactor::begin(node, &[T], G);
+                    begin(node, &[T], G);
                 }
                 if let Err(why) = check(node, &case) {
                     wrong.push(format!("{} {version} {:?}: {why}", api.name, case.rights));

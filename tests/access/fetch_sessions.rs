@@ -1,16 +1,13 @@
 //! Fetch sessions under rights and quotas.
 
-#[path = "../common/fetch_session.rs"]
-mod fetch_session;
-
-use fetch_session::{in_session, news};
-use hutong::shard::boundary::access::TlsPeer;
 use kafka_protocol::messages::BrokerId;
 
-use crate::manage::On::Topic;
-use crate::manage::*;
-use crate::node::{Node, SSL};
-use crate::requests::*;
+use hutong::shard::boundary::access::TlsPeer;
+use hutong_testkit::admin::On::Topic;
+use hutong_testkit::admin::*;
+use hutong_testkit::fetch_session::{in_session, news};
+use hutong_testkit::node::{Node, SSL};
+use hutong_testkit::requests::*;
 
 const DENIED: &str = "0: TOPIC_AUTHORIZATION_FAILED";
 

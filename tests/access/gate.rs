@@ -14,10 +14,10 @@ use hutong::shard::peers::visit::{self, Change, Visit};
 use hutong::shard::peers::wire::Request;
 use hutong::shard::{NodeAddress, ShardConfig};
 
-use crate::manage::On::Cluster;
-use crate::manage::*;
-use crate::node::*;
-use crate::sasl::*;
+use hutong_testkit::admin::On::Cluster;
+use hutong_testkit::admin::*;
+use hutong_testkit::node::*;
+use hutong_testkit::sasl::*;
 
 const GROUP: RaftGroupId = RaftGroupId(0);
 const PLACE: JournalPlace = JournalPlace { group: GROUP, at: Position(4096), previous_crc: None };
@@ -87,7 +87,7 @@ fn a_stranger_is_only_heard_on_the_first_listener_of_an_open_node() {
             let other_node = node.open(0, PLAINTEXT, HOST, Some(TlsPeer::Node));
             assert!(takes(&mut node, other_node, 0, &request));
         }
-        let denial = node.audit.iter().find(|event| event.kind == "denial").unwrap();
+        let denial = node.cluster.audit.iter().find(|event| event.kind == "denial").unwrap();
         assert!(denial.failure.as_ref().unwrap().contains("a node's certificate"), "{denial:?}");
     }
 }
@@ -109,7 +109,7 @@ fn a_node_that_waits_for_its_cluster_takes_only_a_certified_node_as_one() {
         config.formed.push(NodeId(1));
         config.nodes.push(NodeAddress { node: NodeId(1), port: 7, ..config.nodes[0].clone() });
     });
-    assert_eq!(node.ready, 0);
+    assert_eq!(node.cluster.ready, 0);
     let hello = hello_of_node_1(&node);
     for client in [node.connect(PLAINTEXT), node.connect(SASL_SSL)] {
         assert!(!takes(&mut node, client, 0, &hello));
@@ -141,7 +141,7 @@ fn a_shard_that_has_no_catalog_yet_lets_no_stranger_past_the_acls() {
         let place = JournalPlace { group: RaftGroupId(shard as u32), ..PLACE };
         node.send(client, &peer_frame(1, &Request::Journal(JournalQuestion::Held(place))));
         node.pass(2000);
-        let answers = &node.socket(client).answers;
+        let answers = &node.cluster.socket(client).answers;
         let is_refusal = |answer: &Bytes| matches!(hello_answer(&answer[4..]), Ok(Err(_)));
         assert!(answers.iter().all(is_refusal), "shard {shard}, {user:?}: {answers:?}");
     }
@@ -171,9 +171,9 @@ fn each_request_of_a_visitor_needs_its_right_on_the_cluster() {
             let eve = node.client("eve");
             assert!(!takes(&mut node, eve, 0, &request), "without a hello: {request:?}");
         }
-        let writes = node.journal_writes;
+        let writes = node.cluster.journal_writes;
         for (user, may) in [("eve", false), ("ann", true)] {
-            assert_eq!(node.journal_writes, writes);
+            assert_eq!(node.cluster.journal_writes, writes);
             let client = node.client(user);
             assert!(takes(&mut node, client, 0, &visitor()));
             assert!(takes(&mut node, client, 1, &Request::Layout));
@@ -200,16 +200,18 @@ fn a_super_user_is_no_node() {
 fn a_refused_or_unfinished_login_opens_nothing() {
     let mut node = Node::guarded();
     node.must(&put_user("root", SHA_256, PASSWORD));
-    let writes = node.journal_writes;
+    let writes = node.cluster.journal_writes;
     for client in [node.connect(PLAINTEXT), node.client("eve"), node.challenged("root").0] {
         for (serial, request) in (0..).zip([visitor(), add_node(), Request::Layout]) {
             node.send(client, &peer_frame(serial, &request));
-            node.run_until_idle();
+            node.cluster.run_until_idle();
         }
         node.pass(2000);
-        assert!(node.socket(client).closed && node.socket(client).answers.len() <= 2);
+        assert!(
+            node.cluster.socket(client).closed && node.cluster.socket(client).answers.len() <= 2
+        );
     }
-    assert_eq!(node.journal_writes, writes);
+    assert_eq!(node.cluster.journal_writes, writes);
 }
 
 #[test]

@@ -4,10 +4,11 @@ use kafka_protocol::messages::*;
 use uuid::Uuid;
 
 use crate::code::*;
-use crate::manage::On::{Cluster, Group, Topic};
-use crate::manage::*;
-use crate::node::{Node, errors};
-use crate::requests::*;
+use hutong_testkit::admin::On::{Cluster, Group, Topic};
+use hutong_testkit::admin::*;
+use hutong_testkit::errors;
+use hutong_testkit::node::Node;
+use hutong_testkit::requests::*;
 
 /// The groups `ours` and `theirs` have offsets for both topics. `ann` may read `ours` and `orders`.
 fn two_groups() -> Node {
@@ -40,18 +41,26 @@ fn each_group_of_a_request_is_decided_by_itself() {
     node.grant(&[allow("ann", DELETE, Group("ours"))]);
     let names = ["theirs", "ours"];
     let find = FindCoordinatorRequest::default().with_coordinator_keys(names.map(text).into());
-    let describe = DescribeGroupsRequest::default().with_groups(names.map(text).into());
+    let describe = describe_groups(&names);
     let groups = names.iter().flat_map(|group| committed(9, group, None).groups).collect();
     let offsets = OffsetFetchRequest::default().with_groups(groups);
-    let delete = DeleteGroupsRequest::default().with_groups_names(names.map(text).into());
-    fn check(parts: &[impl std::fmt::Debug]) {
-        assert_eq!((parts.len(), errors(&parts)), (2, vec![GROUP_DENIED]), "{parts:?}");
-        assert_eq!(errors(&parts[0]).is_empty(), format!("{:?}", parts[0]).contains("ours"));
+    let delete = delete_groups(&names);
+    macro_rules! check {
+        ($request:ident, $parts:ident) => {
+            let mut answer = node.ask_as("ann", &$request);
+            assert_eq!(
+                (answer.$parts.len(), errors(&answer)),
+                (2, vec![GROUP_DENIED]),
+                "{answer:?}"
+            );
+            answer.$parts.truncate(1);
+            assert_eq!(errors(&answer).is_empty(), format!("{:?}", answer.$parts).contains("ours"));
+        };
     }
-    check(&node.ask_as("ann", &find).coordinators);
-    check(&node.ask_as("ann", &describe).groups);
-    check(&node.ask_as("ann", &offsets).groups);
-    check(&node.ask_as("ann", &delete).results);
+    check!(find, coordinators);
+    check!(describe, groups);
+    check!(offsets, groups);
+    check!(delete, results);
     assert_eq!(listed(&mut node, "root"), ["theirs"]);
 }
 
@@ -60,8 +69,9 @@ fn all_offsets_of_a_group_are_those_of_allowed_topics() {
     let mut node = two_groups();
     let ann = node.client("ann");
     for version in 2..=9 {
-        let answer = format!("{:?}", node.ask(ann, version, &committed(version, "ours", None)));
-        assert!(answer.contains("orders") && !answer.contains("hidden"), "{answer}");
+        let answer = node.ask(ann, version, &committed(version, "ours", None));
+        let printed = format!("{answer:?}");
+        assert!(printed.contains("orders") && !printed.contains("hidden"), "{printed}");
         assert_eq!(errors(&answer), FINE);
     }
 }
@@ -135,6 +145,9 @@ fn a_group_is_not_described_if_its_regular_expression_has_matched_a_forbidden_to
     let mut node = two_groups();
     assert_eq!(Member::new("root").run(&mut node).len(), 2);
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text("ours")]);
-    let answer = format!("{:?}", node.ask_as("ann", &request));
-    assert!(errors(&answer) == [TOPIC_DENIED] && !answer.contains("hidden"), "{answer}");
+    let answer = node.ask_as("ann", &request);
+    assert!(
+        errors(&answer) == [TOPIC_DENIED] && !format!("{answer:?}").contains("hidden"),
+        "{answer:?}"
+    );
 }

@@ -3,13 +3,14 @@
 use kafka_protocol::messages::*;
 
 use crate::code::*;
-use crate::manage::{On::Topic, WRITE, allow};
-use crate::node::*;
-use crate::requests::*;
-use crate::sasl::*;
 use hutong::kafka::api::APIS;
 use hutong::limits::LOGIN_CHECKS_MAX;
 use hutong::shard::boundary::access::TlsPeer;
+use hutong_testkit::admin::{On::Topic, WRITE, allow};
+use hutong_testkit::node::*;
+use hutong_testkit::requests::*;
+use hutong_testkit::sasl::*;
+use hutong_testkit::{decode, errors, frame, with_length};
 
 #[test]
 fn each_mechanism_gives_the_rights_of_its_user() {
@@ -43,7 +44,7 @@ fn on_a_sasl_listener_a_certificate_does_not_say_who_the_client_is() {
 fn other_requests_close_the_connection_at_each_step_of_a_login() {
     let mut node = Node::start().with_ann();
     node.must(&create_topics(&["orders"], 1));
-    let writes = node.journal_writes;
+    let writes = node.cluster.journal_writes;
     for request in [
         frame(9, &produce(&["orders"], 10)),
         frame(12, &fetch(&["orders"])),
@@ -56,7 +57,7 @@ fn other_requests_close_the_connection_at_each_step_of_a_login() {
             assert_eq!(node.receive(client), None);
         }
     }
-    assert_eq!(node.journal_writes, writes);
+    assert_eq!(node.cluster.journal_writes, writes);
 }
 
 #[test]
@@ -82,7 +83,11 @@ fn a_mechanism_that_is_not_enabled_gets_the_list_of_the_listener() {
         assert!(answer.mechanisms.iter().map(|it| it.as_str()).eq([SHA_256, SHA_512]));
         assert_eq!(node.receive(client), None);
     }
-    assert!(node.log.iter().any(|line| line.contains("sasl.mechanism")), "{:?}", node.log);
+    assert!(
+        node.cluster.log_of(0).iter().any(|line| line.contains("sasl.mechanism")),
+        "{:?}",
+        node.cluster.log_of(0)
+    );
 }
 
 #[test]
@@ -124,11 +129,15 @@ fn an_unknown_user_looks_like_a_wrong_password() {
     let [known, unknown] = ["ann", "eve"].map(|user| {
         let (scram, challenge) = node.challenged(user);
         let plain = node.shaken(PLAIN);
-        node.held_checks = Some(Vec::new());
+        node.cluster.held_checks = Some(Vec::new());
         node.send(plain, &frame(2, &token(format!("\0{user}\0wrong"))));
-        node.run_until_idle();
-        assert_eq!(node.held_checks.as_ref().unwrap().len(), 1, "both take the time of a check");
-        node.release_checks();
+        node.cluster.run_until_idle();
+        assert_eq!(
+            node.cluster.held_checks.as_ref().unwrap().len(),
+            1,
+            "both take the time of a check"
+        );
+        node.cluster.release_checks();
         (node.receive(plain), node.ask(scram, 2, &token(challenge.prove("wrong").0)))
     });
     assert_eq!(known.1.error_code, LOGIN_FAILED);
@@ -203,7 +212,7 @@ fn invalid_messages_and_the_names_of_others_are_refused() {
             answer = node.ask(client, 2, &token("\x01"));
         }
         assert_eq!(answer.error_code, LOGIN_FAILED, "{message:?}");
-        assert!(!node.serves(client) && !node.socket(client).admitted, "{message:?}");
+        assert!(!node.serves(client) && !node.cluster.socket(client).admitted, "{message:?}");
     }
     let client = node.shaken(PLAIN);
     assert_eq!(node.ask(client, 0, &token(format!("ann\0ann\0{PASSWORD}"))).error_code, 0);
@@ -224,13 +233,13 @@ fn a_request_behind_a_login_waits_for_its_result() {
         let client = node.connect(SASL_SSL);
         let login = frame(2, &token(format!("\0ann\0{password}")));
         let frames = [frame(1, &handshake(PLAIN)), login, frame(7, &create_topics(&["sprout"], 1))];
-        node.held_checks = Some(Vec::new());
+        node.cluster.held_checks = Some(Vec::new());
         node.send(client, &frames.concat());
         node.pass(500);
         assert_eq!(node.topics_of("root").len(), 0);
-        node.release_checks();
+        node.cluster.release_checks();
         node.pass(500);
-        assert_eq!(node.socket(client).answers.len(), 2 + topics);
+        assert_eq!(node.cluster.socket(client).answers.len(), 2 + topics);
         assert_eq!(node.topics_of("root").len(), topics);
     }
 }
@@ -243,9 +252,9 @@ fn a_login_has_ten_seconds_however_busy_the_client_is() {
     node.pass(9900);
     node.ask(slow, 0, &ApiVersionsRequest::default());
     node.ask(slow, 1, &handshake(SHA_256));
-    assert!(!node.socket(silent).closed);
+    assert!(!node.cluster.socket(silent).closed);
     node.pass(1200);
-    assert!(node.socket(silent).closed && node.socket(slow).closed);
+    assert!(node.cluster.socket(silent).closed && node.cluster.socket(slow).closed);
     assert!(node.serves(known) && node.serves(open));
 }
 
@@ -256,7 +265,7 @@ fn failures_are_slow_and_many_from_one_address_are_slower() {
         let client = node.open(0, SASL_SSL, host, Some(TlsPeer::Anonymous));
         node.ask(client, 1, &handshake(PLAIN));
         node.send(client, &frame(2, &token("\0ann\0wrong")));
-        node.pass_until(5000, |node| node.sockets[&client].closed)
+        node.cluster.pass_until(5000, |cluster| cluster.sockets[&client].closed)
     };
     let delays: Vec<u64> = (0..12).map(|_| fail(&mut node, HOST)).collect();
     assert_eq!((&delays[..10], delays[11]), (&[100; 10][..], 1000));
@@ -269,18 +278,18 @@ fn failures_are_slow_and_many_from_one_address_are_slower() {
 #[test]
 fn checks_wait_their_turn_and_outlive_their_connections() {
     let mut node = Node::start();
-    node.held_checks = Some(Vec::new());
+    node.cluster.held_checks = Some(Vec::new());
     let clients: Vec<_> = (0..3 * LOGIN_CHECKS_MAX).map(|_| node.shaken(OAUTH)).collect();
     let (gone, staying) = clients.split_at(LOGIN_CHECKS_MAX + 1);
     for client in &clients {
         node.send(*client, &frame(2, &token("n,,\x01auth=Bearer ann.60\x01\x01")));
     }
-    node.run_until_idle();
-    gone.iter().for_each(|client| node.hang_up(*client));
+    node.cluster.run_until_idle();
+    gone.iter().for_each(|client| node.cluster.hang_up(*client));
     let newcomer = node.shaken(OAUTH);
-    assert_eq!(node.held_checks.as_ref().unwrap().len(), LOGIN_CHECKS_MAX);
-    node.release_checks();
-    assert!(staying.iter().all(|client| node.sockets[client].admitted));
+    assert_eq!(node.cluster.held_checks.as_ref().unwrap().len(), LOGIN_CHECKS_MAX);
+    node.cluster.release_checks();
+    assert!(staying.iter().all(|client| node.cluster.sockets[client].admitted));
     assert!(!node.serves(newcomer));
 }
 

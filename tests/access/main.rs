@@ -1,17 +1,6 @@
 //! Tests logins, ACLs and quotas of the core, by its inputs and outputs and in simulated time.
 //!
-//! `node` is the rig. `requests`, `manage` and `sasl` are its clients. The other files have tests.
 //! The expected answers are those of Apache Kafka, unless a test says otherwise.
-
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../common/disk.rs"]
-mod disk;
-
-mod manage;
-mod node;
-mod requests;
-mod sasl;
 
 mod acls;
 mod audit;

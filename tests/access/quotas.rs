@@ -4,10 +4,11 @@ use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::*;
 
 use crate::code::*;
-use crate::manage::quota;
-use crate::node::*;
-use crate::requests::*;
 use hutong::model::ids::ConnectionId;
+use hutong_testkit::admin::quota;
+use hutong_testkit::node::*;
+use hutong_testkit::requests::*;
+use hutong_testkit::{errors, frame};
 
 const PRODUCED: &str = "producer_byte_rate";
 const CONSUMED: &str = "consumer_byte_rate";
@@ -50,7 +51,7 @@ fn rates(node: &mut Node, clients: &[Eager]) -> Vec<usize> {
     for step in 0..900 {
         node.pass(10);
         for (Eager { client, request }, bytes) in clients.iter().zip(&mut bytes) {
-            if let Some(answer) = node.socket(*client).answers.pop_front() {
+            if let Some(answer) = node.cluster.socket(*client).answers.pop_front() {
                 *bytes += if step < 300 { 0 } else { request.len() + answer.len() };
                 node.send(*client, request);
             }
@@ -119,16 +120,17 @@ fn a_producer_is_answered_at_once_and_then_not_heard_for_the_time_that_it_is_tol
     for (version, bytes, expected) in [(3, 30_000, 2000..3100), (11, 900_000, 30_000..30_001)] {
         let mut node = node_of(1);
         node.must(&quota("user=ann", PRODUCED, 10_000.0));
-        let (ann, start) = (node.client("ann"), node.now.time);
+        let (ann, start) = (node.client("ann"), node.cluster.clocks().time);
         let answer = node.ask(ann, version, &produce(&["orders"], bytes));
         assert!(
             errors(&answer).is_empty() && expected.contains(&answer.throttle_time_ms),
             "{answer:?}"
         );
         assert_eq!(node.ask_as("bob", &produce(&["orders"], bytes)).throttle_time_ms, 0);
-        assert_eq!(node.now.time, start);
+        assert_eq!(node.cluster.clocks().time, start);
         node.send(ann, &frame(12, &metadata(&[])));
-        let waited = node.pass_until(60_000, |node| !node.sockets[&ann].answers.is_empty());
+        let waited =
+            node.cluster.pass_until(60_000, |cluster| !cluster.sockets[&ann].answers.is_empty());
         assert!(waited.abs_diff(answer.throttle_time_ms as u64) <= 1, "{waited} ms: {answer:?}");
     }
 }
@@ -174,9 +176,9 @@ fn a_consumer_gets_its_rate_and_no_records_on_a_new_connection_while_in_debt() {
 fn shards_only_talk_about_quotas_that_are_in_use() {
     let mut node = node_of(2);
     let messages = |node: &mut Node| {
-        let (bob, before) = ([producer(node, "bob", 1)], node.shard_messages);
+        let (bob, before) = ([producer(node, "bob", 1)], node.cluster.shard_messages);
         rates(node, &bob);
-        node.shard_messages - before
+        node.cluster.shard_messages - before
     };
     let usual = messages(&mut node);
     node.must(&quota("user=ann", PRODUCED, 100_000.0));
@@ -197,7 +199,7 @@ fn too_many_new_partitions_are_refused_in_new_versions_and_slowed_in_old_ones() 
         node.ask_as("ann", &create_partitions(&["orders"], 2)),
         node.ask_as("ann", &delete_topics(6, &["orders"])),
     );
-    assert_eq!(errors(&refused), [QUOTA_EXCEEDED; 3]);
+    assert_eq!([errors(&refused.0), errors(&refused.1), errors(&refused.2)], [[QUOTA_EXCEEDED]; 3]);
     assert!(refused.0.throttle_time_ms.min(refused.1.throttle_time_ms) > 0);
     assert!(refused.2.throttle_time_ms > 0);
     node.ask_as("ann", &metadata(&["automatic"]));
@@ -235,8 +237,8 @@ fn an_address_has_only_so_many_connections() {
         assert_eq!(clients.map(|client| node.serves(client)), [true, true, false]);
         let other = node.open(0, PLAINTEXT, "198.51.100.1", None);
         assert!(node.serves(other));
-        clients.into_iter().for_each(|client| node.hang_up(client));
-        node.run_until_idle();
+        clients.into_iter().for_each(|client| node.cluster.hang_up(client));
+        node.cluster.run_until_idle();
     }
 }
 
@@ -244,8 +246,8 @@ fn an_address_has_only_so_many_connections() {
 fn connections_with_tls_count_for_their_address_before_they_ask_anything() {
     let mut node = Node::start_with(|config| config.access.connections_per_address_max = Some(2));
     let clients = [node.connect(SASL_SSL), node.client("ann"), node.client("bob")];
-    node.run_until_idle();
-    assert_eq!(clients.map(|client| node.socket(client).closed), [false, false, true]);
+    node.cluster.run_until_idle();
+    assert_eq!(clients.map(|client| node.cluster.socket(client).closed), [false, false, true]);
 }
 
 #[test]

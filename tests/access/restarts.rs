@@ -3,13 +3,14 @@
 use kafka_protocol::messages::DescribeClientQuotasRequest;
 
 use crate::code::*;
-use crate::manage::On::{Cluster, Topic};
-use crate::manage::*;
-use crate::node::*;
-use crate::requests::*;
-use crate::sasl::*;
 use hutong::model::release::FeatureLevel;
 use hutong::shard::boundary::access::TlsPeer;
+use hutong_testkit::admin::On::{Cluster, Topic};
+use hutong_testkit::admin::*;
+use hutong_testkit::node::*;
+use hutong_testkit::requests::*;
+use hutong_testkit::sasl::*;
+use hutong_testkit::{Errors, decode, errors, frame};
 
 #[test]
 fn everything_holds_on_every_shard_after_a_crash_and_after_a_checkpoint() {
@@ -35,12 +36,14 @@ fn everything_holds_on_every_shard_after_a_crash_and_after_a_checkpoint() {
         )
     };
     let before = [0, 1].map(|shard| described(&mut node, shard));
-    assert_eq!(errors(&before), FINE);
+    for (quotas, acls, users, settings) in &before {
+        assert_eq!([errors(quotas), errors(acls), errors(users), errors(settings)], [FINE; 4]);
+    }
     for is_clean in [false, true] {
         if is_clean {
             node.stop();
         }
-        assert_eq!(node.disks[0].checkpoint.is_some(), is_clean);
+        assert_eq!(node.cluster.disk(0).checkpoint.is_some(), is_clean);
         node.reopen();
         let early = [0, 1].map(|shard| node.client_at(shard, "eve"));
         early.iter().for_each(|eve| node.send(*eve, &frame(9, &produce(&["hidden"], 10))));
@@ -64,7 +67,7 @@ fn everything_holds_on_every_shard_after_a_crash_and_after_a_checkpoint() {
 fn a_checkpoint_has_the_salt_but_nothing_to_log_in_with() {
     let mut node = Node::start().with_ann();
     node.stop();
-    let checkpoint = node.disks[0].checkpoint.as_ref().unwrap();
+    let checkpoint = node.cluster.disk(0).checkpoint.as_ref().unwrap();
     let has = |bytes: &[u8]| checkpoint.windows(bytes.len()).any(|window| window == bytes);
     let sent = put_user("ann", SHA_256, PASSWORD).upsertions.remove(0);
     assert!(has(&sent.salt) && !has(&sent.salted_password));
@@ -76,21 +79,24 @@ fn nothing_is_written_until_the_cluster_has_left_the_first_level() {
     let mut node = Node::start_with(|config| {
         (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
     });
-    let try_all = |node: &mut Node| {
+    let try_all = |node: &mut Node| -> [Box<dyn Errors>; 4] {
         [
-            format!("{:?}", node.ask_as("root", &put_user("ann", SHA_256, PASSWORD))),
-            format!("{:?}", node.ask_as("root", &quota("user", "producer_byte_rate", 1e6))),
-            format!("{:?}", node.ask_as("root", &set(Cluster, "super.users", "User:ann"))),
-            format!("{:?}", node.ask_as("root", &set(Cluster, AUTHORIZER, "true"))),
+            Box::new(node.ask_as("root", &put_user("ann", SHA_256, PASSWORD))),
+            Box::new(node.ask_as("root", &quota("user", "producer_byte_rate", 1e6))),
+            Box::new(node.ask_as("root", &set(Cluster, "super.users", "User:ann"))),
+            Box::new(node.ask_as("root", &set(Cluster, AUTHORIZER, "true"))),
         ]
     };
-    let writes = node.journal_writes;
+    let writes = node.cluster.journal_writes;
     for refusal in try_all(&mut node) {
-        assert!(errors(&refusal).len() == 1 && refusal.contains("level"), "{refusal}");
+        assert!(
+            errors(&refusal).len() == 1 && format!("{refusal:?}").contains("level"),
+            "{refusal:?}"
+        );
     }
-    assert_eq!(node.journal_writes, writes);
+    assert_eq!(node.cluster.journal_writes, writes);
     node.must(&raise_to(2));
-    assert_eq!(errors(&try_all(&mut node)), FINE);
+    assert_eq!(try_all(&mut node).map(|answer| errors(&answer)), [FINE; 4]);
 }
 
 /// A node of level 2 would refuse the command, and its ACLs would differ from the others'.

@@ -5,9 +5,10 @@ use std::time::Duration;
 use kafka_protocol::messages::{FetchResponse, SaslHandshakeResponse};
 
 use crate::code::*;
-use crate::node::*;
-use crate::requests::*;
-use crate::sasl::*;
+use hutong_testkit::node::*;
+use hutong_testkit::requests::*;
+use hutong_testkit::sasl::*;
+use hutong_testkit::{decode, errors, frame};
 
 /// A node whose sessions last for a minute.
 fn forgetful() -> Node {
@@ -122,7 +123,7 @@ fn a_deleted_user_loses_its_connections_on_every_shard() {
     let (by_token, by_certificate) =
         (node.session(OAUTH, "bob", "bob.60").unwrap(), node.client("bob"));
     node.must(&delete_user("ann", SHA_256));
-    assert!(node.socket(here).closed && node.socket(there).closed);
+    assert!(node.cluster.socket(here).closed && node.cluster.socket(there).closed);
     assert!(node.session(PLAIN, "ann", PASSWORD).is_none());
     assert!(node.serves(by_token) && node.serves(by_certificate), "the catalog never had them");
 }
@@ -132,14 +133,14 @@ fn a_login_fails_if_its_password_ends_while_it_is_under_way() {
     for change in [delete_user("ann", SHA_256), put_user("ann", SHA_256, "another")] {
         let mut node = Node::start().with_ann();
         let ((scram, challenge), plain) = (node.challenged("ann"), node.shaken(PLAIN));
-        node.held_checks = Some(Vec::new());
+        node.cluster.held_checks = Some(Vec::new());
         node.send(plain, &frame(2, &token(format!("\0ann\0{PASSWORD}"))));
-        node.run_until_idle();
+        node.cluster.run_until_idle();
         node.must(&change);
-        node.release_checks();
+        node.cluster.release_checks();
         node.send(scram, &frame(2, &token(challenge.prove(PASSWORD).0)));
         node.pass(1000);
-        assert!(node.socket(scram).closed && node.socket(plain).closed);
+        assert!(node.cluster.socket(scram).closed && node.cluster.socket(plain).closed);
         assert!(node.session(PLAIN, "ann", PASSWORD).is_none(), "the old check isn't remembered");
     }
 }

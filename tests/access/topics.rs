@@ -4,21 +4,26 @@ use kafka_protocol::messages::*;
 use uuid::Uuid;
 
 use crate::code::*;
-use crate::manage::On::{Cluster, Group, Topic};
-use crate::manage::*;
-use crate::node::{Node, decode, errors, frame};
-use crate::requests::*;
+use hutong_testkit::admin::On::{Cluster, Group, Topic};
+use hutong_testkit::admin::*;
+use hutong_testkit::node::Node;
+use hutong_testkit::requests::*;
+use hutong_testkit::{Errors, decode, errors, frame};
 
 /// Asks as `ann`. Of the response's parts, exactly those for other topics than `orders` must fail.
 macro_rules! only_orders {
     ($node:ident, $version:literal, $request:expr, $parts:ident) => {{
         let ann = $node.client("ann");
-        let parts = $node.ask(ann, $version, &$request).$parts;
-        let outcome = |part| (format!("{part:?}").contains("orders"), errors(&part));
-        let mut outcomes: Vec<_> = parts.iter().map(outcome).collect();
+        let answer = $node.ask(ann, $version, &$request);
+        let mut outcomes = Vec::new();
+        for part in &answer.$parts {
+            let mut alone = answer.clone();
+            alone.$parts = vec![part.clone()];
+            outcomes.push((format!("{part:?}").contains("orders"), errors(&alone)));
+        }
         outcomes.sort();
         let denied = (false, vec![TOPIC_DENIED]);
-        assert_eq!(outcomes, [denied.clone(), denied, (true, vec![])], "{parts:?}");
+        assert_eq!(outcomes, [denied.clone(), denied, (true, vec![])], "{answer:?}");
     }};
 }
 
@@ -90,7 +95,7 @@ fn an_id_does_not_give_away_the_name_of_its_topic() {
             node.ask_as("ann", &metadata(&[]).with_topics(Some(vec![topic.with_topic_id(id)])));
         let all =
             (described, node.ask_as("ann", &fetch_by_id(id)), node.ask_as("ann", &delete(id)));
-        assert_eq!(errors(&all), [code; 3]);
+        assert_eq!([errors(&all.0), errors(&all.1), errors(&all.2)], [[code]; 3]);
         assert!(!format!("{all:?}").contains("hidden"), "{all:?}");
     }
     node.grant(&[allow("ann", DESCRIBE, Topic("hidden"))]);
@@ -111,7 +116,9 @@ fn records_for_an_id_need_the_right_on_the_name_of_its_topic() {
     // The second time, the session remembers where it may write.
     for _ in 0..2 {
         let answer = node.ask(ann, 13, &with_ids(produce(&[""; 3], 10), &ids));
-        let codes: Vec<_> = answer.responses.iter().map(|it| (it.topic_id, errors(it))).collect();
+        let alone = |it| errors(&answer.clone().with_responses(vec![it]));
+        let codes: Vec<_> =
+            answer.responses.iter().map(|it| (it.topic_id, alone(it.clone()))).collect();
         let expected = [vec![], vec![TOPIC_DENIED], vec![UNKNOWN_TOPIC_ID]];
         assert_eq!(codes, ids.into_iter().zip(expected).collect::<Vec<_>>());
     }
@@ -164,15 +171,15 @@ fn rights_are_checked_before_values() {
     broken.topic_data[0].partition_data[0].records = Some(vec![7; 80].into());
     let mut beyond = produce(&["hidden"], 10);
     beyond.topic_data[0].partition_data[0].index = 9;
-    let answers = (
-        node.ask_as("eve", &set(Topic("hidden"), "retention.ms", "soon")),
-        node.ask_as("eve", &replace(Topic("hidden"), "no.such.key", "1").with_validate_only(true)),
-        node.ask_as("eve", &create_topics(&["hidden"], -7).with_validate_only(true)),
-        node.ask_as("eve", &create_partitions(&["hidden"], 0)),
-        node.ask_as("eve", &broken),
-        node.ask_as("eve", &beyond),
-    );
-    assert_eq!(errors(&answers), [TOPIC_DENIED; 6]);
+    let answers: [&dyn Errors; 6] = [
+        &node.ask_as("eve", &set(Topic("hidden"), "retention.ms", "soon")),
+        &node.ask_as("eve", &replace(Topic("hidden"), "no.such.key", "1").with_validate_only(true)),
+        &node.ask_as("eve", &create_topics(&["hidden"], -7).with_validate_only(true)),
+        &node.ask_as("eve", &create_partitions(&["hidden"], 0)),
+        &node.ask_as("eve", &broken),
+        &node.ask_as("eve", &beyond),
+    ];
+    assert_eq!(answers.map(errors).concat(), [TOPIC_DENIED; 6]);
 }
 
 #[test]
@@ -262,7 +269,7 @@ fn requests_of_one_turn_do_not_share_their_rights() {
             let response: ProduceResponse = decode(9, node.receive(client).unwrap());
             assert_eq!(errors(&response).is_empty(), topic == own);
         }
-        node.hang_up(client);
+        node.cluster.hang_up(client);
     }
     assert!(!node.may_write("eve", "orders") && !node.may_write("eve", "hidden"));
     assert_eq!((end_of(&mut node, "orders"), end_of(&mut node, "hidden")), (4, 3));

@@ -1,17 +1,18 @@
 //! The APIs for users, and the first user of a cluster.
 
-use hutong::security::scram::{Credential, Hash};
-use hutong::security::secret::Secret;
-use hutong::shard::boundary::access::FirstUser;
 use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 
 use crate::code::*;
-use crate::manage::On::Cluster;
-use crate::manage::*;
-use crate::node::{HOST, Node, PLAINTEXT, errors};
-use crate::requests::text;
-use crate::sasl::*;
+use hutong::security::scram::{Credential, Hash};
+use hutong::security::secret::Secret;
+use hutong::shard::boundary::access::FirstUser;
+use hutong_testkit::admin::On::Cluster;
+use hutong_testkit::admin::*;
+use hutong_testkit::errors;
+use hutong_testkit::node::{HOST, Node, PLAINTEXT};
+use hutong_testkit::requests::text;
+use hutong_testkit::sasl::*;
 
 fn first_user(name: &str, password: &str) -> Option<FirstUser> {
     let credential =
@@ -26,7 +27,7 @@ fn first_user(name: &str, password: &str) -> Option<FirstUser> {
 fn the_first_user_is_a_super_user_and_is_only_made_while_there_is_none() {
     let mut node =
         Node::start_with(|config| config.access.first_user = first_user("boss", PASSWORD));
-    assert_eq!(node.ready, 1);
+    assert_eq!(node.cluster.ready, 1);
     let boss = node.session(SHA_512, "boss", PASSWORD).unwrap();
     assert_eq!(node.ask(boss, 3, &all_acls()).error_code, SECURITY_DISABLED);
     assert_eq!(errors(&node.ask(boss, 1, &set(Cluster, AUTHORIZER, "true"))), FINE);

@@ -10,21 +10,17 @@ const SUBTRACT: i8 = 3;
 const POLICY: &str = "cleanup.policy";
 const MIN_LAG: &str = "min.compaction.lag.ms";
 const MAX_LAG: &str = "max.compaction.lag.ms";
-const T: (i8, &str) = (TOPIC, "t");
-const ALL: (i8, &str) = (BROKER, "");
+const T: On = Topic("t");
+const ALL: On = Broker("");
 
 /// Creates the topic `t` with two partitions.
-fn create_with(broker: &mut Broker, settings: &[(&str, &str)]) -> CreatableTopicResult {
-    let configs = settings.iter().map(|(name, value)| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-    });
-    let wanted = new_topic("t", 1).with_num_partitions(2).with_configs(configs.collect());
-    create(broker, vec![wanted]).remove(0)
+fn create_with(broker: &mut Node, settings: &[(&str, &str)]) -> CreatableTopicResult {
+    broker.call(7, &create_topic("t", 2, 1, settings)).topics.remove(0)
 }
 
 /// The source and the value of a setting of `t`.
-fn told(broker: &mut Broker, name: &str) -> (i8, String) {
-    synonyms(&describe(broker, TOPIC, "t"), name).remove(0)
+fn told(broker: &mut Node, name: &str) -> (i8, String) {
+    synonyms(&describe(broker, Topic("t")), name).remove(0)
 }
 
 /// A batch of 200 records. Those with these indexes have no key, and the others an empty one.
@@ -44,15 +40,15 @@ fn batch(keyless: &[i32], is_compressed: bool) -> Vec<u8> {
 }
 
 /// Sends a batch to each of the first partitions. Returns the errors, and the records they name.
-fn produce(broker: &mut Broker, version: i16, batches: &[&[u8]]) -> Vec<(ErrorCode, Vec<i32>)> {
+fn produce(broker: &mut Node, version: i16, batches: &[&[u8]]) -> Vec<(ErrorCode, Vec<i32>)> {
     let partitions = (0..).zip(batches).map(|(index, batch)| {
         PartitionProduceData::default().with_index(index).with_records(Some(batch.to_vec().into()))
     });
     let data =
-        TopicProduceData::default().with_name(topic("t")).with_partition_data(partitions.collect());
+        TopicProduceData::default().with_name(text("t")).with_partition_data(partitions.collect());
     let request =
         ProduceRequest::default().with_acks(-1).with_timeout_ms(1000).with_topic_data(vec![data]);
-    let answers = ask(broker, version, &request).responses.remove(0).partition_responses;
+    let answers = broker.call(version, &request).responses.remove(0).partition_responses;
     let outcomes = answers.iter().map(|answer| {
         if let Some(first) = answer.record_errors.first() {
             assert!(first.batch_index_error_message.as_ref().unwrap().contains("has no key"));
@@ -64,17 +60,14 @@ fn produce(broker: &mut Broker, version: i16, batches: &[&[u8]]) -> Vec<(ErrorCo
 }
 
 /// Deletes all records of the first partition. Returns the error and the new log start.
-fn delete_records(broker: &mut Broker) -> (ErrorCode, i64) {
-    let all = vec![DeleteRecordsPartition::default().with_offset(-1)];
-    let wanted = DeleteRecordsTopic::default().with_name(topic("t")).with_partitions(all);
-    let request = DeleteRecordsRequest::default().with_topics(vec![wanted]).with_timeout_ms(1000);
-    let answer = ask(broker, 2, &request).topics.remove(0).partitions.remove(0);
+fn delete_records(broker: &mut Node) -> (ErrorCode, i64) {
+    let answer = broker.call(2, &delete_before("t", 0, -1)).topics.remove(0).partitions.remove(0);
     (ErrorCode(answer.error_code), answer.low_watermark)
 }
 
 #[test]
 fn records_without_a_key_are_refused_and_named() {
-    let broker = &mut Broker::start();
+    let broker = &mut Node::plain();
     create_with(broker, &[(POLICY, "compact,delete"), ("hutong.check.compressed", "false")]);
     for is_compressed in [false, true] {
         let (bad, good) = (batch(&[70, 72, 133, 134], is_compressed), batch(&[], is_compressed));
@@ -90,7 +83,7 @@ fn records_without_a_key_are_refused_and_named() {
 
 #[test]
 fn a_topic_changes_its_policy_at_any_time() {
-    let broker = &mut Broker::start();
+    let broker = &mut Node::plain();
     create_with(broker, &[]);
     let (none, invalid) = (ErrorCode::NONE, ErrorCode::INVALID_RECORD);
     for (operation, value, policy, keyless, deletion) in [
@@ -112,7 +105,7 @@ fn a_topic_changes_its_policy_at_any_time() {
 
 #[test]
 fn the_first_level_names_the_command_that_brings_compaction() {
-    let broker = &mut Broker::start_at(FeatureLevel::FIRST);
+    let broker = &mut Node::plain_at(FeatureLevel::FIRST);
     let refused = create_with(broker, &[(POLICY, "compact")]);
     assert_eq!(refused.error_code, ErrorCode::INVALID_CONFIG.code());
     assert!(refused.error_message.unwrap().contains("hutong cluster upgrade"));
@@ -125,20 +118,14 @@ fn the_first_level_names_the_command_that_brings_compaction() {
 
 #[test]
 fn the_shortest_lag_must_not_be_above_the_longest() {
-    let broker = &mut Broker::start();
+    let broker = &mut Node::plain();
     let (none, invalid) = (ErrorCode::NONE, ErrorCode::INVALID_CONFIG);
     assert_eq!(create_with(broker, &[(MIN_LAG, "6"), (MAX_LAG, "5")]).error_code, invalid.code());
     assert_eq!(create_with(broker, &[(MIN_LAG, "5"), (MAX_LAG, "5")]).error_code, 0);
     assert_eq!(change(broker, T, SET, MIN_LAG, "6"), invalid);
     assert_eq!(change(broker, T, SET, MAX_LAG, "4"), invalid);
     // AlterConfigs takes the longest lag back to its default.
-    let config = AlterableConfig::default().with_name(text(MIN_LAG)).with_value(Some(text("6")));
-    let resource = alter::AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text("t"))
-        .with_configs(vec![config]);
-    let request = AlterConfigsRequest::default().with_resources(vec![resource]);
-    assert_eq!(ask(broker, 2, &request).responses[0].error_code, 0);
+    assert_eq!(broker.call(2, &replace(T, MIN_LAG, "6")).responses[0].error_code, 0);
     assert_eq!(change(broker, ALL, SET, "log.cleaner.max.compaction.lag.ms", "7"), none);
     assert_eq!(change(broker, ALL, SET, "log.cleaner.min.compaction.lag.ms", "8"), invalid);
     assert_eq!(change(broker, T, SET, MIN_LAG, "8"), invalid);
@@ -146,7 +133,7 @@ fn the_shortest_lag_must_not_be_above_the_longest() {
 
 #[test]
 fn brokers_have_the_defaults_for_compaction() {
-    let broker = &mut Broker::start();
+    let broker = &mut Node::plain();
     create_with(broker, &[]);
     for (of_all, name, value) in [
         ("log.cleanup.policy", POLICY, "compact"),
@@ -159,7 +146,7 @@ fn brokers_have_the_defaults_for_compaction() {
     ] {
         assert_eq!(change(broker, ALL, SET, of_all, value), ErrorCode::NONE, "{of_all}");
         assert_eq!(told(broker, name), (3, value.to_owned()));
-        assert_eq!(synonyms(&describe(broker, BROKER, ""), of_all)[0], (3, value.to_owned()));
+        assert_eq!(synonyms(&describe(broker, Broker("")), of_all)[0], (3, value.to_owned()));
     }
     assert_eq!(delete_records(broker).0, ErrorCode::POLICY_VIOLATION);
     // The built-in default, delete, must not come back by this.

@@ -1,42 +1,37 @@
 //! Tests the answers to clients after a leader or a topic is gone, and to unusual requests.
 
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::Producer;
-use hutong::shard::{Endpoint, Endpoints};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{
-    DeleteTopicsRequest, DescribeQuorumRequest, FetchRequest, FetchResponse,
-    FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest, MetadataResponse,
-    ProduceRequest, ProduceResponse,
+    DeleteTopicsRequest, InitProducerIdRequest, MetadataRequest, MetadataResponse, ProduceResponse,
 };
-use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, produce_request, topic_name};
+use hutong::kafka::error_code::ErrorCode;
+use hutong::kafka::record_batch::Producer;
+use hutong::shard::{Endpoint, Endpoints};
+use hutong_testkit::requests::{
+    delete_topics, describe_quorum, fetch, find_coordinator, metadata, produce_request, text,
+};
+use hutong_testkit::{Cluster, Outcome};
 
 /// How many milliseconds an answer may take that only depends on the node itself.
 const AT_ONCE: u64 = 5;
 /// The longest time that a fetch may wait.
 const LONG_MS: i32 = 600_000;
 
-fn metadata(cluster: &mut Cluster, node: usize, asked: MetadataRequestTopic) -> MetadataResponse {
-    let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-    let connection = cluster.send(node, 12, &request);
-    cluster.answer::<MetadataRequest>(node, connection, 12, AT_ONCE).expect("an answer")
+fn describe(cluster: &mut Cluster, node: usize, asked: MetadataRequestTopic) -> MetadataResponse {
+    cluster.call_within(node, 12, &metadata(&[]).with_topics(Some(vec![asked])), AT_ONCE)
 }
 
 fn by_name(name: &str) -> MetadataRequestTopic {
-    MetadataRequestTopic::default().with_name(Some(topic_name(name)))
+    MetadataRequestTopic::default().with_name(Some(text(name)))
 }
 
 /// The error and the leader's node in the Metadata response for the topic's first partition.
 fn told_leader(cluster: &mut Cluster, node: usize) -> (ErrorCode, i32) {
-    let answer = metadata(cluster, node, by_name("t"));
+    let answer = describe(cluster, node, by_name("t"));
     let partition = &answer.topics[0].partitions[0];
     let leader = partition.leader_id.0;
     assert!(leader < 0 || answer.brokers.iter().any(|broker| broker.node_id.0 == leader));
@@ -47,12 +42,11 @@ const NOBODY: (ErrorCode, i32) = (ErrorCode::LEADER_NOT_AVAILABLE, -1);
 
 #[test]
 fn a_leader_without_the_clients_listener_is_told_apart_from_one_that_is_gone() {
-    let mut cluster = Cluster::start_with(3, |node, config| {
+    let mut cluster = Cluster::with_topic_and(3, |node, config| {
         let listener = if node == 0 { "OUTSIDE" } else { "INSIDE" };
         let endpoint = Endpoint { listener: listener.into(), host: node.to_string(), port: 9092 };
         config.endpoints = Endpoints::new(vec![endpoint]).expect("there is one");
     });
-    cluster.create_topic("t", 1);
     let leader = cluster.leader();
     for node in 0..3 {
         let told = told_leader(&mut cluster, node);
@@ -67,8 +61,7 @@ fn a_leader_without_the_clients_listener_is_told_apart_from_one_that_is_gone() {
 
 #[test]
 fn a_leader_that_is_gone_is_no_leader() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
     let other = (leader + 1) % 3;
     assert_eq!(told_leader(&mut cluster, other), (ErrorCode::NONE, leader as i32));
@@ -82,8 +75,7 @@ fn a_leader_that_is_gone_is_no_leader() {
 
 #[test]
 fn a_leader_that_is_cut_off_sends_nobody_back_to_itself() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
     let waits = cluster.send_fetch(leader, "t", 0, LONG_MS);
     cluster.cut_off(leader, true);
@@ -91,16 +83,16 @@ fn a_leader_that_is_cut_off_sends_nobody_back_to_itself() {
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::Nothing);
     cluster.run_ms(2000);
     assert_eq!(cluster.late_answers(), [refused]);
-    assert_eq!(cluster.fetched(leader, waits, 0), Some(refused));
+    assert_eq!(cluster.fetched(&waits, 0), Some(refused));
     assert_eq!(cluster.produce(leader, "t", -1), refused);
     assert_eq!(cluster.fetch(leader, "t", 0), refused);
     assert_eq!(told_leader(&mut cluster, leader), NOBODY);
-    let asks = FindCoordinatorRequest::default().with_key(StrBytes::from_static_str("readers"));
+    let asks = find_coordinator(3, "readers");
     let asked = cluster.send(leader, 3, &asks);
-    let found = cluster.answer::<FindCoordinatorRequest>(leader, asked, 3, AT_ONCE);
+    let found = asked.within(&mut cluster, AT_ONCE);
     let code = found.expect("an answer").error_code;
     assert_eq!(ErrorCode(code), ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    assert!(cluster.hung_up(leader, asked), "else some clients would go on asking here");
+    assert!(cluster.hung_up(asked.connection), "else some clients would go on asking here");
     // It learns who the leader is as soon as it is connected again.
     cluster.cut_off(leader, false);
     cluster.run_ms(3000);
@@ -116,7 +108,7 @@ fn whoever_wants_a_producer_id_while_nobody_leads_is_to_ask_again() {
     let asks = InitProducerIdRequest::default().with_transactional_id(None);
     let ask = |cluster: &mut Cluster| {
         let asked = cluster.send(leader, 4, &asks);
-        let answer = cluster.answer::<InitProducerIdRequest>(leader, asked, 4, 1100);
+        let answer = asked.within(cluster, 1100);
         ErrorCode(answer.expect("an answer").error_code)
     };
     cluster.cut_off(leader, true);
@@ -135,40 +127,36 @@ fn who_waits_for_records_of_a_topic_hears_that_it_was_deleted() {
     let leader = cluster.leader();
     let waits = cluster.send_fetch(leader, "t", 0, LONG_MS);
     cluster.run_ms(100);
-    assert_eq!(cluster.fetched(leader, waits, 0), None);
-    let topic = DeleteTopicState::default().with_name(Some(topic_name("t")));
-    let deletes = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
-    let asked = cluster.send(leader, 6, &deletes);
-    assert!(cluster.answer::<DeleteTopicsRequest>(leader, asked, 6, 100).is_some());
+    assert_eq!(cluster.fetched(&waits, 0), None);
+    cluster.call_within(leader, 6, &delete_topics(6, &["t"]), 100);
     let gone = Outcome::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    assert_eq!(cluster.fetched(leader, waits, 0), Some(gone));
+    assert_eq!(cluster.fetched(&waits, 0), Some(gone));
 }
 
 /// Java's client sends an empty name together with the id.
 #[test]
 fn a_topic_is_found_by_its_id_whatever_name_stands_beside_it() {
-    let mut cluster = Cluster::start(1);
-    cluster.create_topic("t", 1);
-    let found = metadata(&mut cluster, 0, by_name("t")).topics.remove(0);
-    let names = [None, Some(topic_name("")), Some(topic_name("other"))];
+    let mut cluster = Cluster::with_topic(1);
+    let found = describe(&mut cluster, 0, by_name("t")).topics.remove(0);
+    let names = [None, Some(text("")), Some(text("other"))];
     let by_id = |id, name: &Option<_>| {
         MetadataRequestTopic::default().with_topic_id(id).with_name(name.clone())
     };
     for name in &names {
-        let told = metadata(&mut cluster, 0, by_id(found.topic_id, name));
+        let told = describe(&mut cluster, 0, by_id(found.topic_id, name));
         assert_eq!(told.topics, std::slice::from_ref(&found), "by id, beside {name:?}");
     }
     // Even if a topic is named several times, the response lists it once.
     let asks = names.iter().map(|name| by_id(found.topic_id, name)).collect();
-    let asked = cluster.send(0, 12, &MetadataRequest::default().with_topics(Some(asks)));
-    let told = cluster.answer::<MetadataRequest>(0, asked, 12, AT_ONCE).expect("an answer");
+    let told =
+        cluster.call_within(0, 12, &MetadataRequest::default().with_topics(Some(asks)), AT_ONCE);
     assert_eq!(told.topics, [found]);
     let id = Uuid::from_u128(7);
     let unknown = MetadataResponseTopic::default()
         .with_name(None)
         .with_topic_id(id)
         .with_error_code(ErrorCode::UNKNOWN_TOPIC_ID.code());
-    assert_eq!(metadata(&mut cluster, 0, by_id(id, &names[1])).topics, [unknown]);
+    assert_eq!(describe(&mut cluster, 0, by_id(id, &names[1])).topics, [unknown]);
 }
 
 /// Sends a record to each of these topics and partitions, in version 13.
@@ -180,8 +168,7 @@ fn produce_by_id(cluster: &mut Cluster, node: usize, to: &[(Uuid, i32)]) -> Prod
         topic.partition_data[0].index = *partition;
         request.topic_data.push(topic);
     }
-    let asked = cluster.send(node, 13, &request);
-    let answer = cluster.answer::<ProduceRequest>(node, asked, 13, 1000).expect("an answer");
+    let answer = cluster.call_within(node, 13, &request, 1000);
     assert!(answer.responses.iter().map(|it| it.topic_id).eq(to.iter().map(|(id, _)| *id)));
     answer
 }
@@ -196,17 +183,16 @@ fn records_for_the_id_of_a_deleted_topic_never_reach_a_new_one_of_that_name() {
     };
     let (at, unknown) = (|offset| (ErrorCode::NONE, offset), (ErrorCode::UNKNOWN_TOPIC_ID, -1));
     cluster.create_topic("t", 1);
-    let old = metadata(cluster, 0, by_name("t")).topics[0].topic_id;
+    let old = describe(cluster, 0, by_name("t")).topics[0].topic_id;
     assert_eq!(outcomes(cluster, &[(old, 0)]), [at(0)]);
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(1));
     assert_eq!(outcomes(cluster, &[(old, 0)]), [at(2)]);
     let topics = vec![DeleteTopicState::default().with_topic_id(old)];
-    let asked = cluster.send(0, 6, &DeleteTopicsRequest::default().with_topics(topics));
-    cluster.answer::<DeleteTopicsRequest>(0, asked, 6, 1000).expect("an answer");
+    cluster.call_within(0, 6, &DeleteTopicsRequest::default().with_topics(topics), 1000);
     cluster.run_ms(100);
     assert_eq!(outcomes(cluster, &[(old, 0)]), [unknown]);
     cluster.create_topic("t", 1);
-    let new = metadata(cluster, 0, by_name("t")).topics[0].topic_id;
+    let new = describe(cluster, 0, by_name("t")).topics[0].topic_id;
     assert_eq!(outcomes(cluster, &[(old, 0)]), [unknown]);
     assert_eq!(outcomes(cluster, &[(new, 0)]), [at(0)]);
     assert_eq!(
@@ -217,10 +203,9 @@ fn records_for_the_id_of_a_deleted_topic_never_reach_a_new_one_of_that_name() {
 
 #[test]
 fn a_follower_names_the_leader_for_a_topic_s_id() {
-    let cluster = &mut Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let cluster = &mut Cluster::with_topic(3);
     let leader = cluster.leader();
-    let id = metadata(cluster, leader, by_name("t")).topics[0].topic_id;
+    let id = describe(cluster, leader, by_name("t")).topics[0].topic_id;
     cluster.run_ms(100);
     for to in [&[(id, 0)][..], &[(id, 0); 2]] {
         let answer = produce_by_id(cluster, (leader + 1) % 3, to);
@@ -233,19 +218,10 @@ fn a_follower_names_the_leader_for_a_topic_s_id() {
 
 #[test]
 fn a_fetch_that_ends_or_begins_a_session_is_answered_in_full() {
-    let mut cluster = Cluster::start(1);
-    cluster.create_topic("t", 1);
-    let fetch = |cluster: &mut Cluster, id, epoch| -> FetchResponse {
-        let partition = FetchPartition::default().with_current_leader_epoch(-1);
-        let topic = FetchTopic::default()
-            .with_topic(topic_name("t"))
-            .with_partitions(vec![partition.with_partition_max_bytes(1000)]);
-        let request = FetchRequest::default()
-            .with_session_id(id)
-            .with_session_epoch(epoch)
-            .with_topics(vec![topic]);
-        let asked = cluster.send(0, 12, &request);
-        cluster.answer::<FetchRequest>(0, asked, 12, AT_ONCE).expect("an answer")
+    let mut cluster = Cluster::with_topic(1);
+    let fetch = |cluster: &mut Cluster, id, epoch| {
+        let request = fetch(&["t"]).with_session_id(id).with_session_epoch(epoch);
+        cluster.call_within(0, 12, &request, AT_ONCE)
     };
     for (id, epoch) in [(0, -1), (-1, -1), (12_345, -1), (12_345, 0)] {
         let answer = fetch(&mut cluster, id, epoch);
@@ -260,26 +236,21 @@ fn a_fetch_that_ends_or_begins_a_session_is_answered_in_full() {
 fn any_broker_describes_the_group_that_is_asked_for() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
-    let ask = |cluster: &mut Cluster, node, partitions| {
-        let topic = TopicData::default()
-            .with_topic_name(topic_name("__cluster_metadata"))
-            .with_partitions(partitions);
-        let asked =
-            cluster.send(node, 2, &DescribeQuorumRequest::default().with_topics(vec![topic]));
-        let answer = cluster.answer::<DescribeQuorumRequest>(node, asked, 2, AT_ONCE);
-        answer.expect("an answer").topics.remove(0).partitions.remove(0)
+    let ask = |cluster: &mut Cluster, node, groups: &[i32]| {
+        let mut answer = cluster.call_within(node, 2, &describe_quorum(groups), AT_ONCE);
+        answer.topics.remove(0).partitions.remove(0)
     };
-    let committed = ask(&mut cluster, leader, vec![PartitionData::default()]).high_watermark;
+    let committed = ask(&mut cluster, leader, &[0]).high_watermark;
     assert!(committed > 0);
     for node in 0..3 {
-        let told = ask(&mut cluster, node, vec![PartitionData::default()]);
+        let told = ask(&mut cluster, node, &[0]);
         let leads = (told.error_code, told.leader_id.0 / 1000, told.high_watermark);
         assert_eq!(leads, (0, leader as i32, committed), "node {node}");
         assert_eq!(told.current_voters.len(), 3);
         let own = told.current_voters.iter().find(|it| it.replica_id.0 / 1000 == node as i32);
         assert_eq!(own.expect("it votes").log_end_offset, committed);
         // A request for all groups only gets complete answers from the groups' leaders.
-        let all = ask(&mut cluster, node, Vec::new());
+        let all = ask(&mut cluster, node, &[]);
         assert_eq!((all.error_code == 0, all.leader_id), (node == leader, told.leader_id));
     }
 }

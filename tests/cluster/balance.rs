@@ -5,8 +5,7 @@ use hutong::model::ids::{NodeId, RaftGroupId};
 use hutong::model::release::FeatureLevel;
 use hutong::shard::output::Output;
 use hutong::shard::peers::visit::{BALANCE_FROM, Change, Visit};
-
-use crate::rig::Cluster;
+use hutong_testkit::Cluster;
 
 fn layout(cluster: &mut Cluster) -> Layout {
     cluster.layout_told(0, BALANCE_FROM)

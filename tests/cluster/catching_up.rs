@@ -2,19 +2,15 @@
 //! has.
 
 use crate::CHECKPOINT_BYTES;
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 #[test]
 fn a_node_that_comes_back_catches_up() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
     let away = (leader + 1) % 3;
     cluster.kill(away);
-    for number in 0..50 {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(leader, -1, 0..50);
     cluster.restart(away);
     cluster.run_ms(1500);
     cluster.assert_journals_agree();
@@ -25,17 +21,14 @@ fn a_node_that_comes_back_catches_up() {
 #[test]
 fn what_waits_for_a_slow_disk_is_sent_once() {
     let value = vec![7; 10_000];
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
     let slow = (leader + 1) % 3;
     cluster.stall_disk(slow, true);
     let before = cluster.sent(leader, slow).bytes;
     // These are more records than may be in progress on its disk. It also hears about every commit
     // of the other nodes.
-    for number in 0..40 {
-        assert_eq!(cluster.produce_value(leader, "t", -1, &value), Outcome::At(number));
-    }
+    cluster.fill_with(leader, -1, &value, 0..40);
     cluster.stall_disk(slow, false);
     cluster.run_ms(300);
     cluster.assert_journals_agree();
@@ -48,19 +41,14 @@ fn what_waits_for_a_slow_disk_is_sent_once() {
 #[test]
 fn a_node_that_was_away_for_long_catches_up_from_the_disk() {
     // The cache has room for 16 entries, so most of the missing ones are only on the leader's disk.
-    let mut cluster = Cluster::start_with(3, |_, config| config.journal_cache_bytes = 64 << 10);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10);
     let leader = cluster.leader();
     let away = (leader + 1) % 3;
     cluster.kill(away);
-    for number in 0..100 {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(leader, -1, 0..100);
     cluster.restart(away);
     // New records are produced at the same time.
-    for number in 100..110 {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(leader, -1, 100..110);
     cluster.run_ms(1500);
     cluster.assert_journals_agree();
     // The node counts the entries that it has caught up with, so it can become the leader.
@@ -86,14 +74,11 @@ fn entries_of_which_a_chunk_holds_a_few_are_read_once_for_a_node_that_was_away()
 
 fn catch_up_by_entries_of(bytes: usize, read_ms: u64) {
     let value = vec![7; bytes];
-    let mut cluster = Cluster::start_with(3, |_, config| config.journal_cache_bytes = 64 << 10);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10);
     let leader = cluster.leader();
     let away = (leader + 1) % 3;
     cluster.kill(away);
-    for number in 0..20 {
-        assert_eq!(cluster.produce_value(leader, "t", -1, &value), Outcome::At(number));
-    }
+    cluster.fill_with(leader, -1, &value, 0..20);
     let before = cluster.read_bytes(leader);
     cluster.slow_reads(leader, read_ms);
     cluster.restart(away);
@@ -107,8 +92,7 @@ fn catch_up_by_entries_of(bytes: usize, read_ms: u64) {
 
 #[test]
 fn a_tail_that_ends_within_an_entry_of_the_new_leader_is_cut_off() {
-    let mut cluster = Cluster::start_with(3, |_, config| config.journal_cache_bytes = 64 << 10);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10);
     let old = cluster.leader();
     assert_eq!(cluster.produce(old, "t", -1), Outcome::At(0));
     cluster.cut_off(old, true);
@@ -120,9 +104,7 @@ fn a_tail_that_ends_within_an_entry_of_the_new_leader_is_cut_off() {
     // The entry after the one that begins the new term is several blocks long. After it come more
     // entries than the cache can hold.
     assert_eq!(cluster.produce_value(new, "t", -1, &[7; 20_000]), Outcome::At(1));
-    for number in 2..100 {
-        assert_eq!(cluster.produce(new, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(new, -1, 2..100);
     cluster.cut_off(old, false);
     cluster.run_ms(3000);
     cluster.assert_journals_agree();
@@ -134,23 +116,18 @@ fn a_tail_that_ends_within_an_entry_of_the_new_leader_is_cut_off() {
 /// member has just started, too, and doesn't know that they are committed.
 #[test]
 fn a_member_whose_last_entries_differ_is_sent_no_more_than_these() {
-    let mut cluster = Cluster::start_with(3, |node, config| {
+    let mut cluster = Cluster::with_topic_and(3, |node, config| {
         if node > 0 {
             config.checkpoint_bytes = CHECKPOINT_BYTES;
         }
     });
-    cluster.create_topic("t", 1);
     let leader = cluster.leader();
     assert_eq!(leader, 0, "it takes no checkpoint");
     let value = [b'x'; 3500];
-    for number in 0..200 {
-        assert_eq!(cluster.produce_value(leader, "t", -1, &value), Outcome::At(number));
-    }
+    cluster.fill_with(leader, -1, &value, 0..200);
     cluster.run_ms(200);
     cluster.cut_off(leader, true);
-    for number in 200..210 {
-        assert_eq!(cluster.produce_value(leader, "t", 3, &value), Outcome::At(number));
-    }
+    cluster.fill_with(leader, 3, &value, 200..210);
     cluster.kill(leader);
     cluster.cut_off(leader, false);
     cluster.run_ms(2000);
@@ -171,11 +148,10 @@ fn a_member_whose_last_entries_differ_is_sent_no_more_than_these() {
 #[test]
 fn what_is_left_over_from_before_a_cut_keeps_nobody_from_catching_up() {
     const SEGMENT_BYTES: u64 = 64 << 10;
-    let mut cluster = Cluster::start_with(5, |_, config| {
+    let mut cluster = Cluster::with_topic_and(5, |_, config| {
         config.segment_bytes = SEGMENT_BYTES;
         config.journal_cache_bytes = 16 << 10;
     });
-    cluster.create_topic("t", 1);
     assert_eq!(cluster.leader(), 0);
     let mut produced = 0;
     while cluster.snapshot(0).groups[0].append % SEGMENT_BYTES != SEGMENT_BYTES - 3 * 4096 {
@@ -185,9 +161,7 @@ fn what_is_left_over_from_before_a_cut_keeps_nobody_from_catching_up() {
     cluster.run_ms(200);
     cluster.kill(4);
     cluster.cut_off(0, true);
-    for number in produced..produced + 3 {
-        assert_eq!(cluster.produce(0, "t", 3), Outcome::At(number));
-    }
+    cluster.fill(0, 3, produced..produced + 3);
     cluster.kill(0);
     cluster.cut_off(0, false);
     cluster.run_ms(2000);
@@ -198,9 +172,7 @@ fn what_is_left_over_from_before_a_cut_keeps_nobody_from_catching_up() {
     cluster.restart(0);
     cluster.run_ms(12_000);
     assert_eq!(cluster.leader(), 0);
-    for number in produced + 1..produced + 20 {
-        assert_eq!(cluster.produce(0, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(0, -1, produced + 1..produced + 20);
     cluster.restart(4);
     cluster.run_ms(12_000);
     assert_eq!(cluster.said(0, "differs"), 0);

@@ -1,15 +1,13 @@
 //! Tests that wrong clocks don't delete records.
 
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::model::ids::{NodeId, RaftGroupId};
 use hutong::shard::peers::visit::Change;
+use hutong_testkit::{Cluster, Outcome};
 
 #[test]
 fn a_wrong_clock_deletes_nobodys_records() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     let leader = (cluster.leader() + 1) % 3;
     let to = NodeId(leader as u32);

@@ -2,8 +2,8 @@
 
 use hutong::model::release::FeatureLevel;
 
-use crate::rig::Cluster;
 use crate::settled::{offsets, put};
+use hutong_testkit::Cluster;
 
 /// Lets seconds pass, faster than `run_ms` does. Lone nodes have nothing to do in between.
 fn wait(cluster: &mut Cluster, seconds: u64) {
@@ -17,8 +17,8 @@ fn wait(cluster: &mut Cluster, seconds: u64) {
 /// A topic with a lag of a minute. Its clean part is so large that the ratio makes no round due.
 /// The value at offset 0 has just been deleted, by the journal's last entry.
 fn deleted(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
-    let mut cluster = Cluster::start_with(nodes, |_, config| config.formed_level = FeatureLevel(2));
-    cluster.create_topic("t", 1);
+    let mut cluster =
+        Cluster::with_topic_and(nodes, |_, config| config.formed_level = FeatureLevel(2));
     cluster.configure(Some("t"), "cleanup.policy", "compact");
     cluster.configure(Some("t"), "max.compaction.lag.ms", "1");
     (0..200).for_each(|key| put(&mut cluster, &key.to_string(), true));
@@ -103,8 +103,7 @@ fn a_new_leader_keeps_the_deadline() {
 
 #[test]
 fn restarts_do_not_put_off_segment_ms() {
-    let mut cluster = Cluster::start(1);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(1);
     cluster.configure(Some("t"), "cleanup.policy", "compact");
     (0..3).for_each(|_| put(&mut cluster, "key", true));
     for day in 1..=8 {

@@ -4,11 +4,8 @@
 use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong::model::position::Position;
-
 use hutong::shard::repair::at_start::Repaired;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 const RECORDS: i64 = 120;
 const STORAGE: Outcome = Outcome::Error(ErrorCode::KAFKA_STORAGE_ERROR);
@@ -19,15 +16,12 @@ const SCRUB_PAUSE_MS: u64 = 3_600_000;
 
 /// Three nodes whose caches have room for 16 entries, and more records than that.
 fn filled(scrub_bytes_per_second: u64) -> Cluster {
-    let mut cluster = Cluster::start_with(3, |_, config| {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| {
         config.journal_cache_bytes = 64 << 10;
         config.scrub_bytes_per_second = scrub_bytes_per_second;
     });
-    cluster.create_topic("t", 1);
     let leader = cluster.leader();
-    for number in 0..RECORDS {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(leader, -1, 0..RECORDS);
     cluster.run_ms(200);
     cluster
 }
@@ -101,12 +95,11 @@ fn a_reader_that_begins_at_the_damage_gets_it_too() {
 #[test]
 fn a_reader_that_begins_at_damage_at_the_end_of_a_segment_asks_for_that_and_nothing_behind_it() {
     const SEGMENT_BYTES: u64 = 64 << 10;
-    let mut cluster = Cluster::start_with(3, |_, config| {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| {
         config.segment_bytes = SEGMENT_BYTES;
         config.journal_cache_bytes = 16 << 10;
         config.scrub_bytes_per_second = 0;
     });
-    cluster.create_topic("t", 1);
     cluster.create_topic("beside", 1);
     let leader = cluster.leader();
     let append = |cluster: &Cluster| Position(cluster.snapshot(leader).groups[0].append);
@@ -245,9 +238,7 @@ fn a_member_that_is_behind_gets_what_has_rotted_on_the_leader_as_well() {
         let leader = cluster.leader();
         let away = (leader + 1) % 3;
         cluster.kill(away);
-        for number in RECORDS..RECORDS + 100 {
-            assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-        }
+        cluster.fill(leader, -1, RECORDS..RECORDS + 100);
         for offset in [RECORDS + 3, RECORDS + 40] {
             let position = cluster.position_of((leader + 2) % 3, offset);
             cluster.rot(leader, Position(position.0 + byte), 1);
@@ -266,9 +257,7 @@ fn a_size_that_has_rotted_past_where_an_entry_is_known_to_begin_is_seen_by_who_c
     let leader = cluster.leader();
     let away = (leader + 1) % 3;
     cluster.kill(away);
-    for number in RECORDS..5 * RECORDS {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(leader, -1, RECORDS..5 * RECORDS);
     // All entries have the smallest size. The leader knows where the first one begins, which is
     // after the segment's header. The next known start is one chunk later.
     let before_known = READ_CHUNK_BYTES as u64;
@@ -281,11 +270,10 @@ fn a_size_that_has_rotted_past_where_an_entry_is_known_to_begin_is_seen_by_who_c
 
 #[test]
 fn a_size_that_has_rotted_to_where_no_entry_begins_is_seen_by_a_reader_of_what_is_in_memory() {
-    let mut cluster = Cluster::start_with(3, |_, config| {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| {
         config.journal_cache_bytes = 64 << 10;
         config.scrub_bytes_per_second = 0;
     });
-    cluster.create_topic("t", 1);
     let leader = cluster.leader();
     for number in 0..RECORDS {
         let bytes = if number == 20 { 100 } else { 10_000 };
@@ -309,18 +297,14 @@ fn a_size_that_has_rotted_to_more_than_is_left_of_its_segment_is_seen_by_all_who
     /// As many records as two fetches return.
     const FEW: i64 = 60;
     for reader in ["consumer", "member"] {
-        let mut cluster = Cluster::start_with(3, |_, config| {
+        let mut cluster = Cluster::with_topic_and(3, |_, config| {
             config.segment_bytes = 64 << 10;
             config.journal_cache_bytes = 16 << 10;
         });
-        cluster.create_topic("t", 1);
         let leader = cluster.leader();
         let away = (leader + 1) % 3;
         cluster.kill(away);
-        for number in 0..FEW {
-            let outcome = cluster.produce_value(leader, "t", -1, &[b'x'; 3500]);
-            assert_eq!(outcome, Outcome::At(number));
-        }
+        cluster.fill_with(leader, -1, &[b'x'; 3500], 0..FEW);
         // The damaged size is 65,000 bytes too large. That is less than the data after the entry.
         cluster.rot_byte(leader, 1, 3, 9);
         if reader == "member" {
@@ -364,12 +348,9 @@ fn a_node_does_not_start_without_what_is_damaged_behind_its_checkpoint() {
 /// There are so few entries that the last ones may have been in progress at the same time.
 #[test]
 fn what_has_rotted_among_the_last_entries_is_told_from_what_never_was_on_disk() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
-    for offset in 0..5 {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(offset));
-    }
+    cluster.fill(leader, -1, 0..5);
     cluster.run_ms(4000);
     let away = (leader + 1) % 3;
     cluster.kill(away);
@@ -428,17 +409,14 @@ fn a_node_that_knows_of_no_leader_gives_what_it_has_all_the_same() {
 /// Starts three nodes that have one record. Then cuts off the leader, and produces this many more
 /// records there. They are only on its own disk.
 fn cut_off_with(records: i64, scrub_bytes_per_second: u64) -> (Cluster, usize) {
-    let mut cluster = Cluster::start_with(3, |_, config| {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| {
         config.scrub_bytes_per_second = scrub_bytes_per_second;
     });
-    cluster.create_topic("t", 1);
     let old = cluster.leader();
     assert_eq!(cluster.produce(old, "t", -1), Outcome::At(0));
     cluster.run_ms(100);
     cluster.cut_off(old, true);
-    for offset in 1..=records {
-        assert_eq!(cluster.produce(old, "t", 3), Outcome::At(offset));
-    }
+    cluster.fill(old, 3, 1..=records);
     (cluster, old)
 }
 
@@ -461,9 +439,7 @@ fn what_nobody_else_has_is_waited_for_and_what_was_never_committed_is_let_go_of(
     assert_eq!(repaired, Some(Ok(Repaired::Nothing)), "it has nothing there yet");
     cluster.run_ms(2000);
     let new = others.into_iter().find(|node| cluster.leads(*node)).expect("a new leader");
-    for offset in 1..9 {
-        assert_eq!(cluster.produce(new, "t", -1), Outcome::At(offset));
-    }
+    cluster.fill(new, -1, 1..9);
     cluster.run_ms(100);
     // A node that isn't open can't know that the other node's entry is committed. So it doesn't
     // replace its own one.
@@ -500,9 +476,7 @@ fn a_leader_that_needs_who_is_damaged_gives_it_what_it_can_not_commit_without() 
     let leader = cluster.leader();
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(1));
     // These are more records than were discarded.
-    for offset in 1..9 {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(offset));
-    }
+    cluster.fill(leader, -1, 1..9);
     cluster.restart(third);
     cluster.run_ms(2000);
     cluster.assert_journals_agree();
@@ -538,9 +512,7 @@ fn a_leader_that_was_replaced_has_nothing_for_who_knows_a_later_term() {
     let (mut cluster, old) = cut_off_with(3, 0);
     let others = [(old + 1) % 3, (old + 2) % 3];
     let new = cluster.first_that(others, Cluster::leads);
-    for offset in 1..6 {
-        assert_eq!(cluster.produce(new, "t", -1), Outcome::At(offset));
-    }
+    cluster.fill(new, -1, 1..6);
     let position = cluster.position_of(new, 3);
     cluster.kill(new);
     cluster.rot(new, position, 60);
@@ -618,9 +590,7 @@ fn what_was_never_committed_is_given_and_not_taken() {
         let (mut cluster, old) = cut_off_with(5, SCRUB);
         let others = [(old + 1) % 3, (old + 2) % 3];
         let new = cluster.first_that(others, Cluster::leads);
-        for offset in 1..6 {
-            assert_eq!(cluster.produce(new, "t", -1), Outcome::At(offset));
-        }
+        cluster.fill(new, -1, 1..6);
         cluster.run_ms(100);
         // The first position at which both nodes have written different entries.
         let common = cluster.position_of(new, 0);

@@ -1,11 +1,9 @@
 //! Tests that the values which compaction has removed also leave the disks.
 
+use crate::settled::{offsets, put, put_into};
 use hutong::model::release::FeatureLevel;
 use hutong::shard::output::Output;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
-use crate::settled::{offsets, put, put_into};
+use hutong_testkit::{Cluster, Outcome};
 
 const SECRET: &[u8] = b"a secret";
 

@@ -1,23 +1,14 @@
 //! Tests the size limits of a fetch whose partitions come from the disk and from the cache.
 
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-
-use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, topic_name};
+use hutong_testkit::{Cluster, Outcome, requests};
 
 const LARGE_BYTES: usize = 20_000;
 
 /// The bytes that one fetch brings of each of these topics.
 fn fetch(cluster: &mut Cluster, topics: [&str; 2], limits: (i32, i32)) -> Vec<usize> {
-    let wanted = topics.map(|topic| {
-        let part = FetchPartition::default().with_current_leader_epoch(-1);
-        let part = part.with_partition_max_bytes(limits.0);
-        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![part])
-    });
-    let request = FetchRequest::default().with_max_bytes(limits.1).with_session_epoch(-1);
-    let connection = cluster.send(0, 12, &request.with_topics(wanted.into()));
-    let answer = cluster.answer::<FetchRequest>(0, connection, 12, 1000).unwrap();
+    let mut request = requests::fetch(&topics).with_max_bytes(limits.1);
+    request.topics.iter_mut().for_each(|topic| topic.partitions[0].partition_max_bytes = limits.0);
+    let answer = cluster.call_within(0, 12, &request, 1000);
     let records = answer.responses.iter().map(|topic| topic.partitions[0].records.as_ref());
     records.map(|records| records.map_or(0, |records| records.len())).collect()
 }

@@ -1,15 +1,12 @@
 //! Tests what still works in a group if the disks of most of its members are full.
 
 use hutong::kafka::error_code::ErrorCode;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 /// Starts three nodes, one of which has room for one more segment, and produces records until they
 /// are refused. Returns the number of records.
 fn full(larger: usize) -> (Cluster, i64) {
-    let mut cluster = Cluster::start_with(3, |_, config| config.segment_bytes = 1 << 20);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 1 << 20);
     (0..3).for_each(|node| cluster.limit_disk(node, if node == larger { 4 } else { 3 }));
     let (leader, value) = (cluster.leader(), vec![7; 30_000]);
     for taken in 0..200 {
@@ -52,8 +49,7 @@ fn a_group_on_full_disks_has_a_leader_whoever_dies_and_can_be_read_and_emptied()
 #[test]
 fn records_are_not_refused_for_a_full_disk_when_a_disk_only_stood_still() {
     for stands_ms in [8000, 9000, 10_000] {
-        let mut cluster = Cluster::start(3);
-        cluster.create_topic("t", 1);
+        let mut cluster = Cluster::with_topic(3);
         let leader = cluster.leader();
         let (dead, slow) = ((leader + 1) % 3, (leader + 2) % 3);
         cluster.kill(dead);
@@ -69,8 +65,7 @@ fn records_are_not_refused_for_a_full_disk_when_a_disk_only_stood_still() {
 #[test]
 fn a_lone_node_starts_however_often_on_a_disk_that_is_full() {
     // The node starts more often than the reserve has room for.
-    let mut cluster = Cluster::start_with(1, |_, config| config.segment_bytes = 256 << 10);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(1, |_, config| config.segment_bytes = 256 << 10);
     cluster.limit_disk(0, 3);
     let value = vec![7; 10_000];
     let taken =

@@ -1,14 +1,11 @@
 //! Tests that a follower whose disk has run full comes back by itself once space can be freed.
 
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{DeleteTopicsRequest, ProduceRequest};
-
-use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, produce_request, topic_name};
 use crate::settled::offsets;
 use hutong::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong::model::ids::RaftGroupId;
 use hutong::model::release::FeatureLevel;
+use hutong_testkit::requests::produce_batch;
+use hutong_testkit::{Cluster, Outcome};
 
 const SEGMENT_BYTES: u64 = 128 << 10;
 /// The node with the small disk.
@@ -46,11 +43,10 @@ fn put(cluster: &mut Cluster, topic: &str, key: usize) -> i64 {
     let record =
         NewRecord { key: Some(key.as_bytes()), value: Some(&value), timestamp_delta_ms: 0 };
     let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, Producer::NONE);
-    let mut request = produce_request(Producer::NONE, b"", topic, -1);
-    request.topic_data[0].partition_data[0].records = Some(batch.into());
+    let request = produce_batch(topic, 0, batch);
     let offset = (0..3).find_map(|node| {
         let connection = cluster.send(node, 11, &request);
-        let answer = cluster.answer::<ProduceRequest>(node, connection, 11, 1000)?;
+        let answer = connection.within(cluster, 1000)?;
         let part = &answer.responses[0].partition_responses[0];
         (part.error_code == 0).then_some(part.base_offset)
     });
@@ -90,14 +86,6 @@ fn overfill(cluster: &mut Cluster, mut produce: impl FnMut(&mut Cluster) -> i64)
     wait(cluster, 20);
     assert!(cluster.is_marked(SMALL), "{:#?}", cluster.log_of(SMALL));
     last
-}
-
-fn delete_topic(cluster: &mut Cluster, name: &str) {
-    let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
-    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
-    let connection = cluster.send(0, 6, &request);
-    let answer = cluster.answer::<DeleteTopicsRequest>(0, connection, 6, 1000).unwrap();
-    assert_eq!(answer.responses[0].error_code, 0);
 }
 
 fn restart(cluster: &mut Cluster, node: usize) {
@@ -149,7 +137,7 @@ fn a_deleted_topic_brings_a_full_follower_back_though_the_leader_has_trimmed_not
         wait(&mut cluster, 10);
         assert!(!cluster.is_marked(SMALL), "a snapshot would free nothing yet");
         (0..3).for_each(|key| _ = put(&mut cluster, "t", key));
-        delete_topic(&mut cluster, "other");
+        cluster.delete_topic(0, "other");
         assert_comes_back(&mut cluster);
         assert_eq!(cluster.said(0, OFFERED), 1, "{level:?}");
         cluster.create_topic("other", 1);
@@ -189,7 +177,7 @@ fn a_snapshot_gets_the_space_of_a_deleted_topic_that_shares_every_file_with_anot
             count += 1;
             put(it, if count % 4 == 0 { "t" } else { "other" }, 0)
         });
-        delete_topic(&mut cluster, "other");
+        cluster.delete_topic(0, "other");
         assert_comes_back(&mut cluster);
         cluster.create_topic("other", 1);
         assert_eq!(offsets_of_small(&mut cluster), Vec::from_iter(0..count / 4));
@@ -253,7 +241,7 @@ fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too()
             cluster.restart(SMALL);
             wait(&mut cluster, 3);
         }
-        delete_topic(&mut cluster, "other");
+        cluster.delete_topic(0, "other");
         assert_comes_back(&mut cluster);
         cluster.assert_tails_agree();
     }

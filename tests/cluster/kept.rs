@@ -1,10 +1,7 @@
 //! Tests that a busy journal keeps its segments, and copies only what pays.
 
 use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
-use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, topic_name};
 use crate::settled::{bring_back, put};
 use hutong::dense::{Job, Lane};
 use hutong::kafka::error_code::ErrorCode;
@@ -13,6 +10,8 @@ use hutong::model::ids::RaftGroupId;
 use hutong::model::release::FeatureLevel;
 use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::output::Output;
+use hutong_testkit::requests::fetch_from;
+use hutong_testkit::{Cluster, Outcome};
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 const VALUE_BYTES: usize = 16_000;
@@ -60,14 +59,13 @@ fn read(cluster: &mut Cluster, topics: &[&str], count: usize) -> u64 {
     let (leader, mut next) = (cluster.leader(), vec![0; topics.len()]);
     let before = cluster.read_bytes(leader);
     while next.iter().any(|next| *next < count as i64) {
-        let wanted = topics.iter().zip(&next).map(|(topic, next)| {
-            let part = FetchPartition::default().with_current_leader_epoch(-1);
-            let part = part.with_fetch_offset(*next).with_partition_max_bytes(1 << 20);
-            FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![part])
-        });
-        let request = FetchRequest::default().with_max_bytes(50 << 20).with_session_epoch(-1);
-        let connection = cluster.send(leader, 12, &request.with_topics(wanted.collect()));
-        let answer = cluster.answer::<FetchRequest>(leader, connection, 12, 1000).unwrap();
+        let wanted = topics
+            .iter()
+            .zip(&next)
+            .flat_map(|(topic, next)| fetch_from(topic, &[(0, *next)]).topics);
+        let request =
+            FetchRequest::default().with_max_bytes(50 << 20).with_topics(wanted.collect());
+        let answer = cluster.call_within(leader, 12, &request, 1000);
         let before = next.clone();
         for (topic, next) in answer.responses.iter().zip(&mut next) {
             assert_eq!(topic.partitions[0].error_code, 0, "{:#?}", cluster.log_of(leader));
@@ -112,7 +110,7 @@ fn a_busy_journal_reads_nothing_and_copies_nothing_on_any_node() {
 fn below_level_3_and_without_hard_links_the_records_are_copied() {
     for (level, complaints) in [(FeatureLevel(2), 0), (FeatureLevel::NEWEST, 1)] {
         let mut cluster = cluster_at(level, 1);
-        cluster.forbid_links(0);
+        cluster.disk(0).lacks_links = true;
         let count = fill(&mut cluster, 6, |_, _| ());
         assert_eq!((kept(&mut cluster, 0), cluster.said(0, "can't be kept")), (0, complaints));
         assert!(cluster.first_segment(0) >= 3);

@@ -1,21 +1,16 @@
 //! Tests that a single node can continue after all other nodes are lost for good.
 
+use crate::add;
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
-
-use crate::add;
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 /// Three nodes with records and a committed offset. Each also holds a group that no other node has.
 /// All of them are dead, and the first one died last.
 fn dead() -> Cluster {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
-    for number in 0..20 {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(leader, -1, 0..20);
     cluster.commit_offset(leader, "t", 7);
     cluster.delete_records(leader, "t", 5);
     cluster.change(leader, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");

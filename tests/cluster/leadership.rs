@@ -2,14 +2,11 @@
 
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 #[test]
 fn a_leader_whose_disk_stands_still_hands_over_and_leads_again_when_it_goes_on() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let first = cluster.leader();
     cluster.stall_disk(first, true);
     assert_eq!(cluster.produce(first, "t", -1), Outcome::At(0));
@@ -35,8 +32,7 @@ fn a_leader_whose_disk_stands_still_hands_over_and_leads_again_when_it_goes_on()
 #[test]
 fn a_leader_whose_disk_is_full_hands_over() {
     let value = vec![7; 900_000];
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let first = cluster.leader();
     cluster.fill_disk(first, true);
     let mut taken = 0;

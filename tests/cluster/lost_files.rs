@@ -1,12 +1,9 @@
 //! Tests nodes that come back with files of a group that are missing, or older than the rest.
 
+use crate::older_copies::{produce, three};
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
-
-use crate::older_copies::{produce, three};
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
-use crate::rig::disk::Disk;
+use hutong_testkit::{Cluster, Disk, Outcome};
 
 /// Changes a disk, of which there is an older copy.
 type Fault = fn(&mut Disk, Disk);
@@ -105,8 +102,7 @@ fn no_voter_leaves_while_another_one_waits_to_be_filled() {
 #[test]
 fn a_node_that_is_alone_refuses_to_start_without_its_records_but_not_without_its_vote() {
     for (line, fault) in FAULTS {
-        let mut cluster = Cluster::start(1);
-        cluster.create_topic("t", 1);
+        let mut cluster = Cluster::with_topic(1);
         produce(&mut cluster, 0, 10);
         let old = cluster.copy_disk(0);
         produce(&mut cluster, 10, 10);
@@ -129,8 +125,7 @@ fn a_node_that_is_alone_refuses_to_start_without_its_records_but_not_without_its
 
 #[test]
 fn of_two_nodes_one_that_has_lost_its_last_entries_gets_them_from_the_other() {
-    let mut cluster = Cluster::start(2);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(2);
     let old = cluster.copy_disk(0);
     produce(&mut cluster, 0, 10);
     lose(&mut cluster, 0, FAULTS[5].1, old);
@@ -146,17 +141,16 @@ fn a_recovered_node_does_not_start_without_the_checkpoint_that_says_so() {
     let (mut cluster, last, others) = three();
     others.into_iter().chain([last]).for_each(|node| cluster.kill(node));
     cluster.leave_alone(last).expect("it can be alone");
-    cluster.lose_checkpoint(last);
+    cluster.disk(last).checkpoint = None;
     let why = cluster.try_restart(last).unwrap_err();
     assert!(why.contains("its checkpoint is missing or damaged"), "{why}");
 }
 
 /// Nodes whose records take several segments before their checkpoints. Node 0 loses the first ones.
 fn without_segments(nodes: usize, lost: usize) -> Cluster {
-    let mut cluster = Cluster::start_with(nodes, |_, config| {
+    let mut cluster = Cluster::with_topic_and(nodes, |_, config| {
         (config.segment_bytes, config.journal_cache_bytes) = (64 << 10, 16 << 10);
     });
-    cluster.create_topic("t", 1);
     produce(&mut cluster, 0, 50);
     cluster.stop(0);
     let mut disk = cluster.copy_disk(0);

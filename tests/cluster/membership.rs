@@ -3,31 +3,13 @@
 use hutong::kafka::error_code::ErrorCode;
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
-
-use crate::rig::Cluster;
-use crate::rig::clients::topic_name;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::create_topic;
 
 /// Creates a topic with a single replica.
 fn create_single(cluster: &mut Cluster, node: usize, name: &str, partitions: i32) {
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(partitions)
-        .with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
-    let connection = cluster.send(node, 7, &request);
-    let answer = cluster.answer::<CreateTopicsRequest>(node, connection, 7, 1000);
-    assert_eq!(ErrorCode(answer.expect("an answer").topics[0].error_code), ErrorCode::NONE);
-}
-
-fn delete(cluster: &mut Cluster, node: usize, name: &str) {
-    let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
-    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
-    let connection = cluster.send(node, 6, &request);
-    let answer = cluster.answer::<DeleteTopicsRequest>(node, connection, 6, 1000);
-    assert_eq!(ErrorCode(answer.expect("an answer").responses[0].error_code), ErrorCode::NONE);
+    let answer = cluster.call_within(node, 7, &create_topic(name, partitions, 1, &[]), 1000);
+    assert_eq!(ErrorCode(answer.topics[0].error_code), ErrorCode::NONE);
 }
 
 #[test]
@@ -44,7 +26,7 @@ fn what_only_a_dead_node_has_is_not_taken_for_moved() {
     assert!(refused.contains("lies on node 2, of which 0 can be reached"), "{refused}");
     assert!(refused.contains("delete these (single)"), "{refused}");
 
-    delete(&mut cluster, 0, "single");
+    cluster.delete_topic(0, "single");
     cluster.change(0, Change::Remove { node }).expect("nothing is lost by it any more");
     cluster.run_ms(3000);
     assert_eq!([0, 1].map(|node| cluster.groups_of(node)), [2, 2]);

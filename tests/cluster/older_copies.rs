@@ -1,23 +1,19 @@
 //! Tests nodes whose disks have less data than they have acknowledged. Either the disk was replaced
 //! by an older copy, or it has lost writes.
 
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 /// Produces this many more records.
 pub fn produce(cluster: &mut Cluster, from: i64, count: i64) {
     let leader = cluster.leader();
-    for number in from..from + count {
-        assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(leader, -1, from..from + count);
     // After that, the members know what is committed.
     cluster.run_ms(100);
 }
 
 /// Three nodes with ten records each. Returns the leader and the two other nodes.
 pub fn three() -> (Cluster, usize, [usize; 2]) {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     produce(&mut cluster, 0, 10);
     let leader = cluster.leader();
     (cluster, leader, [(leader + 1) % 3, (leader + 2) % 3])

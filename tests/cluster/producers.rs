@@ -3,9 +3,7 @@
 use hutong::kafka::record_batch::Producer;
 use hutong::model::release::FeatureLevel;
 use hutong::shard::log::checkpoint;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 /// Sends a batch of a producer. Its timestamp is the time at which the rig began.
 fn send(cluster: &mut Cluster, id: i64, base_sequence: i32) -> Outcome {
@@ -29,8 +27,7 @@ fn wait(cluster: &mut Cluster, minutes: u64) {
 
 #[test]
 fn all_members_forget_a_silent_producer_and_it_may_go_on() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     cluster.configure(None, "producer.id.expiration.ms", "15000");
     assert_eq!(send(&mut cluster, 1, 0), Outcome::At(0));
     for sequence in 0..4 {
@@ -44,8 +41,7 @@ fn all_members_forget_a_silent_producer_and_it_may_go_on() {
 
 #[test]
 fn a_day_is_a_day_at_level_2_whatever_timestamps_and_the_clock_say() {
-    let mut cluster = Cluster::start_with(1, |_, config| config.formed_level = FeatureLevel(2));
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(1, |_, config| config.formed_level = FeatureLevel(2));
     cluster.configure(None, "producer.id.expiration.ms", "1");
     assert!(cluster.shard(0).unwrap().catalog().broker_config().raw.is_empty());
     cluster.pass_days(2);
@@ -61,8 +57,7 @@ fn a_day_is_a_day_at_level_2_whatever_timestamps_and_the_clock_say() {
 #[test]
 fn producers_expire_and_leave_the_checkpoint_although_the_node_restarts_twice_a_day() {
     for end in [Cluster::kill, Cluster::stop] {
-        let mut cluster = Cluster::start(1);
-        cluster.create_topic("t", 1);
+        let mut cluster = Cluster::with_topic(1);
         (0..1001).for_each(|id| assert_eq!(send(&mut cluster, id, 0), Outcome::At(id)));
         for _ in 0..2 {
             wait(&mut cluster, 13 * 60);

@@ -2,9 +2,7 @@
 
 use hutong::model::ids::RaftGroupId;
 use hutong::shard::report::readiness::Uncounted;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 /// The replicas of a node that don't count.
 pub fn uncounted(cluster: &Cluster, node: usize) -> Vec<(u32, Uncounted)> {
@@ -63,13 +61,10 @@ fn a_group_without_a_majority_keeps_the_nodes_of_the_others_waiting_for_a_minute
 #[test]
 fn a_node_that_comes_back_is_not_ready_while_it_catches_up() {
     // Few entries fit into the cache, so Raft's own messages bring none of the missing ones.
-    let mut cluster = Cluster::start_with(3, |_, config| config.journal_cache_bytes = 64 << 10);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 64 << 10);
     cluster.run_ms(200);
     cluster.stop(2);
-    for number in 0..100 {
-        assert_eq!(cluster.produce(0, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(0, -1, 0..100);
     cluster.stall_disk(2, true);
     cluster.restart(2);
     assert_stays(&mut cluster, &[2], false, 6000);
@@ -82,8 +77,7 @@ fn a_node_that_comes_back_is_not_ready_while_it_catches_up() {
 
 #[test]
 fn a_follower_that_lags_or_is_cut_off_for_half_a_minute_is_not_ready() {
-    let mut cluster = Cluster::start(5);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(5);
     cluster.stall_disk(1, true);
     cluster.cut_off(2, true);
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));

@@ -5,9 +5,7 @@ use hutong::model::ids::NodeId;
 use hutong::model::release::{FeatureLevel, Release};
 use hutong::shard::ShardConfig;
 use hutong::shard::peers::visit::{Change, Visit};
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 const RAISE: Visit = Visit::Raise { to: FeatureLevel::NEWEST };
 
@@ -38,11 +36,10 @@ fn a_cluster_is_upgraded_node_by_node_and_goes_back_as_long_as_its_level_has_not
 }
 
 fn upgrade_from(older: &Release) {
-    let mut cluster = Cluster::start_with(3, |_, config| {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| {
         (config.formed_level, config.marked_level) = (older.level, older.level);
         config.release = older.clone();
     });
-    cluster.create_topic("t", 1);
     let mut records = 0;
     for release in [Release::this(), older.clone(), Release::this()] {
         for node in 0..3 {
@@ -93,8 +90,7 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
 
 #[test]
 fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     restart_as(&mut cluster, 2, Release::without_levels());
     let why = "the cluster is at level 3, which node 2 can't follow: it runs an earlier release \
                than 0.2.0. Start it with release 0.3.0 or a later one";
@@ -109,8 +105,7 @@ fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
 
 #[test]
 fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working() {
-    let mut cluster = Cluster::start_with(3, |_, config| of_first_level(config));
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(3, |_, config| of_first_level(config));
     let leader = cluster.leader();
     let full = (leader + 1) % 3;
     cluster.fill_disk(full, true);
@@ -195,12 +190,11 @@ fn a_node_that_is_alone_marks_its_directory_again() {
 
 #[test]
 fn nodes_that_were_formed_at_different_levels_are_no_cluster() {
-    let mut cluster = Cluster::start_with(3, |node, config| {
+    let cluster = Cluster::with_topic_and(3, |node, config| {
         if node == 2 {
             of_first_level(config);
         }
     });
-    cluster.create_topic("t", 1);
     let why = "one that begins at level 1: start all nodes of a new cluster with the same release";
     for node in 0..3 {
         assert!(cluster.said(node, why) > 0, "node {node} said: {:#?}", cluster.log_of(node));

@@ -5,9 +5,7 @@
 use hutong::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;
 use hutong::model::position::Position;
 use hutong::shard::repair::at_start::Repaired;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 const SEGMENT_BYTES: u64 = 64 << 10;
 /// The room that is left in the segment. It is enough for the second leader's entry.
@@ -28,8 +26,7 @@ struct Replaced {
 }
 
 fn replaced() -> Replaced {
-    let mut cluster = Cluster::start_with(3, |_, config| config.segment_bytes = SEGMENT_BYTES);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = SEGMENT_BYTES);
     let first = cluster.leader();
     let others = [(first + 1) % 3, (first + 2) % 3];
     let mut offset = 0;
@@ -87,7 +84,7 @@ fn where_it_was_left_in_the_way_another_node_repairs_that() {
         offset += 1;
     }
     cluster.kill(second);
-    cluster.lose_checkpoint(second);
+    cluster.disk(second).checkpoint = None;
     // Earlier releases didn't clear this place in their journals.
     assert!(cluster.block(second, end).iter().all(|byte| *byte == 0));
     cluster.put_block(second, end, &cut);

@@ -1,10 +1,5 @@
 //! Tests records that have left the journal, and tombstones that all members must have passed.
 
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
-
-use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, produce_request, topic_name};
 use hutong::dense::Lane;
 use hutong::kafka::compact;
 use hutong::kafka::error_code::ErrorCode;
@@ -12,6 +7,8 @@ use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 use hutong::limits::JOURNAL_TIMES_MAX;
 use hutong::model::release::FeatureLevel;
 use hutong::shard::output::Output;
+use hutong_testkit::requests::{create_topic, fetch_from, produce_batch};
+use hutong_testkit::{Cluster, Outcome};
 
 const COMPACTED: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
@@ -35,17 +32,7 @@ fn cluster_at(
         (config.segment_bytes, config.journal_cache_bytes) = (64 << 10, 16 << 10);
         config.journal_bytes = 0;
     });
-    let settings = settings.iter().map(|&(name, value)| {
-        CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(topic_name("t"))
-        .with_num_partitions(1)
-        .with_replication_factor(-1)
-        .with_configs(settings.collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
-    let connection = cluster.send(0, 7, &request);
-    let answer = cluster.answer::<CreateTopicsRequest>(0, connection, 7, 100).unwrap();
+    let answer = cluster.call_within(0, 7, &create_topic("t", 1, -1, settings), 100);
     assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
     cluster
 }
@@ -57,14 +44,10 @@ pub fn put(cluster: &mut Cluster, key: &str, has_value: bool) {
 
 /// Does the same with any topic and value.
 pub fn put_into(cluster: &mut Cluster, topic: &str, key: &str, value: Option<&[u8]>) {
-    let now = 1_718_000_000_000 + cluster.now_ms() as i64;
+    let now = cluster.clocks().wallclock.0;
     let record = NewRecord { key: Some(key.as_bytes()), value, timestamp_delta_ms: 0 };
-    let mut request = produce_request(Producer::NONE, b"", topic, -1);
-    request.topic_data[0].partition_data[0].records =
-        Some(build_timed_batch(&[record], now, Producer::NONE).into());
-    let leader = cluster.leader();
-    let connection = cluster.send(leader, 11, &request);
-    let answer = cluster.answer::<ProduceRequest>(leader, connection, 11, 1000).unwrap();
+    let request = produce_batch(topic, 0, build_timed_batch(&[record], now, Producer::NONE));
+    let answer = cluster.call_within(cluster.leader(), 11, &request, 1000);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -76,8 +59,7 @@ fn fill(cluster: &mut Cluster, records: usize) {
 pub fn offsets(cluster: &mut Cluster) -> Vec<i64> {
     let (leader, mut offsets, mut next) = (cluster.leader(), Vec::new(), 0);
     loop {
-        let connection = cluster.send_fetch(leader, "t", next, 0);
-        let answer = cluster.answer::<FetchRequest>(leader, connection, 12, 1000).unwrap();
+        let answer = cluster.call_within(leader, 12, &fetch_from("t", &[(0, next)]), 1000);
         let part = &answer.responses[0].partitions[0];
         if next < part.log_start_offset {
             next = part.log_start_offset;

@@ -1,10 +1,8 @@
 //! Tests which node leads if disks are slow.
 
 use hutong::kafka::record_batch::Producer;
-use kafka_protocol::messages::ProduceRequest;
-
-use crate::rig::Cluster;
-use crate::rig::clients::produce_request;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::produce_request;
 
 /// Bytes in a millisecond. A record takes a second.
 const SLOW: Option<usize> = Some(1000);
@@ -12,8 +10,7 @@ const TOO_SLOW: &str = "the disk is too slow";
 
 /// A cluster that node 0 leads.
 fn cluster(nodes: usize) -> Cluster {
-    let mut cluster = Cluster::start_with(nodes, |_, config| config.journal_cache_bytes = 64 << 20);
-    cluster.create_topic("t", 1);
+    let cluster = Cluster::with_topic_and(nodes, |_, config| config.journal_cache_bytes = 64 << 20);
     assert_eq!(cluster.leader(), 0);
     cluster
 }
@@ -25,8 +22,8 @@ fn produce(cluster: &mut Cluster, pairs: usize) -> u64 {
     let began = cluster.now_ms();
     for _ in 0..pairs {
         let leader = cluster.leader();
-        for connection in [(); 2].map(|()| cluster.send(leader, 11, &request)) {
-            cluster.answer::<ProduceRequest>(leader, connection, 11, 10_000).expect("an answer");
+        for call in [(); 2].map(|()| cluster.send(leader, 11, &request)) {
+            call.within(cluster, 10_000).expect("an answer");
         }
         cluster.run_ms(20);
     }

@@ -1,14 +1,12 @@
 //! Tests nodes that come back after the others have trimmed entries that they lack.
 
+use crate::readiness::{assert_stays, is_ready, uncounted};
 use hutong::kafka::record_batch::Producer;
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
 use hutong::shard::repair::at_start::Repaired;
 use hutong::shard::report::readiness::Uncounted;
-
-use crate::readiness::{assert_stays, is_ready, uncounted};
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Dice, Outcome};
 
 /// Fifteen entries of the smallest size, after the header.
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -54,9 +52,7 @@ fn while_one_misses_all(
 ) -> usize {
     cluster.create_topic("t", 1);
     assert_eq!(cluster.leader(), 0);
-    for number in 0..20 {
-        assert_eq!(cluster.produce(0, "t", -1), Outcome::At(number));
-    }
+    cluster.fill(0, -1, 0..20);
     cluster.run_ms(200);
     go_away(cluster);
     cluster.run_ms(2000);
@@ -486,19 +482,16 @@ fn a_node_that_joins_gets_a_snapshot_and_then_a_vote() {
 
 /// A node with a journal of many segments, whose snapshot for a new node stands still.
 fn while_a_new_node_is_brought_up(nodes: usize) -> Cluster {
-    let mut cluster = Cluster::start_with(nodes, |_, config| {
+    let mut cluster = Cluster::with_topic_and(nodes, |_, config| {
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 16 << 10);
         config.checkpoint_bytes = SEGMENT_BYTES;
     });
-    cluster.create_topic("t", 1);
     for number in 0..RECORDS {
         assert_eq!(produce_numbered(&mut cluster, 0, number), Outcome::At(number));
     }
     cluster.change(0, crate::add(nodes as u32)).expect("it is added");
     cluster.join(nodes);
-    while cluster.said(nodes, "gives up its journal") == 0 {
-        cluster.run_ms(1);
-    }
+    cluster.run_until(|cluster| cluster.said(nodes, "gives up its journal") > 0);
     cluster.stall_disk(nodes, true);
     cluster.run_ms(500);
     cluster.delete_records(0, "t", RECORDS);
@@ -545,9 +538,7 @@ fn a_leader_that_dies_before_the_checkpoint_is_there_is_followed_by_one_that_beg
     let mut next = leader;
     cluster.restart(0);
     // The node writes the marker in the same turn in which it gets the offer.
-    while !cluster.is_marked(0) {
-        cluster.run_ms(1);
-    }
+    cluster.run_until(|cluster| cluster.is_marked(0));
     cluster.kill(leader);
     while next == leader {
         cluster.run_ms(100);
@@ -561,18 +552,8 @@ fn a_leader_that_dies_before_the_checkpoint_is_there_is_followed_by_one_that_beg
 }
 
 /// Random events that only depend on a seed.
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
-        self.0 =
-            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % sides
-    }
-}
-
 /// Produces records, if there is a leader.
-fn append(cluster: &mut Cluster, count: u64, acknowledged: &mut i64) {
+fn append(cluster: &mut Cluster, count: usize, acknowledged: &mut i64) {
     for _ in 0..count {
         let Some(leader) = cluster.leader_if_any() else { return cluster.run_ms(300) };
         let outcome = cluster.produce_as(Producer::NONE, &[b'x'; 3500], leader, "t", -1);
@@ -585,7 +566,7 @@ fn append(cluster: &mut Cluster, count: u64, acknowledged: &mut i64) {
 
 /// Disturbs the cluster while a node receives a snapshot.
 fn disturb(cluster: &mut Cluster, dice: &mut Dice, victim: usize) {
-    let node = if dice.roll(2) == 0 { victim } else { dice.roll(3) as usize };
+    let node = if dice.roll(2) == 0 { victim } else { dice.roll(3) };
     match dice.roll(6) {
         0 if cluster.runs(node) => cluster.kill(node),
         1 if cluster.runs(node) => cluster.stop(node),
@@ -594,12 +575,12 @@ fn disturb(cluster: &mut Cluster, dice: &mut Dice, victim: usize) {
         4 => cluster.stall_disk(victim, true),
         _ => cluster.stall_disk(victim, false),
     }
-    cluster.run_ms(dice.roll(40));
+    cluster.run_ms(dice.roll(40) as u64);
     let down = (0..3).find(|node| !cluster.runs(*node));
     if let Some(down) = down.filter(|_| dice.roll(2) == 0) {
         cluster.restart(down);
     }
-    let pause = [1, 5, 10, 100, 1500][dice.roll(5) as usize];
+    let pause = [1, 5, 10, 100, 1500][dice.roll(5)];
     cluster.run_ms(pause);
 }
 
@@ -623,7 +604,7 @@ fn whatever_happens_meanwhile_what_was_acknowledged_is_there() {
         cluster.create_topic("t", 1);
         let mut acknowledged = 0;
         for _ in 0..3 {
-            let victim = dice.roll(3) as usize;
+            let victim = dice.roll(3);
             cluster.kill(victim);
             cluster.run_ms(2000);
             append(&mut cluster, 80, &mut acknowledged);
@@ -637,7 +618,7 @@ fn whatever_happens_meanwhile_what_was_acknowledged_is_there() {
             }
             cluster.run_ms(11_000);
             cluster.restart(victim);
-            cluster.run_ms(600 + dice.roll(100));
+            cluster.run_ms(600 + dice.roll(100) as u64);
             for _ in 0..8 {
                 disturb(&mut cluster, &mut dice, victim);
                 let count = dice.roll(3);

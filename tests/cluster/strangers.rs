@@ -5,18 +5,15 @@ use hutong::model::ids::NodeId;
 use hutong::shard::NodeAddress;
 use hutong::shard::peers::visit::Visit;
 use hutong::shard::peers::wire::PROTOCOL_VERSION;
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 #[test]
 fn a_node_of_another_cluster_is_turned_away() {
-    let mut cluster = Cluster::start_with(3, |node, config| {
+    let mut cluster = Cluster::with_topic_and(3, |node, config| {
         if node == 2 {
             config.cluster_id = "another".into();
         }
     });
-    cluster.create_topic("t", 1);
     let leader = cluster.leader();
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
     // The nodes try again and again, but each reason is logged once.
@@ -29,14 +26,13 @@ fn a_node_of_another_cluster_is_turned_away() {
 
 #[test]
 fn a_node_that_was_told_of_one_more_brings_it_into_no_cluster() {
-    let mut cluster = Cluster::start_with(3, |node, config| {
+    let cluster = Cluster::with_topic_and(3, |node, config| {
         if node == 2 {
             let more = NodeAddress { node: NodeId(3), ..config.nodes[0].clone() };
             config.nodes.push(more);
             config.formed.push(NodeId(3));
         }
     });
-    cluster.create_topic("t", 1);
     assert_eq!(cluster.members(), (vec![0, 1, 2], vec![]));
     for node in 0..3 {
         let said = cluster.said(node, "formed of nodes 0, 1, 2, and node 2 for one of nodes 0, 1");
@@ -52,8 +48,7 @@ fn a_second_node_of_one_number_is_told_so_and_so_are_the_others() {
         (0, "another", "check --cluster-id and --peers", false),
         (1000, "test", "says that it is node 2 as well", true),
     ] {
-        let mut cluster = Cluster::start(3);
-        cluster.create_topic("t", 1);
+        let mut cluster = Cluster::with_topic(3);
         let second = cluster.start_second(2, |config| {
             config.cluster_id = cluster_id.into();
             config.directory += directory;
@@ -73,8 +68,7 @@ fn a_second_node_of_one_number_is_told_so_and_so_are_the_others() {
 
 #[test]
 fn a_node_that_says_twice_who_it_is_leaves_nothing_behind() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
     let gone = (leader + 1) % 3;
     cluster.kill(gone);
@@ -97,8 +91,7 @@ fn a_tool_of_another_release_is_told_so() {
 
 #[test]
 fn nodes_that_have_all_moved_are_found_where_they_are_said_to_be() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     (0..3).for_each(|node| cluster.kill(node));
     cluster.move_all();
     (0..3).for_each(|node| cluster.restart(node));
@@ -109,8 +102,7 @@ fn nodes_that_have_all_moved_are_found_where_they_are_said_to_be() {
 
 #[test]
 fn a_node_whose_disk_is_lost_is_refused_its_old_place() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     let leader = cluster.leader();
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(0));
     let lost = (leader + 1) % 3;
@@ -118,8 +110,7 @@ fn a_node_whose_disk_is_lost_is_refused_its_old_place() {
     cluster.wipe(lost);
     cluster.restart(lost);
     cluster.run_ms(2000);
-    let notes = cluster.log_of(lost).join("\n");
-    assert!(notes.contains("comes with another data directory"), "{notes}");
+    cluster.assert_said(lost, "comes with another data directory");
     assert!(!cluster.runs(lost), "it ends");
     // So it can't vote for anybody. If the third node is also down, there is no majority.
     let third = 3 - leader - lost;
@@ -137,8 +128,7 @@ fn a_node_whose_disk_is_lost_is_refused_its_old_place() {
 #[test]
 fn nodes_whose_disks_are_lost_form_no_second_cluster_beside_the_one_that_is_left() {
     for left in 0..3 {
-        let mut cluster = Cluster::start(3);
-        cluster.create_topic("t", 1);
+        let mut cluster = Cluster::with_topic(3);
         let lost: Vec<usize> = (0..3).filter(|node| *node != left).collect();
         for &node in &lost {
             cluster.kill(node);
@@ -159,8 +149,7 @@ fn nodes_whose_disks_are_lost_form_no_second_cluster_beside_the_one_that_is_left
 
 #[test]
 fn a_second_cluster_of_nodes_whose_disks_are_lost_ends_when_the_one_that_was_away_is_back() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     (0..3).for_each(|node| cluster.kill(node));
     for node in [1, 2] {
         cluster.wipe(node);

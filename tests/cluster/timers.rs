@@ -1,21 +1,15 @@
 //! Tests work that time alone asks for. Neither load nor restarts may put it off.
 
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{GroupId as ConsumerGroupId, OffsetCommitRequest};
-
-use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, produce_request, topic_name};
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::Producer;
 use hutong::model::ids::{NodeId, RaftGroupId};
 use hutong::shard::peers::visit::Change;
+use hutong_testkit::requests::{commit, produce_request};
+use hutong_testkit::{Cluster, Outcome};
 
 #[test]
 fn records_without_a_response_outlast_their_timeout_in_the_queue() {
-    let mut cluster = Cluster::start(1);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(1);
     cluster.stall_disk(0, true);
     for timeout_ms in [0, 0, -1, 100] {
         let request = produce_request(Producer::NONE, b"record", "t", 0);
@@ -28,20 +22,12 @@ fn records_without_a_response_outlast_their_timeout_in_the_queue() {
 
 #[test]
 fn offset_commits_that_wait_for_the_disk_do_not_put_off_retention() {
-    let mut cluster = Cluster::start(1);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(1);
     cluster.configure(Some("t"), "retention.ms", "1");
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
-    let topic = OffsetCommitRequestTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![OffsetCommitRequestPartition::default()]);
-    let commit = OffsetCommitRequest::default()
-        .with_group_id(ConsumerGroupId("readers".into()))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(vec![topic]);
     cluster.stall_disk(0, true);
     for _ in 0..2 {
-        cluster.send(0, 8, &commit);
+        cluster.send(0, 8, &commit("readers", &["t"], 0));
         cluster.run_ms(10);
     }
     // Two checks come due, and the second adds nothing.
@@ -59,8 +45,7 @@ fn offset_commits_that_wait_for_the_disk_do_not_put_off_retention() {
 
 #[test]
 fn offsets_expire_although_no_leader_stays_for_ten_minutes() {
-    let mut cluster = Cluster::start(3);
-    cluster.create_topic("t", 1);
+    let mut cluster = Cluster::with_topic(3);
     cluster.configure(None, "offsets.retention.minutes", "1");
     cluster.commit_offset(cluster.leader(), "t", 7);
     cluster.skip_ms(61_000);

@@ -1,12 +1,11 @@
 //! Tests committed entries that have a right checksum, but that this program can't decode.
 
-use hutong::journal::format::{ENTRY_HEADER_BYTES, Entry, RUN_BYTES, Run, RunKind, write_entry};
-use hutong::journal::format::{EntryHeader, checksum};
+use hutong::journal::format::{
+    ENTRY_HEADER_BYTES, Entry, EntryHeader, RUN_BYTES, Run, RunKind, checksum, write_entry,
+};
 use hutong::kafka::control_batch::Marker;
 use hutong::model::position::{LogIndex, Offset};
-
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
+use hutong_testkit::{Cluster, Outcome};
 
 const STOPPED: &str = "It is committed, so this node takes no part in the group";
 

@@ -2,11 +2,8 @@
 //! behind that part, and wipes each new part.
 
 use hutong::kafka::error_code::ErrorCode;
-use kafka_protocol::messages::CreateTopicsRequest;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-
-use crate::rig::Cluster;
-use crate::rig::clients::{Outcome, topic_name};
+use hutong_testkit::requests::create_topic;
+use hutong_testkit::{Cluster, Outcome};
 
 /// More than a new journal has.
 const LARGE_BYTES: usize = 15 << 20;
@@ -15,16 +12,8 @@ const LARGE_BYTES: usize = 15 << 20;
 fn cluster() -> Cluster {
     let mut cluster = Cluster::start_with(3, |_, config| config.segment_bytes = 128 << 20);
     cluster.create_topic("other", 1);
-    let largest = CreatableTopicConfig::default()
-        .with_name("max.message.bytes".into())
-        .with_value(Some("16777216".into()));
-    let topic = CreatableTopic::default()
-        .with_name(topic_name("t"))
-        .with_num_partitions(1)
-        .with_replication_factor(-1)
-        .with_configs(vec![largest]);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
-    cluster.ask(cluster.leader(), 19, 7, &request);
+    let request = create_topic("t", 1, -1, &[("max.message.bytes", "16777216")]);
+    cluster.send(cluster.leader(), 7, &request).within(&mut cluster, 100);
     cluster.run_ms(300);
     cluster
 }

@@ -1,15 +1,14 @@
 //! When a coordinator's node dies, its consumer groups continue on the node that leads next.
 
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::{GroupId as ConsumerGroupId, JoinGroupRequest, ListGroupsRequest};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::ListGroupsRequest;
 
-use super::rig::Cluster;
 use super::script::check_on;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::metadata::placement::coordinator_of;
 use hutong::model::ids::{NodeId, RaftGroupId};
 use hutong::shard::peers::visit::Change;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::{join, text};
 
 #[test]
 fn a_group_of_the_new_protocol_goes_on_elsewhere() {
@@ -218,16 +217,14 @@ fn a_list_is_given_when_it_is_whole() {
     let mut codes = Vec::new();
     while cluster.leader_if_any().is_none() {
         for node in (0..3).filter(|node| *node != old) {
-            let at = cluster.send(node, 5, &ListGroupsRequest::default());
-            let listed = cluster.answer::<ListGroupsRequest>(node, at, 5, 2).expect("an answer");
+            let listed = cluster.call_within(node, 5, &ListGroupsRequest::default(), 2);
             codes.push(ErrorCode(listed.error_code));
             assert!(codes.len() < 10_000, "nobody is elected");
         }
     }
     assert!(codes.contains(&ErrorCode::COORDINATOR_LOAD_IN_PROGRESS), "{codes:?}");
     let new = cluster.leader();
-    let at = cluster.send(new, 5, &ListGroupsRequest::default());
-    let listed = cluster.answer::<ListGroupsRequest>(new, at, 5, 2).expect("an answer");
+    let listed = cluster.call_within(new, 5, &ListGroupsRequest::default(), 2);
     assert_eq!(listed.groups[0].group_id.as_str(), "readers");
 }
 
@@ -246,22 +243,16 @@ fn a_group_that_goes_takes_no_other_coordinator_with_it() {
     let names = (0..).map(|number| format!("readers-{number}"));
     let name = { names }.find(|name| coordinator_of(name, 3) == stays).expect("a name");
     let join = |member: &str| {
-        let protocol =
-            JoinGroupRequestProtocol::default().with_name(StrBytes::from_static_str("range"));
-        JoinGroupRequest::default()
-            .with_group_id(ConsumerGroupId(StrBytes::from_string(name.clone())))
-            .with_member_id(StrBytes::from_string(member.to_owned()))
-            .with_protocol_type(StrBytes::from_static_str("consumer"))
-            .with_protocols(vec![protocol])
+        join(&name)
+            .with_member_id(text(member))
             .with_session_timeout_ms(300_000)
             .with_rebalance_timeout_ms(300_000)
     };
-    let at = cluster.send(0, 2, &join(""));
-    let one = cluster.answer::<JoinGroupRequest>(0, at, 2, 5000).expect("an answer");
+    let one = cluster.call_within(0, 2, &join(""), 5000);
     assert_eq!(ErrorCode(one.error_code), ErrorCode::NONE);
     // The second member gets no answer until the first one has rejoined.
     let waits = cluster.send(0, 2, &join(""));
-    assert!(cluster.answer::<JoinGroupRequest>(0, waits, 2, 100).is_none());
+    assert!(waits.within(&mut cluster, 100).is_none());
 
     let change = Change::Add { node: NodeId(3), host: "3".into(), port: 9092 };
     cluster.change(0, change).expect("it is added");
@@ -270,8 +261,8 @@ fn a_group_that_goes_takes_no_other_coordinator_with_it() {
     assert_eq!(cluster.groups_of(0), 2, "one of three has gone");
 
     let again = cluster.send(0, 2, &join(&one.member_id));
-    for connection in [waits, again] {
-        let joined = cluster.answer::<JoinGroupRequest>(0, connection, 2, 100).expect("an answer");
+    for call in [waits, again] {
+        let joined = call.within(&mut cluster, 100).expect("an answer");
         assert_eq!(ErrorCode(joined.error_code), ErrorCode::NONE);
         assert_eq!(joined.generation_id, one.generation_id + 1);
     }

@@ -4,24 +4,11 @@
 use std::collections::BTreeSet;
 
 use super::script::Run;
+use hutong_testkit::Dice;
 
 const MEMBERS: [&str; 5] = ["one", "two", "three", "four", "five"];
 const TOPICS: [&str; 4] = ["a", "b", "a,b", "~a|b"];
 const STEPS: usize = 60;
-
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self, sides: usize) -> usize {
-        self.0 =
-            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % sides
-    }
-
-    fn of<'a>(&mut self, names: &[&'a str]) -> Option<&'a str> {
-        (!names.is_empty()).then(|| names[self.roll(names.len())])
-    }
-}
 
 fn runs(nodes: usize, seeds: std::ops::Range<u64>) {
     for seed in seeds {

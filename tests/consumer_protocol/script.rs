@@ -36,29 +36,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Given;
 use kafka_protocol::messages::consumer_protocol_subscription::TopicPartition as Kept;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
-use kafka_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 use uuid::Uuid;
 
-use super::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
-use hutong::model::ids::ConnectionId;
+use hutong_testkit::admin::{On, set};
+use hutong_testkit::requests::{
+    commit, committed, delete_groups, delete_offsets, delete_topics, describe_groups, heartbeat,
+    join, metadata, subscribe, sync, text,
+};
+use hutong_testkit::{Call, Cluster};
 
 const GROUP: &str = "g";
 
@@ -105,22 +96,10 @@ pub struct Run {
     killed: Option<usize>,
     /// The data that classic leaders add to assignments.
     user_data: String,
-    /// Classic members that have asked to join, each with the node and connection of its request.
-    waiting: BTreeMap<String, (usize, ConnectionId)>,
+    /// Classic members that have asked to join, each with its request.
+    waiting: BTreeMap<String, Call<JoinGroupRequest>>,
     /// The commands and answers so far.
     pub said: Vec<String>,
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-fn group() -> GroupId {
-    GroupId(text(GROUP))
-}
-
-fn topic(name: &str) -> TopicName {
-    TopicName(text(name))
 }
 
 fn name_of(code: i16) -> String {
@@ -129,10 +108,7 @@ fn name_of(code: i16) -> String {
 
 /// Partitions as text, such as `a:0-2,5 b:1`.
 fn told(has: &BTreeSet<(String, i32)>) -> String {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in has {
-        topics.entry(topic).or_default().push(*partition);
-    }
+    let topics = by_topic(has);
     let runs = |numbers: &[i32]| {
         let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
             [one] => one.to_string(),
@@ -170,9 +146,8 @@ impl Run {
 
     /// Sends a request to the coordinator's node and returns the answer.
     fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
-        let node = self.cluster.leader();
-        let connection = self.cluster.send(node, version, request);
-        let answer = self.cluster.answer::<R>(node, connection, version, 5000);
+        let call = self.cluster.send(self.cluster.leader(), version, request);
+        let answer = call.within(&mut self.cluster, 5000);
         answer.unwrap_or_else(|| panic!("no answer to {}: {}", R::KEY, self.said.join("\n")))
     }
 
@@ -208,8 +183,7 @@ impl Run {
             "describe-classic" => self.describe_classic(),
             "list" => self.list(args),
             "delete" => {
-                let request = DeleteGroupsRequest::default().with_groups_names(vec![group()]);
-                let code = self.ask(2, &request).results[0].error_code;
+                let code = self.ask(2, &delete_groups(&[GROUP])).results[0].error_code;
                 self.say(format!("delete: {}", name_of(code)));
             }
             "delete-offsets" => self.delete_offsets(args[0]),
@@ -251,17 +225,12 @@ impl Run {
 
     fn topic(&mut self, args: &[&str]) {
         self.cluster.create_topic(args[0], args[1].parse().expect("partitions"));
-        let wanted = MetadataRequestTopic::default().with_name(Some(topic(args[0])));
-        let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
-        let id = self.ask(10, &request).topics[0].topic_id;
+        let id = self.ask(10, &metadata(&[args[0]])).topics[0].topic_id;
         self.ids.insert(id, args[0].to_owned());
     }
 
     fn delete_topic(&mut self, name: &str) {
-        let request = DeleteTopicsRequest::default()
-            .with_topic_names(vec![topic(name)])
-            .with_timeout_ms(1000);
-        assert_eq!(self.ask(5, &request).responses[0].error_code, 0);
+        assert_eq!(self.ask(5, &delete_topics(5, &[name])).responses[0].error_code, 0);
     }
 
     fn id_of(&self, name: &str) -> Uuid {
@@ -271,24 +240,24 @@ impl Run {
 
     fn join(&mut self, args: &[&str]) {
         let value = |name: &str| {
-            args.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('=')).map(text)
+            args.iter()
+                .find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
+                .map(text::<StrBytes>)
         };
         let known = self.members.get(args[0]).map(|member| member.id.clone());
         let id = known.unwrap_or_else(|| format!("{}-id", args[0]));
         let timeout = value("timeout").map_or(60_000, |ms| ms.parse().expect("milliseconds"));
-        let mut request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(group())
-            .with_member_id(text(&id))
+        let mut request = subscribe(GROUP, &id, &[])
+            .with_subscribed_topic_names(None)
             .with_rebalance_timeout_ms(timeout)
             .with_instance_id(value("static"))
-            .with_server_assignor(value("assignor"))
-            .with_topic_partitions(Some(Vec::new()));
+            .with_server_assignor(value("assignor"));
         let mut topics = Vec::new();
         match args[1].strip_prefix('~') {
             Some(regex) => request.subscribed_topic_regex = Some(text(regex)),
             None => {
                 topics = args[1].split(',').map(str::to_owned).collect();
-                let names = topics.iter().map(|name| topic(name));
+                let names = topics.iter().map(|name| text(name));
                 request.subscribed_topic_names = Some(names.collect());
             }
         }
@@ -310,7 +279,7 @@ impl Run {
             TopicPartitions::default().with_topic_id(self.id_of(name)).with_partitions(partitions)
         });
         let request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(group())
+            .with_group_id(text(GROUP))
             .with_member_id(text(&member.id))
             .with_member_epoch(epoch.unwrap_or(member.epoch))
             .with_instance_id(member.instance.as_deref().map(text))
@@ -348,7 +317,7 @@ impl Run {
     fn leave(&mut self, name: &str, epoch: i32) {
         let member = self.members[name].clone();
         let request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(group())
+            .with_group_id(text(GROUP))
             .with_member_id(text(&member.id))
             .with_instance_id(member.instance.as_deref().map(text))
             .with_rebalance_timeout_ms(-1)
@@ -388,7 +357,7 @@ impl Run {
     /// owns, as cooperative rebalancing needs.
     fn metadata(&self, member: &Member) -> bytes::Bytes {
         let kept = by_topic(&member.has).into_iter().map(|(name, partitions)| {
-            Kept::default().with_topic(topic(name)).with_partitions(partitions)
+            Kept::default().with_topic(text(name)).with_partitions(partitions)
         });
         let said = ConsumerProtocolSubscription::default()
             .with_topics(member.topics.iter().map(|name| text(name)).collect())
@@ -431,16 +400,14 @@ impl Run {
             request.member_id = id;
         }
         self.members.insert(name.to_owned(), member);
-        let node = self.cluster.leader();
-        let connection = self.cluster.send(node, 9, &request);
-        self.waiting.insert(name.to_owned(), (node, connection));
+        let call = self.cluster.send(self.cluster.leader(), 9, &request);
+        self.waiting.insert(name.to_owned(), call);
     }
 
     /// Waits for the answer to `old-ask`, and returns it if the member has joined.
     fn old_hear(&mut self, name: &str) -> Option<JoinGroupResponse> {
-        let (node, connection) = self.waiting.remove(name).expect("it has asked");
-        let answer = self.cluster.answer::<JoinGroupRequest>(node, connection, 9, 10_000);
-        let answer = answer.expect("it is answered after a while");
+        let call = self.waiting.remove(name).expect("it has asked");
+        let answer = call.within(&mut self.cluster, 10_000).expect("it is answered after a while");
         if answer.error_code != 0 {
             self.say(format!("{name}: {}", name_of(answer.error_code)));
             return None;
@@ -454,24 +421,19 @@ impl Run {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(text("cooperative-sticky"))
             .with_metadata(self.metadata(member));
-        JoinGroupRequest::default()
-            .with_group_id(group())
+        join(GROUP)
             .with_member_id(text(&member.id))
-            .with_session_timeout_ms(10_000)
             .with_rebalance_timeout_ms(20_000)
-            .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol])
     }
 
     /// The leader deals out the partitions to the members in turn.
     fn assign(&mut self, leader: &str, ids: &[StrBytes], name: &str) {
-        let wanted = MetadataRequestTopic::default().with_name(Some(topic(name)));
-        let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
-        let partitions = self.ask(10, &request).topics[0].partitions.len();
+        let partitions = self.ask(10, &metadata(&[name])).topics[0].partitions.len();
         let given = ids.iter().enumerate().map(|(index, id)| {
             let own = (index..partitions).step_by(ids.len()).map(|number| number as i32);
             let topics =
-                vec![Given::default().with_topic(topic(name)).with_partitions(own.collect())];
+                vec![Given::default().with_topic(text(name)).with_partitions(own.collect())];
             let mut bytes = vec![0, 1];
             let assignment = ConsumerProtocolAssignment::default()
                 .with_assigned_partitions(topics)
@@ -487,10 +449,7 @@ impl Run {
 
     fn sync_request(&self, name: &str) -> SyncGroupRequest {
         let member = &self.members[name];
-        SyncGroupRequest::default()
-            .with_group_id(group())
-            .with_member_id(text(&member.id))
-            .with_generation_id(member.epoch)
+        sync(GROUP, &member.id, member.epoch)
             .with_protocol_type(Some(text("consumer")))
             .with_protocol_name(Some(text("cooperative-sticky")))
     }
@@ -524,11 +483,7 @@ impl Run {
 
     fn old_beat(&mut self, name: &str) {
         let member = &self.members[name];
-        let request = HeartbeatRequest::default()
-            .with_group_id(group())
-            .with_member_id(text(&member.id))
-            .with_generation_id(member.epoch);
-        let code = self.ask(4, &request).error_code;
+        let code = self.ask(4, &heartbeat(GROUP, &member.id, member.epoch)).error_code;
         self.say(format!("{name}: {}", name_of(code)));
     }
 
@@ -537,7 +492,7 @@ impl Run {
             .iter()
             .map(|name| MemberIdentity::default().with_member_id(text(&self.members[*name].id)));
         let request =
-            LeaveGroupRequest::default().with_group_id(group()).with_members(members.collect());
+            LeaveGroupRequest::default().with_group_id(text(GROUP)).with_members(members.collect());
         let answer = self.ask(5, &request);
         assert_eq!(answer.error_code, 0);
         for (name, left) in names.iter().zip(answer.members) {
@@ -550,32 +505,20 @@ impl Run {
         let (name, offset) = (args[0], args[1].parse().expect("an offset"));
         let version = args.get(2).and_then(|word| word.strip_prefix("version="));
         let member = self.members.get(name);
-        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-        let topics = OffsetCommitRequestTopic::default()
-            .with_name(topic("a"))
-            .with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(group())
+        let request = commit(GROUP, &["a"], offset)
             .with_member_id(text(member.map_or("", |member| &member.id)))
-            .with_generation_id_or_member_epoch(member.map_or(-1, |member| member.epoch))
-            .with_topics(vec![topics]);
+            .with_generation_id_or_member_epoch(member.map_or(-1, |member| member.epoch));
         let answer = self.ask(version.map_or(9, |v| v.parse().expect("a version")), &request);
         let code = answer.topics[0].partitions[0].error_code;
         self.say(format!("{name}: commit {}", name_of(code)));
     }
 
     fn fetch(&mut self, name: &str) {
-        let wanted = OffsetFetchRequestTopics::default()
-            .with_name(topic("a"))
-            .with_partition_indexes(vec![0]);
-        let member = self.members.get(name);
-        let group = OffsetFetchRequestGroup::default()
-            .with_group_id(group())
-            .with_member_id(member.map(|member| text(&member.id)))
-            .with_member_epoch(member.map_or(-1, |member| member.epoch))
-            .with_topics(Some(vec![wanted]));
-        let request =
-            OffsetFetchRequest::default().with_topics(Some(Vec::new())).with_groups(vec![group]);
+        let mut request = committed(9, GROUP, Some(&["a"]));
+        if let Some(member) = self.members.get(name) {
+            request.groups[0].member_id = Some(text(&member.id));
+            request.groups[0].member_epoch = member.epoch;
+        }
         let answer = self.ask(9, &request);
         let outcome = match answer.groups[0].error_code {
             0 => answer.groups[0].topics[0].partitions[0].committed_offset.to_string(),
@@ -585,7 +528,7 @@ impl Run {
     }
 
     fn describe(&mut self) {
-        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group()]);
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(GROUP)]);
         let groups = self.ask(1, &request).groups;
         let told_group = &groups[0];
         if told_group.error_code != 0 {
@@ -619,7 +562,7 @@ impl Run {
     }
 
     fn describe_classic(&mut self) {
-        let request = DescribeGroupsRequest::default().with_groups(vec![group()]);
+        let request = describe_groups(&[GROUP]);
         let new = &self.ask(6, &request).groups[0];
         let old = &self.ask(5, &request).groups[0];
         let line = format!(
@@ -649,12 +592,7 @@ impl Run {
     }
 
     fn delete_offsets(&mut self, name: &str) {
-        let wanted = OffsetDeleteRequestTopic::default()
-            .with_name(topic(name))
-            .with_partitions(vec![OffsetDeleteRequestPartition::default()]);
-        let request =
-            OffsetDeleteRequest::default().with_group_id(group()).with_topics(vec![wanted]);
-        let answer = self.ask(0, &request);
+        let answer = self.ask(0, &delete_offsets(GROUP, &[name]));
         let code = match answer.error_code {
             0 => answer.topics[0].partitions[0].error_code,
             code => code,
@@ -664,12 +602,6 @@ impl Run {
 
     fn set(&mut self, setting: &str) {
         let (name, value) = setting.split_once('=').expect("NAME=VALUE");
-        let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(4)
-            .with_resource_name(text(""))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        assert_eq!(self.ask(1, &request).responses[0].error_code, 0);
+        assert_eq!(self.ask(1, &set(On::Cluster, name, value)).responses[0].error_code, 0);
     }
 }

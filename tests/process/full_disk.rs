@@ -10,8 +10,8 @@ use crate::broker::{Broker, Scratch};
 use crate::program::system;
 use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, batch_of};
 use crate::scrape::{self, Scrape};
-use crate::skip::or_skip;
 use crate::waiting::wait_until;
+use hutong_testkit::or_skip;
 
 const DISK_BYTES: u64 = 300 << 20;
 const BALLAST_BYTES: usize = 120 << 20;

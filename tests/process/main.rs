@@ -16,8 +16,6 @@ mod progress;
 mod raw;
 mod records;
 mod scrape;
-#[path = "../common/skip.rs"]
-mod skip;
 mod waiting;
 
 mod amplifiers;

@@ -17,8 +17,8 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::program::system;
-use crate::skip::or_skip;
 use crate::waiting::wait_until;
+use hutong_testkit::or_skip;
 
 /// The network lies in addresses that are reserved for documentation (RFC 5737). Each wire has four
 /// of them: the network's own, the test's end, the node's end, and broadcast.

@@ -12,8 +12,8 @@ use nix::sys::resource::{Resource, setrlimit};
 use crate::broker::{PORT_TRIES, Scratch, free_ports, kill_with_test, serve};
 use crate::program::{HUTONG, Process};
 use crate::raw::{RawClient, one_record};
-use crate::skip::or_skip;
 use crate::waiting::wait_until;
+use hutong_testkit::or_skip;
 
 const METADATA: i16 = 12;
 

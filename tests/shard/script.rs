@@ -37,62 +37,28 @@
 //! stop                          shuts the shard down
 //! ```
 
-#[path = "../common/disk.rs"]
-mod disk;
-#[path = "fetch_sessions.rs"]
 mod fetch_sessions;
-#[path = "../common/request_frame.rs"]
-mod request_frame;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, DeleteRecordsRequest,
-    DeleteRecordsResponse, DeleteTopicsRequest, FetchRequest, FetchResponse, ListOffsetsRequest,
-    ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetForLeaderEpochRequest,
-    OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
-    TopicName,
-};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+use bytes::Bytes;
+use kafka_protocol::messages::{FetchRequest, FetchResponse, ProduceResponse};
+use kafka_protocol::protocol::Request;
 
-use disk::Disk;
-use hutong::journal::page::{MemoryPage, Page};
+use hutong::journal::page::MemoryPage;
 use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::frame::next_frame;
 use hutong::kafka::record_batch::{self, Producer, build_batch};
-use hutong::limits::{CHECKPOINT_JOURNAL_BYTES, MemorySizes};
-use hutong::model::ids::{
-    ConnectionId, ListenerId, NodeId, RaftGroupId, SegmentId, ShardId, WriteFor, WriteId,
-};
-use hutong::model::position::Term;
-use hutong::model::release::{FeatureLevel, Release};
-use hutong::model::time::{Now, Time, Wallclock};
-use hutong::shard::boundary::access::AccessConfig;
+use hutong::model::ids::{ConnectionId, RaftGroupId, WriteFor, WriteId};
+use hutong::shard::Endpoints;
 use hutong::shard::input::{Input, IoFailure};
-use hutong::shard::message::{Leader, ShardMessage};
-use hutong::shard::output::{Output, ResponseSlice};
-use hutong::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
-use request_frame::request_frame;
-
-const SEGMENT_BYTES: u64 = 32 << 20;
-/// When scripts start, in milliseconds since 1970.
-const START_MS: i64 = 1_718_000_000_000;
+use hutong::shard::output::Output;
+use hutong_testkit::node::PLAINTEXT;
+use hutong_testkit::requests::{
+    commit, create_partitions, create_topic, delete_before, delete_topics, fetch_from,
+    leader_epochs, list_offsets_at, produce_batch,
+};
+use hutong_testkit::{Node, decode, frame, unless, with_length};
 
 /// Runs a script on a node with one shard and compares its outputs.
 pub fn check(script: &str, expected: &str) {
@@ -113,126 +79,65 @@ pub fn check_with(shards: u16, script: &str, expected: &str) {
     assert_eq!(outputs, wanted, "the whole run:\n{}", said.join("\n"));
 }
 
-#[derive(Clone, Copy)]
-enum Awaited {
-    Produce,
-    Fetch {
-        from: i64,
-    },
-    Grow,
-    List,
-    Latest,
-    Epoch,
-    Delete,
-    Drain,
-    Commit,
-    /// A response that the test decodes itself.
-    Frame,
-    Other,
-}
+/// Takes the response to a request.
+type Awaited = Box<dyn FnOnce(&mut Rig, Bytes)>;
 
-struct Out {
-    segment: SegmentId,
-    at: u64,
-    page: MemoryPage,
-}
-
+/// A node whose first shard's outputs all pass through the script.
 struct Rig {
-    shard: Shard<MemoryPage>,
-    shards: u16,
-    disk: Disk,
-    now: u64,
-    writes: BTreeMap<u64, Out>,
-    full: bool,
-    /// How many segments the disk has room for.
-    holds: usize,
-    /// How many offset commits got each error code.
-    commits: BTreeMap<&'static str, usize>,
+    node: Node,
+    /// The time of day at the script's start.
+    start_ms: i64,
+    clients: BTreeMap<u64, ConnectionId>,
+    awaited: BTreeMap<ConnectionId, VecDeque<Awaited>>,
+    /// Journal writes that aren't completed, by their numbers.
+    writes: BTreeMap<u64, Output<MemoryPage>>,
     /// Journal reads that are held back. `None` if reads complete at once.
     held: Option<Vec<Output<MemoryPage>>>,
-    awaited: BTreeMap<u64, VecDeque<Awaited>>,
-    /// Each client's last response of the kind `Awaited::Frame`.
-    frames: BTreeMap<u64, Bytes>,
-    /// The next offset that a `drain` expects from each partition.
-    drained: Vec<i64>,
+    /// How many offset commits got each error code.
+    commits: BTreeMap<&'static str, usize>,
+    /// Each client's last response to a fetch that the test looks at itself.
+    fetches: BTreeMap<u64, FetchResponse>,
     /// Bytes read back from the journal.
     bytes_read: usize,
     lines: Vec<String>,
-    /// Set while the rig prepares something, to keep those outputs out of `lines`.
-    quiet: bool,
 }
 
 impl Rig {
     fn new(shards: u16) -> Rig {
-        let mut disk = Disk::default();
-        let shard = open(shards, &mut disk, Now::default());
-        let (writes, awaited) = (BTreeMap::new(), BTreeMap::new());
-        let lines = Vec::new();
-        let full = false;
+        let mut node = Node::plain_with(|config| {
+            (config.shards, config.auto_create_topics) = (shards, false);
+            (config.segment_bytes, config.journal_cache_bytes) = (32 << 20, 1 << 20);
+            config.endpoints = Endpoints::unnamed("host", 9092);
+            config.nodes[0].host = "host".into();
+            config.connections_max_idle = Some(Duration::from_secs(3600));
+        });
+        node.cluster.hang(0, |_| true);
         let mut rig = Rig {
-            shard,
-            shards,
-            disk,
-            now: 0,
-            writes,
-            full,
-            holds: usize::MAX,
-            commits: BTreeMap::new(),
+            start_ms: node.cluster.clocks().wallclock.0,
+            node,
+            clients: BTreeMap::new(),
+            awaited: BTreeMap::new(),
+            writes: BTreeMap::new(),
             held: None,
-            awaited,
-            frames: BTreeMap::new(),
-            drained: Vec::new(),
+            commits: BTreeMap::new(),
+            fetches: BTreeMap::new(),
             bytes_read: 0,
-            lines,
-            quiet: true,
+            lines: Vec::new(),
         };
-        rig.run_until_idle();
-        rig.lead_elsewhere();
         rig.command("connect 1");
         rig.create_topic();
-        rig.run_until_idle();
-        rig.quiet = false;
         rig
     }
 
-    /// Tells the shard that the other shards lead their groups.
-    fn lead_elsewhere(&mut self) {
-        for other in 1..self.shards {
-            let from = ShardId(other);
-            let leader = Leader { node: NodeId(0), term: Term(1) };
-            let message = ShardMessage::Leads { group: RaftGroupId(other.into()), leader };
-            self.handle(Input::FromShard { from, message });
-        }
-        self.turn();
-    }
-
     fn create_topic(&mut self) {
-        let large = CreatableTopicConfig::default()
-            .with_name(StrBytes::from_static_str("max.message.bytes"))
-            .with_value(Some(StrBytes::from_static_str("16777216")));
-        let topic = CreatableTopic::default()
-            .with_name(TopicName(StrBytes::from_static_str("t")))
-            .with_num_partitions(self.shards.into())
-            .with_replication_factor(1)
-            .with_configs(vec![large]);
-        let request =
-            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        self.send(1, 19, 7, Awaited::Other, &request);
-        self.run_until_idle();
-        // The other shards acknowledge the new version of the catalog.
-        for other in 1..self.shards {
-            let message = ShardMessage::Acknowledged { version: 1 };
-            self.handle(Input::FromShard { from: ShardId(other), message });
-        }
+        let settings = [("max.message.bytes", "16777216")];
+        self.prepare(7, &create_topic("t", self.node.config.shards.into(), 1, &settings));
     }
 
-    fn renew_topic(&mut self) {
-        let names = vec![TopicName(StrBytes::from_static_str("t"))];
-        let request =
-            DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(60_000);
-        self.send(1, 20, 5, Awaited::Other, &request);
+    /// Sends a request as client 1, and completes its writes. The response isn't shown.
+    fn prepare<R: Request>(&mut self, version: i16, request: &R) {
+        self.send(1, version, request, |_, _| {});
         self.run_until_idle();
-        self.create_topic();
     }
 
     fn command(&mut self, line: &str) {
@@ -242,260 +147,241 @@ impl Rig {
             found.map(|value| value.parse::<i64>().expect("a number"))
         };
         let client = words.get(1).and_then(|word| word.parse::<u64>().ok()).unwrap_or(0);
-        let connection = ConnectionId(client);
         match words[0] {
-            "connect" => {
-                self.awaited.insert(client, VecDeque::new());
-                self.handle(Input::ConnectionOpened {
-                    connection,
-                    host: String::new(),
-                    listener: ListenerId(0),
-                });
-            }
-            "begin" => self.handle(Input::Receiving { connection }),
-            "disconnect" => self.handle(Input::ConnectionClosed { connection }),
+            "connect" => drop(self.clients.insert(client, self.node.connect(PLAINTEXT))),
+            "begin" => self.tell(Input::Receiving { connection: self.clients[&client] }),
+            "disconnect" => self.node.cluster.hang_up(self.clients[&client]),
             "produce" => self.produce(client, value),
             "fetch" => self.fetch(client, value),
-            "written" if words[1] == "all" => return self.run_until_idle(),
+            "written" if words[1] == "all" => self.run_until_idle(),
             "written" => {
-                for write in &words[1..] {
-                    self.complete(write.parse().expect("a write"), Ok(()));
-                }
+                words[1..].iter().for_each(|it| self.complete(it.parse().expect("a write")))
             }
             "failed" => {
-                self.complete(client, Err(IoFailure::Failed("Input/output error".into())));
+                self.writes.remove(&client).expect("a write that is out");
+                let write = WriteId { purpose: WriteFor::Append, number: client };
+                let result = Err(IoFailure::Failed("Input/output error".into()));
+                self.tell(Input::JournalWritten { group: RaftGroupId(0), write, result });
             }
-            "fill" => return self.fill(client, value("partitions").unwrap_or(1)),
-            "drain" => return self.drain(client, value("partitions").unwrap_or(1)),
-            "wait" => self.now += client * 1_000_000,
-            "list" => {
-                let at = value("at").expect("a time");
-                let timestamp = if at < 0 { at } else { START_MS + at };
-                self.list(client, timestamp, Awaited::List);
-            }
-            "latest" => self.list(client, -1, Awaited::Latest),
+            "fill" => self.fill(client, value("partitions").unwrap_or(1)),
+            "drain" => self.drain(client, value("partitions").unwrap_or(1)),
+            "wait" => self.node.cluster.skip_ms(client),
+            "list" => self.list(client, Some(value("at").expect("a time"))),
+            "latest" => self.list(client, None),
             "epoch" => self.epoch(client, value("asked").expect("an epoch") as i32),
             "delete" => self.delete(client, value),
             "reads" if words[1] == "held" => self.held = Some(Vec::new()),
             "reads" => {
-                for read in self.held.take().expect("they are held") {
-                    self.answer(read);
-                }
+                self.held.take().expect("they are held").into_iter().for_each(|it| self.output(it))
             }
-            "commit" => return self.commit(client, value("times").unwrap_or(1)),
-            "disk" if words[1] == "holds" => self.holds = words[2].parse().expect("a number"),
-            "disk" => self.full = words[1] == "full",
-            "grow" => {
-                let topic = CreatePartitionsTopic::default()
-                    .with_name(TopicName(StrBytes::from_static_str("t")))
-                    .with_count(client as i32);
-                let request = CreatePartitionsRequest::default()
-                    .with_topics(vec![topic])
-                    .with_timeout_ms(value("timeout").unwrap_or(60_000) as i32);
-                self.send(1, 37, 3, Awaited::Grow, &request);
+            "commit" => self.commit(client, value("times").unwrap_or(1)),
+            "disk" if words[1] == "holds" => {
+                self.node.cluster.limit_disk(0, words[2].parse().expect("a number"))
             }
-            "renew" => return self.renew_topic(),
-            "stop" => self.handle(Input::Shutdown),
-            "rubbish" => {
-                let frames = Bytes::from_static(b"\0\0\0\x06rubbish"[..10].as_ref());
-                self.handle(Input::Frames { connection, frames });
+            "disk" => self.node.cluster.fill_disk(0, words[1] == "full"),
+            "grow" => self.grow(client as i32, value("timeout").unwrap_or(60_000) as i32),
+            "renew" => {
+                self.prepare(5, &delete_topics(5, &["t"]));
+                self.create_topic();
             }
-            "restart" => return self.restart(),
+            "stop" => self.tell(Input::Shutdown),
+            "rubbish" => self.node.send(self.clients[&client], &with_length(b"rubbis")),
+            "restart" => self.restart(),
             other => panic!("unknown command {other}"),
         }
         self.turn();
     }
 
+    /// A timestamp that is counted from the script's start. Negative ones have special meanings.
+    fn timestamp(&self, at: i64) -> i64 {
+        if at < 0 { at } else { self.start_ms + at }
+    }
+
     fn produce(&mut self, client: u64, value: impl Fn(&str) -> Option<i64>) {
-        let bytes = value("bytes").unwrap_or(10) as usize;
-        let payload = vec![b'v'; bytes];
-        let count = value("records").unwrap_or(1) as usize;
-        let records: Vec<(Option<&[u8]>, &[u8])> = vec![(None, payload.as_slice()); count];
+        let payload = vec![b'v'; value("bytes").unwrap_or(10) as usize];
+        let records = vec![(None, payload.as_slice()); value("records").unwrap_or(1) as usize];
         let producer = Producer {
             id: value("pid").unwrap_or(-1),
             epoch: if value("pid").is_some() { 0 } else { -1 },
             base_sequence: value("seq").unwrap_or(-1) as i32,
         };
-        let at = value("at").unwrap_or(0);
-        let timestamp = if at < 0 { at } else { START_MS + at };
-        let mut batch = build_batch(&records, timestamp, producer);
+        let mut batch = build_batch(&records, self.timestamp(value("at").unwrap_or(0)), producer);
         if let Some(named) = value("named") {
             record_batch::set_max_timestamp(&mut batch, named);
         }
-        let data = PartitionProduceData::default()
-            .with_index(value("partition").unwrap_or(0) as i32)
-            .with_records(Some(batch.into()));
-        let topic = TopicProduceData::default()
-            .with_name(TopicName(StrBytes::from_static_str("t")))
-            .with_partition_data(vec![data]);
-        let acks = value("acks").unwrap_or(-1) as i16;
-        let request = ProduceRequest::default()
-            .with_acks(acks)
-            .with_timeout_ms(value("timeout").unwrap_or(60_000) as i32)
-            .with_topic_data(vec![topic]);
-        self.send(client, 0, 11, Awaited::Produce, &request);
-        if acks == 0 {
-            self.awaited.get_mut(&client).expect("connected").pop_back();
+        let request = produce_batch("t", value("partition").unwrap_or(0) as i32, batch)
+            .with_acks(value("acks").unwrap_or(-1) as i16)
+            .with_timeout_ms(value("timeout").unwrap_or(60_000) as i32);
+        self.show(client, 11, &request, produced);
+        if request.acks == 0 {
+            self.awaited.entry(self.clients[&client]).or_default().pop_back();
         }
     }
 
     fn fetch(&mut self, client: u64, value: impl Fn(&str) -> Option<i64>) {
         let from = value("from").unwrap_or(0);
-        let partition = FetchPartition::default()
-            .with_current_leader_epoch(-1)
-            .with_fetch_offset(from)
-            .with_partition_max_bytes(value("each").unwrap_or(1 << 20) as i32);
-        let topic = FetchTopic::default()
-            .with_topic(TopicName(StrBytes::from_static_str("t")))
-            .with_partitions(vec![partition]);
-        let request = FetchRequest::default()
+        let mut request = fetch_from("t", &[(0, from)])
             .with_max_wait_ms(value("wait").unwrap_or(0) as i32)
-            .with_min_bytes(1)
-            .with_max_bytes(value("max").unwrap_or(1 << 20) as i32)
-            .with_session_epoch(-1)
-            .with_topics(vec![topic]);
-        self.send(client, 1, 12, Awaited::Fetch { from }, &request);
+            .with_max_bytes(value("max").unwrap_or(1 << 20) as i32);
+        request.topics[0].partitions[0].partition_max_bytes =
+            value("each").unwrap_or(1 << 20) as i32;
+        self.show(client, 12, &request, move |response| {
+            let part = &response.responses[0].partitions[0];
+            let last = record_batch::batches(part.records.as_deref().unwrap_or_default()).last();
+            let line = match last {
+                Some((_, batch)) => format!("fetched {from}..{}", batch.last_offset() + 1),
+                None => format!("fetched nothing of {}", part.high_watermark),
+            };
+            or_error(part.error_code, line)
+        });
     }
 
-    fn list(&mut self, client: u64, timestamp: i64, awaited: Awaited) {
-        let partition =
-            ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default()
-            .with_name(TopicName(StrBytes::from_static_str("t")))
-            .with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-        self.send(client, 2, 7, awaited, &request);
+    /// Asks for the first offset at a time, or else for the end.
+    fn list(&mut self, client: u64, at: Option<i64>) {
+        let request = list_offsets_at(&["t"], self.timestamp(at.unwrap_or(-1)));
+        self.show(client, 7, &request, move |response| {
+            let part = &response.topics[0].partitions[0];
+            let line = match at {
+                Some(_) => format!("found at {}", part.offset),
+                None => format!("the end is {}, of epoch {}", part.offset, part.leader_epoch),
+            };
+            or_error(part.error_code, line)
+        });
     }
 
     fn epoch(&mut self, client: u64, asked: i32) {
-        let partition = OffsetForLeaderPartition::default()
-            .with_current_leader_epoch(-1)
-            .with_leader_epoch(asked);
-        let topic = OffsetForLeaderTopic::default()
-            .with_topic(TopicName(StrBytes::from_static_str("t")))
-            .with_partitions(vec![partition]);
-        let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-        self.send(client, 23, 4, Awaited::Epoch, &request);
+        let mut request = leader_epochs(&["t"]);
+        request.topics[0].partitions[0].leader_epoch = asked;
+        self.show(client, 4, &request, |response| {
+            let part = &response.topics[0].partitions[0];
+            let line = format!("epoch {} ends at {}", part.leader_epoch, part.end_offset);
+            or_error(part.error_code, line)
+        });
     }
 
     fn delete(&mut self, client: u64, value: impl Fn(&str) -> Option<i64>) {
-        let partition = DeleteRecordsPartition::default()
-            .with_partition_index(value("partition").unwrap_or(0) as i32)
-            .with_offset(value("before").expect("an offset"));
-        let topic = DeleteRecordsTopic::default()
-            .with_name(TopicName(StrBytes::from_static_str("t")))
-            .with_partitions(vec![partition]);
-        let request =
-            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        self.send(client, 21, 2, Awaited::Delete, &request);
+        let partition = value("partition").unwrap_or(0) as i32;
+        let request = delete_before("t", partition, value("before").expect("an offset"));
+        self.show(client, 2, &request.with_timeout_ms(60_000), |response| {
+            let part = &response.topics[0].partitions[0];
+            or_error(part.error_code, format!("begins at {}", part.low_watermark))
+        });
+    }
+
+    fn grow(&mut self, partitions: i32, timeout_ms: i32) {
+        let request = create_partitions(&["t"], partitions).with_timeout_ms(timeout_ms);
+        self.show(1, 3, &request, |it| or_error(it.results[0].error_code, "grown".into()));
     }
 
     fn commit(&mut self, client: u64, times: i64) {
-        let partition = OffsetCommitRequestPartition::default().with_committed_offset(1);
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(TopicName(StrBytes::from_static_str("t")))
-            .with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(StrBytes::from_static_str("g").into())
-            .with_generation_id_or_member_epoch(-1)
-            .with_topics(vec![topic]);
         for _ in 0..times {
-            self.send(client, 8, 8, Awaited::Commit, &request);
+            self.send(client, 8, &commit("g", &["t"], 1), |rig, response| {
+                let code = ErrorCode(response.topics[0].partitions[0].error_code);
+                *rig.commits.entry(code.name()).or_default() += 1;
+            });
             self.run_until_idle();
         }
         for (answer, count) in std::mem::take(&mut self.commits) {
-            self.say(format!("{client}: {count} commits: {answer}"));
+            self.lines.push(format!("{client}: {count} commits: {answer}"));
         }
     }
 
     fn fill(&mut self, records: u64, partitions: i64) {
-        self.quiet = true;
+        let shown = self.lines.len();
         for partition in (0..records).flat_map(|_| 0..partitions) {
             self.command(&format!("produce 1 bytes=10000 partition={partition}"));
             self.run_until_idle();
         }
-        self.quiet = false;
+        self.lines.truncate(shown);
     }
 
     /// Fetches all records. Like Kafka's clients, it names the partitions that have just returned
     /// records last in its next request, so that the others get their turn.
     fn drain(&mut self, client: u64, partitions: i64) {
-        self.drained = vec![0; partitions as usize];
-        self.bytes_read = 0;
-        let mut order: Vec<usize> = (0..partitions as usize).collect();
+        let mut next: Vec<(i32, i64)> = (0..partitions as i32).map(|number| (number, 0)).collect();
         let (mut fetches, mut reads) = (0, 0);
-        self.held = Some(Vec::new());
+        (self.bytes_read, self.held) = (0, Some(Vec::new()));
         loop {
-            let before = self.drained.clone();
-            let asked = order.iter().map(|&partition| {
-                FetchPartition::default()
-                    .with_partition(partition as i32)
-                    .with_current_leader_epoch(-1)
-                    .with_fetch_offset(before[partition])
-                    .with_partition_max_bytes(1 << 20)
-            });
-            let topic = FetchTopic::default()
-                .with_topic(TopicName(StrBytes::from_static_str("t")))
-                .with_partitions(asked.collect());
-            let request = FetchRequest::default()
-                .with_max_bytes(8 << 20)
-                .with_session_epoch(-1)
-                .with_topics(vec![topic]);
-            self.send(client, 1, 12, Awaited::Drain, &request);
-            self.turn();
+            let before = next.clone();
+            self.begin_fetch(
+                client,
+                12,
+                &fetch_from("t", &next).with_min_bytes(0).with_max_bytes(8 << 20),
+            );
             while let Some(held) = self.held.as_mut().filter(|held| !held.is_empty()) {
                 reads = reads.max(held.len());
-                let read = held.remove(0);
-                self.perform(read);
+                self.node.cluster.carry_out(0, held.remove(0));
                 self.turn();
             }
-            if self.drained == before {
+            for part in &self.fetches.remove(&client).expect("an answer").responses[0].partitions {
+                assert_eq!(part.error_code, 0, "{part:?}");
+                let (_, next) = next.iter_mut().find(|it| it.0 == part.partition_index).unwrap();
+                for (_, batch) in record_batch::batches(part.records.as_deref().unwrap_or_default())
+                {
+                    assert_eq!(batch.base_offset, *next, "each record once and in order");
+                    *next = batch.last_offset() + 1;
+                }
+            }
+            if next == before {
                 break;
             }
             fetches += 1;
-            order.sort_by_key(|&partition| self.drained[partition] > before[partition]);
+            next.sort_by_key(|partition| !before.contains(partition));
         }
         self.held = None;
-        let records: i64 = self.drained.iter().sum();
-        let read = self.bytes_read >> 20;
-        self.say(format!(
+        let (records, read) = (next.iter().map(|it| it.1).sum::<i64>(), self.bytes_read >> 20);
+        self.lines.push(format!(
             "drained {records} records by {fetches} fetches, {read} MiB read, {reads} at once"
         ));
     }
 
-    fn send<R: Encodable + HeaderVersion>(
-        &mut self,
-        client: u64,
-        key: i16,
-        version: i16,
-        awaited: Awaited,
-        request: &R,
-    ) {
-        self.awaited.get_mut(&client).expect("connected").push_back(awaited);
-        let connection = ConnectionId(client);
-        let header =
-            RequestHeader::default().with_request_api_key(key).with_request_api_version(version);
-        let frames = request_frame(&header, request).into();
-        self.handle(Input::Frames { connection, frames });
+    fn begin_fetch(&mut self, client: u64, version: i16, request: &FetchRequest) {
+        self.send(client, version, request, move |rig, it| drop(rig.fetches.insert(client, it)));
+        self.turn();
     }
 
-    fn complete(&mut self, write: u64, result: Result<(), IoFailure>) {
-        let out = self.writes.remove(&write).expect("a write that is out");
-        if result.is_ok() {
-            self.disk.write(out.segment, out.at, out.page.bytes());
-        }
-        let write = WriteId { purpose: WriteFor::Append, number: write };
-        let group = RaftGroupId(0);
-        self.handle(Input::JournalWritten { group, write, result });
+    /// Sends a request whose response becomes a line.
+    fn show<R: Request>(
+        &mut self,
+        client: u64,
+        version: i16,
+        request: &R,
+        line: impl FnOnce(R::Response) -> String + 'static,
+    ) {
+        self.send(client, version, request, move |rig, response| {
+            rig.lines.push(format!("{client}: {}", line(response)));
+        });
+    }
+
+    /// Gives the shard a request, even if it has paused the connection.
+    fn send<R: Request>(
+        &mut self,
+        client: u64,
+        version: i16,
+        request: &R,
+        then: impl FnOnce(&mut Rig, R::Response) + 'static,
+    ) {
+        let connection = self.clients[&client];
+        let awaited = move |rig: &mut Rig, answer| then(rig, decode(version, answer));
+        self.awaited.entry(connection).or_default().push_back(Box::new(awaited));
+        self.tell(Input::Frames { connection, frames: frame(version, request).into() });
+    }
+
+    fn tell(&mut self, input: Input<MemoryPage>) {
+        self.node.cluster.tell(0, input);
+    }
+
+    fn complete(&mut self, write: u64) {
+        self.node.cluster.carry_out(0, self.writes.remove(&write).expect("a write that is out"));
     }
 
     /// Completes all journal writes, and those that follow from them.
     fn run_until_idle(&mut self) {
         self.turn();
         while !self.writes.is_empty() {
-            for write in self.writes.keys().copied().collect::<Vec<u64>>() {
-                self.complete(write, Ok(()));
-            }
+            Vec::from_iter(self.writes.keys().copied())
+                .into_iter()
+                .for_each(|it| self.complete(it));
             self.turn();
         }
     }
@@ -503,255 +389,75 @@ impl Rig {
     /// Kills the process and starts it again. Journal writes that weren't completed are lost.
     fn restart(&mut self) {
         self.writes.clear();
-        self.quiet = true;
-        let now = self.clocks();
-        self.shard = open(self.shards, &mut self.disk, now);
+        self.node.reopen();
         self.run_until_idle();
-        self.lead_elsewhere();
         self.command("connect 1");
-        self.quiet = false;
-    }
-
-    fn clocks(&self) -> Now {
-        let wallclock = Wallclock(START_MS + (self.now / 1_000_000) as i64);
-        Now { time: Time(self.now), wallclock }
-    }
-
-    fn handle(&mut self, input: Input<MemoryPage>) {
-        self.shard.handle(self.clocks(), input);
     }
 
     /// Runs turns until the shard has nothing to do at the current time.
     fn turn(&mut self) {
         for _ in 0..1000 {
-            self.shard.advance(self.clocks());
-            let mut busy = false;
-            while let Some(output) = self.shard.poll_output() {
-                busy |= self.output(output);
-            }
-            if !busy && self.shard.next_deadline().is_none_or(|due| due.0 > self.now) {
+            self.node.cluster.run_until_idle();
+            let outputs = self.node.cluster.take_hanging(0);
+            if outputs.is_empty() {
                 return;
             }
+            outputs.into_iter().for_each(|output| self.output(output));
         }
         panic!("the shard never comes to rest");
     }
 
-    fn say(&mut self, line: String) {
-        if !self.quiet {
-            self.lines.push(line);
-        }
+    fn say_of(&mut self, connection: ConnectionId, what: &str) {
+        let client = self.clients.iter().find(|(_, it)| **it == connection).expect("a client").0;
+        self.lines.push(format!("{client}: {what}"));
     }
 
-    /// Handles an output. Returns whether the shard has got an input in return.
-    fn output(&mut self, output: Output<MemoryPage>) -> bool {
+    fn output(&mut self, output: Output<MemoryPage>) {
         match output {
-            Output::Respond { connection, parts } => self.respond(connection.0, &parts),
-            Output::CloseConnection { connection } => self.say(format!("{connection}: closed")),
-            Output::PauseReading { connection } => self.say(format!("{connection}: paused")),
-            Output::ResumeReading { connection } => self.say(format!("{connection}: resumed")),
-            Output::WriteJournal { write, segment, at, page, .. } => {
-                self.writes.insert(write.number, Out { segment, at, page });
+            Output::Respond { connection, .. } => {
+                self.node.cluster.carry_out(0, output);
+                while let Some(answer) = self.node.cluster.take_answer(connection) {
+                    let awaited = self.awaited.entry(connection).or_default().pop_front();
+                    awaited.expect("somebody asked")(self, answer);
+                }
+                return;
             }
-            Output::Fatal { .. } => self.say("fatal".into()),
-            Output::Stopped => self.say("stopped".into()),
-            other => return self.answer(other),
-        }
-        false
-    }
-
-    /// Carries out an output at once, unless it is a journal read while those are held back.
-    fn answer(&mut self, output: Output<MemoryPage>) -> bool {
-        if let Output::ReadJournal { bytes, .. } = &output {
-            self.bytes_read += bytes;
-            if let Some(held) = &mut self.held {
-                held.push(output);
-                return false;
+            Output::CloseConnection { connection } => self.say_of(connection, "closed"),
+            Output::PauseReading { connection } => self.say_of(connection, "paused"),
+            Output::ResumeReading { connection } => self.say_of(connection, "resumed"),
+            Output::WriteJournal { write, .. } => {
+                return drop(self.writes.insert(write.number, output));
             }
-        }
-        self.perform(output)
-    }
-
-    fn perform(&mut self, output: Output<MemoryPage>) -> bool {
-        let input = match output {
-            Output::CreateSegment { group, segment, .. }
-                if self.full || self.disk.segments.len() >= self.holds =>
-            {
-                Input::SegmentCreated { group, segment, result: Err(IoFailure::NoSpace) }
-            }
-            Output::GrowSegment { group, segment, .. } if self.full || segment.0 > 0 => {
-                Input::SegmentCreated { group, segment, result: Err(IoFailure::NoSpace) }
-            }
-            output => match self.disk.perform(output) {
-                Some(input) => input,
-                None => return false,
-            },
-        };
-        self.handle(input);
-        true
-    }
-
-    fn respond(&mut self, client: u64, parts: &[ResponseSlice<MemoryPage>]) {
-        let mut bytes = Vec::new();
-        for part in parts {
-            match part {
-                ResponseSlice::Bytes(part) => bytes.extend_from_slice(part),
-                ResponseSlice::Page { page, start, end } => {
-                    bytes.extend_from_slice(&page.bytes()[*start..*end]);
+            Output::ReadJournal { bytes, .. } => {
+                self.bytes_read += bytes;
+                if let Some(held) = &mut self.held {
+                    return held.push(output);
                 }
             }
+            // Only the first segment may begin as a part of its file.
+            Output::GrowSegment { group, segment, .. } if segment.0 > 0 => {
+                let result = Err(IoFailure::NoSpace);
+                return self.tell(Input::SegmentCreated { group, segment, result });
+            }
+            Output::Fatal { .. } => return self.lines.push("fatal".into()),
+            Output::Stopped => self.lines.push("stopped".into()),
+            _ => {}
         }
-        let length = bytes.len();
-        let mut rest = Bytes::from(bytes);
-        while let Some(frame) = next_frame(&mut rest) {
-            let awaited = self.awaited.get_mut(&client).and_then(VecDeque::pop_front);
-            let line = match awaited.expect("somebody asked") {
-                Awaited::Produce => produced(frame),
-                Awaited::Fetch { from } => fetched(frame, from),
-                Awaited::Grow => grown(frame),
-                Awaited::List => listed(frame, false),
-                Awaited::Latest => listed(frame, true),
-                Awaited::Epoch => ended(frame),
-                Awaited::Delete => deleted(frame),
-                Awaited::Drain => {
-                    self.drained_more(frame);
-                    continue;
-                }
-                Awaited::Commit => {
-                    *self.commits.entry(committed(frame)).or_default() += 1;
-                    continue;
-                }
-                Awaited::Frame => {
-                    self.frames.insert(client, frame);
-                    continue;
-                }
-                Awaited::Other => continue,
-            };
-            self.say(format!("{client}: {line}"));
-        }
-        assert!(!rest.has_remaining(), "whole responses");
-        self.handle(Input::Sent { connection: ConnectionId(client), bytes: length });
+        self.node.cluster.carry_out(0, output);
     }
 }
 
-impl Rig {
-    fn drained_more(&mut self, frame: Bytes) {
-        let response: FetchResponse = decode(frame, 12);
-        for part in &response.responses[0].partitions {
-            assert_eq!(part.error_code, 0, "{part:?}");
-            let next = &mut self.drained[part.partition_index as usize];
-            let records = part.records.clone().unwrap_or_default();
-            for (_, batch) in record_batch::batches(&records) {
-                assert_eq!(batch.base_offset, *next, "each record once and in order");
-                *next = batch.last_offset() + 1;
-            }
-        }
-    }
+/// The line, or the name of the error.
+fn or_error(code: i16, line: String) -> String {
+    unless(code, line).unwrap_or_else(|code| code.name().into())
 }
 
-/// Decodes a response frame and drops its header.
-fn decode<R: Decodable + HeaderVersion>(mut frame: Bytes, version: i16) -> R {
-    ResponseHeader::decode(&mut frame, R::header_version(version)).expect("a header");
-    R::decode(&mut frame, version).expect("a response")
-}
-
-fn produced(frame: Bytes) -> String {
-    let response: ProduceResponse = decode(frame, 11);
+fn produced(response: ProduceResponse) -> String {
     let part = &response.responses[0].partition_responses[0];
     let hint = response.node_endpoints.iter().map(|node| {
         let leader = part.current_leader.leader_id.0;
         format!(", {leader} leads, {} is {}:{}", node.node_id.0, node.host.as_str(), node.port)
     });
-    match ErrorCode(part.error_code) {
-        ErrorCode::NONE => format!("produced at {}", part.base_offset),
-        code => format!("{}{}", code.name(), hint.collect::<String>()),
-    }
-}
-
-fn grown(frame: Bytes) -> String {
-    let response: CreatePartitionsResponse = decode(frame, 3);
-    match ErrorCode(response.results[0].error_code) {
-        ErrorCode::NONE => "grown".into(),
-        code => code.name().into(),
-    }
-}
-
-fn committed(frame: Bytes) -> &'static str {
-    let response: OffsetCommitResponse = decode(frame, 8);
-    ErrorCode(response.topics[0].partitions[0].error_code).name()
-}
-
-fn ended(frame: Bytes) -> String {
-    let response: OffsetForLeaderEpochResponse = decode(frame, 4);
-    let part = &response.topics[0].partitions[0];
-    match ErrorCode(part.error_code) {
-        ErrorCode::NONE => format!("epoch {} ends at {}", part.leader_epoch, part.end_offset),
-        code => code.name().into(),
-    }
-}
-
-fn listed(frame: Bytes, with_epoch: bool) -> String {
-    let response: ListOffsetsResponse = decode(frame, 7);
-    let part = &response.topics[0].partitions[0];
-    match ErrorCode(part.error_code) {
-        ErrorCode::NONE if with_epoch => {
-            format!("the end is {}, of epoch {}", part.offset, part.leader_epoch)
-        }
-        ErrorCode::NONE => format!("found at {}", part.offset),
-        code => code.name().into(),
-    }
-}
-
-fn deleted(frame: Bytes) -> String {
-    let response: DeleteRecordsResponse = decode(frame, 2);
-    let part = &response.topics[0].partitions[0];
-    match ErrorCode(part.error_code) {
-        ErrorCode::NONE => format!("begins at {}", part.low_watermark),
-        code => code.name().into(),
-    }
-}
-
-fn fetched(frame: Bytes, from: i64) -> String {
-    let response: FetchResponse = decode(frame, 12);
-    let part = &response.responses[0].partitions[0];
-    let records = part.records.clone().unwrap_or_default();
-    let end = record_batch::batches(&records).last().map(|(_, batch)| batch.last_offset() + 1);
-    match (ErrorCode(part.error_code), end) {
-        (ErrorCode::NONE, Some(end)) => format!("fetched {from}..{end}"),
-        (ErrorCode::NONE, None) => format!("fetched nothing of {}", part.high_watermark),
-        (code, _) => code.name().to_string(),
-    }
-}
-
-fn open(shards: u16, disk: &mut Disk, now: Now) -> Shard<MemoryPage> {
-    let config = ShardConfig {
-        node: NodeId(0),
-        shard: ShardId(0),
-        shards,
-        groups: u32::from(shards),
-        cluster_id: "script".into(),
-        formed: vec![NodeId(0)],
-        directory: 1,
-        nodes: vec![NodeAddress { node: NodeId(0), host: "host".into(), port: 9092, directory: 0 }],
-        elsewhere: Vec::new(),
-        endpoints: Endpoints::unnamed("host", 9092),
-        data_directory: "/data".into(),
-        segment_bytes: SEGMENT_BYTES,
-        journal_cache_bytes: 1 << 20,
-        memory: MemorySizes::DEFAULT,
-        scrub_bytes_per_second: 0,
-        checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
-        journal_bytes: u64::MAX,
-        producer_epoch_max: hutong::limits::PRODUCER_EPOCH_MAX,
-        compaction_keys: 1000,
-        auto_create_topics: false,
-        default_partitions: 1,
-        initial_rebalance_delay_ms: 3000,
-        connections_max_idle: Some(Duration::from_secs(3600)),
-        seed: 1,
-        release: Release::this(),
-        formed_level: FeatureLevel::NEWEST,
-        marked_level: FeatureLevel::NEWEST,
-        access: AccessConfig::default(),
-    };
-    Shard::open(config, vec![disk.files()], disk, now).expect("it opens")
+    or_error(part.error_code, format!("produced at {}", part.base_offset))
+        + &hint.collect::<String>()
 }

@@ -1,11 +1,11 @@
 //! Tests requests that no correct client sends.
 
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::ProduceRequest;
 
-use crate::layouts::{FAR, Layout, NEAR, in_each};
-use crate::producer::{Producer, Protocol, produced, record, with_attributes};
-use crate::reader::COMMIT;
+use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::transactions::{
+    COMMIT, FAR, Layout, NEAR, Producer, Protocol, in_each, produced, record, with_attributes,
+};
 
 #[test]
 fn init_producer_id_checks_its_fields() {
@@ -100,7 +100,7 @@ fn a_batch_in_an_open_transaction_must_be_transactional_named_and_no_marker() {
             assert!(produced(&answer).is_err(), "{attributes:#x}, named: {is_named}");
         }
         let unanswered = producer.produce_request(cluster, &[FAR], &[record("bad")]).with_acks(0);
-        cluster.begin_call(0, 10, &unanswered).within(cluster, 20);
+        cluster.send(0, 10, &unanswered).within(cluster, 20);
         producer.commit(cluster);
         assert_eq!(cluster.written(FAR), ["a", COMMIT]);
     });
@@ -116,8 +116,7 @@ fn each_batch_of_a_request_is_judged_by_its_own_producer() {
             request
                 .topic_data
                 .extend(stranger.produce_request(cluster, &[FAR], &[record("bad")]).topic_data);
-            let call =
-                cluster.begin_call(0, producer.protocol.version::<ProduceRequest>(), &request);
+            let call = cluster.send(0, producer.protocol.version::<ProduceRequest>(), &request);
             call.within(cluster, 100).expect("an answer");
             assert_eq!(cluster.ends(FAR), (0, 0));
         }

@@ -1,17 +1,16 @@
 //! Tests transactions whose coordinator or member loses its leader.
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{EndTxnRequest, MetadataRequest};
+use kafka_protocol::messages::EndTxnRequest;
 
-use crate::calls::{PATIENCE_MS, text};
-use crate::faults::{COORDINATOR, MEMBER};
-use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, THIRD, in_each};
-use crate::producer::{Producer, Protocol, produced, record};
-use crate::reader::{ABORT, COMMIT, Isolation, NOTHING};
-use crate::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::shard::input::{Input, IoFailure};
 use hutong::shard::output::Output;
+use hutong_testkit::requests::metadata;
+use hutong_testkit::transactions::{
+    ABORT, ALL, COMMIT, COORDINATOR, FAR, Isolation, LAYOUTS, Layout, MEMBER, NEAR, NOTHING,
+    Producer, Protocol, THIRD, in_each, produced, record,
+};
+use hutong_testkit::{Cluster, PATIENCE_MS};
 
 /// Whether a client asks again, because it has no answer or this one.
 fn is_retried(code: Option<i16>) -> bool {
@@ -222,9 +221,9 @@ fn a_deposed_coordinator_that_does_not_know_it_answers_nothing_final() {
         producer.send(cluster, FAR, "c");
         cluster.pause(COORDINATOR, false);
         let version = producer.protocol.version::<EndTxnRequest>();
-        let ends = [true, false]
-            .map(|it| cluster.begin_call(COORDINATOR, version, &producer.end_request(it)));
-        let init = cluster.begin_call(COORDINATOR, 4, &producer.init_request());
+        let ends =
+            [true, false].map(|it| cluster.send(COORDINATOR, version, &producer.end_request(it)));
+        let init = cluster.send(COORDINATOR, 4, &producer.init_request());
         assert_eq!(init.within(cluster, 5), None, "it believes that it leads");
         assert!(is_retried(init.within(cluster, 2000).map(|answer| answer.error_code)));
         for end in ends {
@@ -278,8 +277,7 @@ fn trap_24_a_commit_on_a_failing_disk_gets_no_answer_that_may_be_wrong() {
 #[test]
 fn trap_26_a_topic_is_known_at_each_moment_of_a_failover() {
     let cluster = &mut Layout::Nodes.start();
-    let topic = MetadataRequestTopic::default().with_name(Some(text("t")));
-    let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+    let request = metadata(&["t"]);
     // Node 0 leads the catalog. After its start, it must not answer from an empty one.
     cluster.kill(0);
     for node in [1, 0] {

@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 
 use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::PRODUCER_EPOCH_MAX;
-
-use crate::faults::COORDINATOR;
-use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, in_each};
-use crate::producer::{Producer, Protocol};
-use crate::reader::{ABORT, COMMIT};
-use crate::rig::Cluster;
+use hutong_testkit::Cluster;
+use hutong_testkit::transactions::{
+    ABORT, COMMIT, COORDINATOR, FAR, LAYOUTS, Layout, NEAR, Producer, Protocol, in_each,
+};
 
 /// The highest epoch in most of these tests.
 const FEW: i16 = 4;

@@ -2,11 +2,11 @@
 
 use kafka_protocol::messages::EndTxnRequest;
 
-use crate::faults::{COORDINATOR, MEMBER};
-use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, THIRD, in_each};
-use crate::producer::{Producer, Protocol, produced, record};
-use crate::reader::{ABORT, COMMIT, NOTHING};
 use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::transactions::{
+    ABORT, COMMIT, COORDINATOR, FAR, LAYOUTS, Layout, MEMBER, NEAR, NOTHING, Producer, Protocol,
+    THIRD, in_each, produced, record,
+};
 
 #[test]
 fn trap_01_a_late_end_does_not_end_the_next_transaction() {
@@ -18,12 +18,11 @@ fn trap_01_a_late_end_does_not_end_the_next_transaction() {
             assert_eq!(producer.try_end(cluster, commit), Ok(()));
             producer.send(cluster, FAR, "b");
             let version = producer.protocol.version::<EndTxnRequest>();
-            let answer =
-                cluster.begin_call_on(coordinator, slow, version, &late).within(cluster, 50);
+            let answer = cluster.send_on(slow, version, &late).within(cluster, 50);
             let code = answer.map(|answer| ErrorCode(answer.error_code));
             match producer.protocol {
                 Protocol::V1 => {
-                    assert!(code.is_none() && cluster.hung_up(coordinator, slow), "{code:?}")
+                    assert!(code.is_none() && cluster.hung_up(slow), "{code:?}")
                 }
                 Protocol::V2 => assert_eq!(code, Some(ErrorCode::PRODUCER_FENCED)),
             }
@@ -41,10 +40,10 @@ fn trap_01_a_late_add_begins_no_transaction() {
     let slow = [(); 2].map(|()| cluster.new_connection(COORDINATOR));
     producer.send(cluster, FAR, "a");
     producer.commit(cluster);
-    cluster.send_on(COORDINATOR, slow[0], 3, &producer.add_request(&[FAR]));
-    cluster.send_on(COORDINATOR, slow[1], 3, &producer.add_offsets_request("readers"));
+    cluster.send_on(slow[0], 3, &producer.add_request(&[FAR]));
+    cluster.send_on(slow[1], 3, &producer.add_offsets_request("readers"));
     cluster.run_ms(20);
-    assert_eq!(slow.map(|connection| cluster.hung_up(COORDINATOR, connection)), [true; 2]);
+    assert_eq!(slow.map(|connection| cluster.hung_up(connection)), [true; 2]);
     assert_eq!(cluster.state_of(&producer), "CompleteCommit");
 }
 
@@ -60,7 +59,7 @@ fn trap_01_a_late_end_is_refused_by_a_leader_that_was_away_meanwhile() {
     producer.send(cluster, FAR, "b");
     cluster.hand_over(NEAR, COORDINATOR);
     for connection in slow {
-        cluster.send_on(COORDINATOR, connection, 3, &producer.end_request(true));
+        cluster.send_on(connection, 3, &producer.end_request(true));
         cluster.run_ms(20);
     }
     producer.abort(cluster);
@@ -75,7 +74,7 @@ fn a_client_may_end_an_inherited_transaction_over_its_old_connection() {
     producer.send(cluster, FAR, "a");
     cluster.hand_over(NEAR, 0);
     for expected in [ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, ErrorCode::NONE] {
-        let answer = cluster.begin_call_on(0, old, 3, &producer.end_request(true)).answer(cluster);
+        let answer = cluster.send_on(old, 3, &producer.end_request(true)).answer(cluster);
         assert_eq!(ErrorCode(answer.error_code), expected);
     }
 }

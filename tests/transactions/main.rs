@@ -5,24 +5,16 @@
 //! which brokers are known to make isn't made here.
 
 mod bad_input;
-mod calls;
 mod deaths;
 mod epochs;
-mod faults;
 mod late;
-mod layouts;
 mod model;
 mod offsets;
 mod operators;
 mod outcomes;
 mod placement;
-mod producer;
-mod reader;
 mod reading;
 mod restores;
-#[path = "../cluster/rig/mod.rs"]
-#[allow(dead_code, reason = "the tests of clusters use more of it")]
-mod rig;
 mod sequences;
 mod settings;
 mod settled;

@@ -5,11 +5,9 @@
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::layouts::{ALL, Layout};
-use crate::producer::{Producer, Protocol};
-use crate::reader::{ABORT, COMMIT};
-use crate::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::Cluster;
+use hutong_testkit::transactions::{ABORT, ALL, COMMIT, Layout, Producer, Protocol};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -74,7 +72,7 @@ impl Model {
         let is_v2 = id.producer.protocol == Protocol::V2;
         let first = id.producer.ask_coordinator(cluster, &id.producer.end_request(commits[0]));
         let second = id.producer.end_request(commits[1]);
-        cluster.send_on(first.node, first.connection, if is_v2 { 5 } else { 3 }, &second);
+        cluster.send_on(first.connection, if is_v2 { 5 } else { 3 }, &second);
         for commit in commits {
             // Version 2 may abort a transaction that has nothing.
             if !id.open.is_empty() || is_v2 && !commit && id.last.is_none() {
@@ -169,5 +167,5 @@ fn trap_11_ends_and_beginnings_are_decided_in_the_order_of_their_arrival() {
 #[test]
 #[ignore = "300 clusters; tests/full runs it"]
 fn trap_11_in_many_cases_and_on_three_nodes() {
-    compare(&crate::layouts::LAYOUTS, 300);
+    compare(&hutong_testkit::transactions::LAYOUTS, 300);
 }

@@ -2,13 +2,14 @@
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 
-use crate::calls::text;
-use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, THIRD, in_each};
-use crate::producer::{Producer, Protocol};
-use crate::rig::Cluster;
 use consumers::{Consumers, Member};
 use hutong::coordinator::Store;
 use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::text;
+use hutong_testkit::transactions::{
+    FAR, LAYOUTS, Layout, NEAR, Producer, Protocol, THIRD, in_each,
+};
 
 mod consumers;
 
@@ -169,7 +170,7 @@ fn a_member_that_is_replaced_while_its_request_waits_for_the_coordinator_stages_
     let (paused, coordinator) = (cluster.leader_of(NEAR), cluster.leader_of(FAR));
     cluster.pause(paused, true);
     let request = member.signs(producer.offset_request(&group.0, NEAR, 5));
-    let call = cluster.begin_call(coordinator, 5, &request);
+    let call = cluster.send(coordinator, 5, &request);
     assert!(call.within(cluster, 50).is_none());
     group.join(cluster, "a", "").answer(cluster);
     cluster.pause(paused, false);

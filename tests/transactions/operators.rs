@@ -1,76 +1,35 @@
 //! Tests the requests by which operators find transactions and abort them.
 
-use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
-use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic,
-};
-use kafka_protocol::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest,
-    WriteTxnMarkersRequest,
-};
 
-use crate::calls::{text, unless};
-use crate::faults::{COORDINATOR, MEMBER};
-use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, Partition, in_each};
-use crate::producer::{Producer, Protocol};
-use crate::reader::{ABORT, COMMIT};
-use crate::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::requests::{describe_producers, text};
+use hutong_testkit::transactions::{
+    ABORT, ALL, COMMIT, COORDINATOR, FAR, LAYOUTS, Layout, MEMBER, NEAR, Partition, Producer,
+    Protocol, in_each, marker_request,
+};
+use hutong_testkit::{Cluster, unless};
 
-impl Cluster {
-    /// The state of a transactional id, as its coordinator describes it.
-    pub fn describe(&mut self, id: &str) -> TransactionState {
-        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id)]);
-        let node = self.coordinator_of(id);
-        self.call(node, 0, &request).transaction_states.remove(0)
-    }
-
-    /// The state of a producer's transactional id, by Kafka's name.
-    pub fn state_of(&mut self, producer: &Producer) -> String {
-        self.describe(&producer.name).transaction_state.to_string()
-    }
-
-    /// Asks a partition's leader for a marker, as `kafka-transactions.sh abort` does.
-    pub fn write_marker(
-        &mut self,
-        of: &Producer,
-        to: Partition,
-        commit: bool,
-    ) -> Result<(), ErrorCode> {
-        let node = self.leader_of(to);
-        let answer = self.call(node, 1, &marker_request(of, to, commit));
-        unless(answer.markers[0].topics[0].partitions[0].error_code, ())
-    }
-
-    fn producers(&mut self, node: usize, of: Partition) -> Result<Vec<ProducerState>, ErrorCode> {
-        let topic =
-            TopicRequest::default().with_name(text(of.0)).with_partition_indexes(vec![of.1]);
-        let request = DescribeProducersRequest::default().with_topics(vec![topic]);
-        let partition = self.call(node, 0, &request).topics.remove(0).partitions.remove(0);
-        unless(partition.error_code, partition.active_producers)
-    }
-
-    /// The ids that all brokers list together, sorted.
-    fn list(&mut self, request: ListTransactionsRequest) -> Vec<String> {
-        let answers = (0..self.node_count()).map(|node| self.call(node, 2, &request));
-        let states =
-            answers.flat_map(|it| unless(it.error_code, it.transaction_states).expect("a list"));
-        let mut ids: Vec<_> = states.map(|state| state.transactional_id.to_string()).collect();
-        ids.sort();
-        ids
-    }
+fn producers(
+    cluster: &mut Cluster,
+    node: usize,
+    of: Partition,
+) -> Result<Vec<ProducerState>, ErrorCode> {
+    let mut request = describe_producers(&[of.0]);
+    request.topics[0].partition_indexes = vec![of.1];
+    let partition = cluster.call(node, 0, &request).topics.remove(0).partitions.remove(0);
+    unless(partition.error_code, partition.active_producers)
 }
 
-fn marker_request(of: &Producer, to: Partition, commit: bool) -> WriteTxnMarkersRequest {
-    let topic = WritableTxnMarkerTopic::default().with_name(text(to.0));
-    let marker = WritableTxnMarker::default()
-        .with_producer_id(of.id.into())
-        .with_producer_epoch(of.epoch)
-        .with_transaction_result(commit)
-        .with_topics(vec![topic.with_partition_indexes(vec![to.1])]);
-    WriteTxnMarkersRequest::default().with_markers(vec![marker])
+/// The ids that all brokers list together, sorted.
+fn list(cluster: &mut Cluster, request: ListTransactionsRequest) -> Vec<String> {
+    let answers = (0..cluster.node_count()).map(|node| cluster.call(node, 2, &request));
+    let states =
+        answers.flat_map(|it| unless(it.error_code, it.transaction_states).expect("a list"));
+    let mut ids: Vec<_> = states.map(|state| state.transactional_id.to_string()).collect();
+    ids.sort();
+    ids
 }
 
 #[test]
@@ -85,12 +44,11 @@ fn an_abort_by_id_that_comes_after_the_commit_is_refused_and_fences_nobody() {
         // A producer that changes to version 2 may abort before it has written anything.
         let own = cluster.new_connection(0);
         let first = if producer.protocol == Protocol::V1 { 3 } else { 5 };
-        let ended =
-            cluster.begin_call_on(0, own, first, &producer.end_request(true)).answer(cluster);
+        let ended = cluster.send_on(own, first, &producer.end_request(true)).answer(cluster);
         if producer.protocol == Protocol::V2 {
             producer.go_on_as(ended.producer_id.0, ended.producer_epoch);
         }
-        let abort = cluster.begin_call_on(0, own, 5, &producer.end_request(false));
+        let abort = cluster.send_on(own, 5, &producer.end_request(false));
         assert_eq!((ended.error_code, abort.answer(cluster).error_code), (0, 0));
     });
 }
@@ -135,14 +93,14 @@ fn the_brokers_together_list_each_id_once_and_apply_all_filters() {
         let all = ListTransactionsRequest::default;
         let in_state = |state| all().with_state_filters(vec![text(state)]);
         let like = |pattern| all().with_transactional_id_pattern(Some(text(pattern)));
-        assert_eq!(cluster.list(all()), names);
-        assert_eq!(cluster.list(in_state("Ongoing")), names[2..]);
-        assert_eq!(cluster.list(in_state("Ongoing").with_duration_filter(500)), ["open-long"]);
-        assert_eq!(cluster.list(all().with_producer_id_filters(vec![idle.id.into()])), ["idle"]);
-        assert_eq!(cluster.list(like("open-.*")), names[2..]);
-        assert_eq!(cluster.list(like("")), names);
-        assert!(cluster.list(like("open")).is_empty(), "a pattern is for the whole id");
-        assert!(cluster.list(in_state("Asleep")).is_empty());
+        assert_eq!(list(cluster, all()), names);
+        assert_eq!(list(cluster, in_state("Ongoing")), names[2..]);
+        assert_eq!(list(cluster, in_state("Ongoing").with_duration_filter(500)), ["open-long"]);
+        assert_eq!(list(cluster, all().with_producer_id_filters(vec![idle.id.into()])), ["idle"]);
+        assert_eq!(list(cluster, like("open-.*")), names[2..]);
+        assert_eq!(list(cluster, like("")), names);
+        assert!(list(cluster, like("open")).is_empty(), "a pattern is for the whole id");
+        assert!(list(cluster, in_state("Asleep")).is_empty());
         assert_eq!(cluster.call(0, 0, &in_state("Asleep")).unknown_state_filters.len(), 1);
         assert!(cluster.call(0, 0, &in_state("PrepareAbort")).unknown_state_filters.is_empty());
         assert_eq!(
@@ -159,17 +117,17 @@ fn a_partition_tells_where_the_open_transaction_of_each_producer_begins() {
         other.send(cluster, FAR, "a");
         assert_eq!(["b", "c"].map(|value| producer.send(cluster, FAR, value)), [1, 2]);
         other.commit(cluster);
-        let states = cluster.producers(MEMBER, FAR).expect("it leads");
+        let states = producers(cluster, MEMBER, FAR).expect("it leads");
         let told = [&producer, &other].map(|producer| {
             let state = states.iter().find(|it| it.producer_id.0 == producer.id).expect("listed");
             (state.last_sequence, state.current_txn_start_offset)
         });
         assert_eq!(told, [(1, 1), (0, -1)]);
-        assert_eq!(cluster.producers(COORDINATOR, NEAR), Ok(vec![]));
-        assert_eq!(cluster.producers(COORDINATOR, FAR), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+        assert_eq!(producers(cluster, COORDINATOR, NEAR), Ok(vec![]));
+        assert_eq!(producers(cluster, COORDINATOR, FAR), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         for unknown in [("t", 3), ("t", -1), ("unknown", 0)] {
             assert_eq!(
-                cluster.producers(COORDINATOR, unknown),
+                producers(cluster, COORDINATOR, unknown),
                 Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
             );
         }
@@ -183,7 +141,7 @@ fn a_producer_has_the_coordinator_s_epoch_from_its_first_marker_on() {
         let epochs = |cluster: &mut Cluster| {
             cluster.run_ms(500);
             let told =
-                (0..cluster.node_count()).filter_map(|node| cluster.producers(node, FAR).ok());
+                (0..cluster.node_count()).filter_map(|node| producers(cluster, node, FAR).ok());
             told.map(|states| states[0].coordinator_epoch).collect::<Vec<_>>()
         };
         producer.send(cluster, FAR, "a");

@@ -1,11 +1,12 @@
 //! Tests what commits and aborts write, and how many entries and how much time they take.
 
-use kafka_protocol::messages::{DeleteTopicsRequest, ProduceRequest};
+use kafka_protocol::messages::ProduceRequest;
 
-use crate::calls::text;
-use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, Partition, THIRD, in_each};
-use crate::producer::{Protocol, produced, record};
-use crate::reader::{ABORT, COMMIT};
+use hutong_testkit::requests::delete_topics;
+use hutong_testkit::transactions::{
+    ABORT, ALL, COMMIT, FAR, LAYOUTS, Layout, NEAR, Partition, Protocol, THIRD, in_each, produced,
+    record,
+};
 
 #[test]
 fn all_partitions_get_the_same_outcome() {
@@ -91,8 +92,8 @@ fn trap_29_a_deleted_topic_keeps_no_transaction_from_ending() {
         cluster.run_ms(10);
         assert_eq!(doomed.map(|to| producer.send(cluster, to, "gone")), [0; 3]);
         producer.send(cluster, FAR, "a");
-        let delete = DeleteTopicsRequest::default().with_topic_names(vec![text("doomed")]);
-        assert_eq!(cluster.call(0, 5, &delete.with_timeout_ms(1000)).responses[0].error_code, 0);
+        let delete = delete_topics(5, &["doomed"]);
+        assert_eq!(cluster.call(0, 5, &delete).responses[0].error_code, 0);
         // The new topic has nothing to do with the transaction.
         cluster.create_topic_at(0, "doomed", 3);
         producer.commit(cluster);
@@ -114,7 +115,7 @@ fn trap_30_a_transactional_batch_is_answered_only_when_it_is_durable() {
             let request = producer.produce_request(cluster, &[FAR], &[record("b")]).with_acks(acks);
             let (node, version) =
                 (cluster.leader_of(FAR), producer.protocol.version::<ProduceRequest>());
-            let calls = [(); 2].map(|()| cluster.begin_call(node, version, &request));
+            let calls = [(); 2].map(|()| cluster.send(node, version, &request));
             for call in &calls {
                 assert_eq!(call.within(cluster, 100), None, "acks={acks}");
             }

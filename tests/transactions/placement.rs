@@ -1,22 +1,16 @@
 //! Tests transactions whose groups have no node in common, move, or are lost.
 
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
-
-use crate::calls::text;
-use crate::faults::COORDINATOR;
-use crate::layouts::{ALL, FAR, Layout, NEAR, Partition, in_each};
-use crate::producer::{Producer, Protocol};
-use crate::reader::{ABORT, COMMIT};
-use crate::rig::Cluster;
 use hutong::model::ids::NodeId;
 use hutong::shard::peers::visit::Change;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::{create_topic, delete_topics};
+use hutong_testkit::transactions::{
+    ABORT, ALL, COMMIT, COORDINATOR, FAR, Layout, NEAR, Partition, Producer, Protocol, in_each,
+};
 
 /// A partition whose only replica is on another node than the coordinator's leader.
 fn lone_partition(cluster: &mut Cluster) -> Partition {
-    let topic = CreatableTopic::default().with_name(text("lone")).with_num_partitions(3);
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![topic.with_replication_factor(1)]);
+    let request = create_topic("lone", 3, 1, &[]);
     assert_eq!(cluster.call(0, 7, &request.with_timeout_ms(5000)).topics[0].error_code, 0);
     cluster.run_ms(500);
     (0..3)
@@ -49,11 +43,8 @@ fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_node_is_remov
         let node = cluster.leader_of(lone);
         cluster.kill(node);
         cluster.elect();
-        let delete = DeleteTopicsRequest::default().with_topic_names(vec![text("lone")]);
-        assert_eq!(
-            cluster.call(COORDINATOR, 5, &delete.with_timeout_ms(5000)).responses[0].error_code,
-            0
-        );
+        let delete = delete_topics(5, &["lone"]).with_timeout_ms(5000);
+        assert_eq!(cluster.call(COORDINATOR, 5, &delete).responses[0].error_code, 0);
         assert_eq!(
             cluster.change(COORDINATOR, Change::Remove { node: NodeId(node as u32) }),
             Ok(())

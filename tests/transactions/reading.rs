@@ -1,29 +1,26 @@
 //! Tests what readers of committed records get from Fetch and ListOffsets.
 
-#[path = "../common/fetch_session.rs"]
-mod fetch_session;
-
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use kafka_protocol::records::{Record, RecordBatchDecoder};
 use proptest::prelude::*;
 
-use crate::calls::{Call, text};
-use crate::layouts::{Layout, Partition, THIRD, in_each};
-use crate::producer::{Producer, Protocol, produced, record};
-use crate::reader::Isolation::{self, Committed, Uncommitted};
-use crate::reader::{NOTHING, fetch_request, values_in};
-use crate::rig::Cluster;
-use fetch_session::{in_session, news};
 use hutong::kafka::control_batch::Marker;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch::{NewRecord, batches};
 use hutong::model::ids::RaftGroupId;
+use hutong_testkit::fetch_session::{in_session, news};
+use hutong_testkit::requests::list_offsets_at;
+use hutong_testkit::transactions::Isolation::{self, Committed, Uncommitted};
+use hutong_testkit::transactions::{
+    Layout, NOTHING, Partition, Producer, Protocol, THIRD, fetch_request, in_each, produced,
+    record, values_in,
+};
+use hutong_testkit::{Call, Cluster};
 
-/// The partition of all these tests. The rig's plain clients use it, too.
+/// The partition of all these tests. The kit's plain clients use it, too.
 const HERE: Partition = THIRD;
 const LATEST: i64 = -1;
 const LARGEST_TIMESTAMP: i64 = -3;
@@ -110,7 +107,7 @@ fn read_in_steps(cluster: &mut Cluster, mut from: i64, bytes: i32) -> (Vec<i64>,
     let (mut all, mut sizes) = (Vec::new(), Vec::new());
     loop {
         let request = fetch_request(HERE, from, Committed).with_max_bytes(bytes);
-        let call = cluster.begin_call(0, if from % 2 == 0 { 4 } else { 12 }, &request);
+        let call = cluster.send(0, if from % 2 == 0 { 4 } else { 12 }, &request);
         let answer = answered(cluster, &call).expect("an answer");
         assert_eq!(answer.error_code, 0);
         let (offsets, next) = delivered(&answer, from);
@@ -126,7 +123,7 @@ fn read_in_steps(cluster: &mut Cluster, mut from: i64, bytes: i32) -> (Vec<i64>,
 
 fn long_poll(cluster: &mut Cluster, from: i64, bytes_min: i32) -> Call<FetchRequest> {
     let request = fetch_request(HERE, from, Committed).with_min_bytes(bytes_min);
-    let call = cluster.begin_call(0, 12, &request.with_max_wait_ms(500_000));
+    let call = cluster.send(0, 12, &request.with_max_wait_ms(500_000));
     assert_eq!(answered(cluster, &call), None);
     call
 }
@@ -137,9 +134,7 @@ fn answered(cluster: &mut Cluster, call: &Call<FetchRequest>) -> Option<Partitio
 
 /// The answers of ListOffsets to a reader of committed records, and to one of all records.
 fn listed(cluster: &mut Cluster, timestamp: i64) -> [i64; 2] {
-    let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(text("t")).with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default().with_topics(vec![topic]);
+    let request = list_offsets_at(&["t"], timestamp);
     [Committed, Uncommitted].map(|isolation: Isolation| {
         let answer = cluster.call(0, 7, &request.clone().with_isolation_level(isolation as i8));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
@@ -175,7 +170,7 @@ fn a_fetch_session_is_told_each_move_of_the_stable_offset() {
     let committed = |request: FetchRequest| request.with_isolation_level(Committed as i8);
     let id = cluster.call(0, 12, &committed(in_session(0, 0, &[(0, 0)]))).session_id;
     // The record wakes the partition during the long poll, but only the marker may end that.
-    let call = cluster.begin_call(0, 12, &committed(in_session(id, 1, &[])).with_max_wait_ms(9000));
+    let call = cluster.send(0, 12, &committed(in_session(id, 1, &[])).with_max_wait_ms(9000));
     assert!(call.within(cluster, 5).is_none());
     producer.send(cluster, HERE, "committed");
     assert!(call.within(cluster, 50).is_none());
@@ -204,7 +199,7 @@ fn trap_15_no_step_of_a_failover_or_restart_shows_an_open_or_aborted_record() {
     let watch = |cluster: &mut Cluster| {
         let is_served = (0..20_000).any(|_| {
             let nodes = Vec::from_iter(cluster.shards().map(|(node, _)| node));
-            let ask = |node| cluster.begin_call(node, 12, &fetch_request(HERE, 0, Committed));
+            let ask = |node| cluster.send(node, 12, &fetch_request(HERE, 0, Committed));
             let calls = Vec::from_iter(nodes.into_iter().map(ask));
             let mut answers = calls.iter().filter_map(|call| answered(cluster, call));
             let Some(answer) = answers.find(|it| it.error_code == 0) else { return false };

@@ -1,49 +1,47 @@
 //! Tests a node whose journals end at different moments, after a backup or as the last node.
 
-use kafka_protocol::messages::{DeleteTopicsRequest, InitProducerIdRequest};
+use kafka_protocol::messages::InitProducerIdRequest;
 
-use crate::calls::text;
-use crate::layouts::{ALL, FAR, Layout, NEAR, Partition, THIRD, in_each};
-use crate::producer::{Producer, Protocol, produced};
-use crate::reader::{ABORT, COMMIT, NOTHING};
-use crate::rig::Cluster;
-use crate::rig::clients::produce_request;
-use crate::rig::mending::GroupCopy;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::kafka::record_batch;
 use hutong::model::ids::NodeId;
 use hutong::model::release::FeatureLevel;
 use hutong::shard::peers::visit::Change;
+use hutong_testkit::requests::{delete_topics, produce_request};
+use hutong_testkit::transactions::{
+    ABORT, ALL, COMMIT, FAR, Layout, NEAR, NOTHING, Partition, Producer, Protocol, THIRD, in_each,
+    produced,
+};
+use hutong_testkit::{Cluster, GroupCopy};
 
 /// The first is backed up, and node 0 is the last node of the second.
 const BOTH_WAYS: [Layout; 2] = [Layout::OneShard, Layout::Nodes];
 
-impl Cluster {
-    /// Copies what node 0 has of a partition's group.
-    fn copy_beside(&mut self, partition: Partition) -> GroupCopy {
-        self.run_ms(20);
-        self.copy_group(0, self.group_of(partition))
-    }
+/// Copies what node 0 has of a partition's group.
+fn copy_beside(cluster: &mut Cluster, partition: Partition) -> GroupCopy {
+    cluster.run_ms(20);
+    cluster.copy_group(0, cluster.group_of(partition))
+}
 
-    /// Goes on with node 0 alone, of which these groups are older than the others.
-    fn restore(&mut self, older: impl IntoIterator<Item = GroupCopy>) {
-        self.run_ms(20);
-        (0..self.node_count()).for_each(|node| self.kill(node));
-        older.into_iter().for_each(|copy| self.put_group_back(0, copy));
-        let alone = if self.node_count() == 1 { self.restore_copy(0) } else { self.leave_alone(0) };
-        alone.expect("it has the catalog");
-        self.restart(0);
-        self.elect();
-    }
+/// Goes on with node 0 alone, of which these groups are older than the others.
+fn restore(cluster: &mut Cluster, older: impl IntoIterator<Item = GroupCopy>) {
+    cluster.run_ms(20);
+    (0..cluster.node_count()).for_each(|node| cluster.kill(node));
+    older.into_iter().for_each(|copy| cluster.put_group_back(0, copy));
+    let alone =
+        if cluster.node_count() == 1 { cluster.restore_copy(0) } else { cluster.leave_alone(0) };
+    alone.expect("it has the catalog");
+    cluster.restart(0);
+    cluster.elect();
+}
 
-    /// The committed offset of a consumer group, and whether another one is staged.
-    fn offset_of(&self, group: &str, (topic, number): Partition) -> (Option<i64>, bool) {
-        let (catalog, groups) = (self.catalog(), self.shard(0).expect("it runs").groups());
-        let key = catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].key;
-        let store = &groups.get(catalog.coordinator_of(group)).unwrap().log.stores.consumer_groups;
-        let offset = store.group(group).and_then(|group| group.offsets.get(&key));
-        (offset.map(|it| it.offset), store.staged_bytes() > 0)
-    }
+/// The committed offset of a consumer group, and whether another one is staged.
+fn offset_of(cluster: &Cluster, group: &str, (topic, number): Partition) -> (Option<i64>, bool) {
+    let (catalog, groups) = (cluster.catalog(), cluster.shard(0).expect("it runs").groups());
+    let key = catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].key;
+    let store = &groups.get(catalog.coordinator_of(group)).unwrap().log.stores.consumer_groups;
+    let offset = store.group(group).and_then(|group| group.offsets.get(&key));
+    (offset.map(|it| it.offset), store.staged_bytes() > 0)
 }
 
 #[test]
@@ -54,12 +52,12 @@ fn a_coordinator_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
         let cluster =
             &mut layout.start_with(|it| (it.formed_level, it.marked_level) = (level, level));
         let mut old = Producer::start(cluster, Protocol::V2);
-        let coordinator = cluster.copy_beside(NEAR);
+        let coordinator = copy_beside(cluster, NEAR);
         for _ in 0..3 {
             old.send(cluster, FAR, "old");
             old.commit(cluster);
         }
-        cluster.restore([coordinator]);
+        restore(cluster, [coordinator]);
         let mut new = Producer::start(cluster, Protocol::V2);
         for _ in 0..3 {
             new.send(cluster, FAR, "new");
@@ -73,18 +71,19 @@ fn a_coordinator_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
 #[test]
 fn a_new_commit_does_not_commit_what_an_earlier_producer_has_aborted() {
     in_each(&BOTH_WAYS, |cluster, mut old| {
-        let (coordinator, readers) = (cluster.copy_beside(NEAR), cluster.id_beside(FAR, "readers"));
+        let (coordinator, readers) =
+            (copy_beside(cluster, NEAR), cluster.id_beside(FAR, "readers"));
         old.send(cluster, FAR, "aborted");
         assert_eq!(old.try_stage(cluster, &old.offset_request(&readers, FAR, 1)), Ok(()));
-        let member = cluster.copy_beside(FAR);
+        let member = copy_beside(cluster, FAR);
         old.abort(cluster);
-        cluster.restore([coordinator, member]);
+        restore(cluster, [coordinator, member]);
         let mut new = Producer::start(cluster, Protocol::V1);
         new.try_add(cluster, &[FAR]).expect("it is added");
         new.send(cluster, NEAR, "new");
         new.commit(cluster);
         assert_eq!(cluster.written(FAR), ["aborted", ABORT]);
-        assert_eq!(cluster.offset_of(&readers, FAR), (None, false));
+        assert_eq!(offset_of(cluster, &readers, FAR), (None, false));
     });
 }
 
@@ -92,9 +91,9 @@ fn a_new_commit_does_not_commit_what_an_earlier_producer_has_aborted() {
 fn an_open_transaction_is_aborted_at_once_and_its_producer_is_fenced() {
     in_each(&BOTH_WAYS, |cluster, mut old| {
         assert_eq!(ALL.map(|to| old.send(cluster, to, "a")), [0; 3]);
-        let member = cluster.copy_beside(FAR);
+        let member = copy_beside(cluster, FAR);
         old.send(cluster, FAR, "only the lost journal has this");
-        cluster.restore([member]);
+        restore(cluster, [member]);
         assert_eq!(ALL.map(|of| cluster.written(of)), [["a", ABORT]; 3]);
         let unknown = ErrorCode::INVALID_PRODUCER_ID_MAPPING;
         assert_eq!(old.try_end(cluster, true), Err(unknown));
@@ -111,13 +110,13 @@ fn a_commit_that_any_journal_knows_of_is_completed() {
             assert_eq!(ALL.map(|to| producer.send(cluster, to, "a")), [0; 3]);
             let offset = producer.offset_request(&readers, FAR, 1);
             assert_eq!(producer.try_stage(cluster, &offset), Ok(()));
-            let older = behind.map(|partition| cluster.copy_beside(partition));
+            let older = behind.map(|partition| copy_beside(cluster, partition));
             producer.commit(cluster);
             // The state of the id has no trace of the commit after this.
             Producer::start(cluster, producer.protocol);
-            cluster.restore(older);
+            restore(cluster, older);
             assert_eq!(ALL.map(|of| cluster.written(of)), [["a", COMMIT]; 3]);
-            assert_eq!(cluster.offset_of(&readers, FAR), (Some(1), false));
+            assert_eq!(offset_of(cluster, &readers, FAR), (Some(1), false));
         });
     }
 }
@@ -126,9 +125,9 @@ fn a_commit_that_any_journal_knows_of_is_completed() {
 fn an_id_that_its_coordinator_does_not_know_yet_starts_after_its_transaction_has_ended() {
     for layout in BOTH_WAYS {
         let cluster = &mut layout.start();
-        let coordinator = cluster.copy_beside(NEAR);
+        let coordinator = copy_beside(cluster, NEAR);
         Producer::start(cluster, Protocol::V2).send(cluster, FAR, "orphan");
-        cluster.restore([coordinator]);
+        restore(cluster, [coordinator]);
         Producer::start(cluster, Protocol::V2);
         assert_eq!(cluster.written(FAR), ["orphan", ABORT]);
     }
@@ -138,7 +137,7 @@ fn an_id_that_its_coordinator_does_not_know_yet_starts_after_its_transaction_has
 fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice() {
     for layout in BOTH_WAYS {
         let cluster = &mut layout.start();
-        let (catalog, readers) = (cluster.copy_beside(THIRD), cluster.id_beside(FAR, "readers"));
+        let (catalog, readers) = (copy_beside(cluster, THIRD), cluster.id_beside(FAR, "readers"));
         // No catalog has given out the second one.
         for id in [7_000_000, i64::MAX] {
             let producer = record_batch::Producer { id, epoch: 0, base_sequence: 0 };
@@ -153,12 +152,12 @@ fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice(
         let offset = producer.offset_request(&readers, ("lost", 0), 5);
         assert_eq!(producer.try_stage(cluster, &offset), Ok(()));
         producer.commit(cluster);
-        cluster.restore([catalog]);
+        restore(cluster, [catalog]);
         let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
         let id = cluster.call(0, 4, &idempotent).producer_id.0;
         assert!((7_000_001..9_000_000).contains(&id), "{id}");
         cluster.create_topic_at(0, "new", 1);
-        assert_eq!(cluster.offset_of(&readers, ("new", 0)), (None, false));
+        assert_eq!(offset_of(cluster, &readers, ("new", 0)), (None, false));
     }
 }
 
@@ -167,24 +166,21 @@ fn a_catalog_that_is_behind_a_deletion_brings_back_no_transaction_without_a_mark
     for commits_again in [false, true] {
         in_each(&BOTH_WAYS, |cluster, mut producer| {
             cluster.create_topic_at(0, "doomed", 3);
-            let catalog = cluster.copy_beside(THIRD);
+            let catalog = copy_beside(cluster, THIRD);
             let mut all = (0..3).map(|number| ("doomed", number));
             let doomed = all.find(|it| cluster.group_of(*it) == cluster.group_of(FAR)).unwrap();
             assert_eq!([doomed, FAR].map(|to| producer.send(cluster, to, "a")), [0; 2]);
-            let delete = DeleteTopicsRequest::default().with_topic_names(vec![text("doomed")]);
-            assert_eq!(
-                cluster.call(0, 5, &delete.with_timeout_ms(1000)).responses[0].error_code,
-                0
-            );
+            let delete = delete_topics(5, &["doomed"]);
+            assert_eq!(cluster.call(0, 5, &delete).responses[0].error_code, 0);
             cluster.run_ms(20);
             producer.abort(cluster);
             let mut older = vec![catalog];
             if commits_again {
                 producer.send(cluster, FAR, "b");
-                older.push(cluster.copy_beside(FAR));
+                older.push(copy_beside(cluster, FAR));
                 producer.commit(cluster);
             }
-            cluster.restore(older);
+            restore(cluster, older);
             assert_eq!(cluster.ends(doomed), (0, 0));
             assert_eq!(cluster.written(FAR)[..2], ["a", ABORT]);
             assert_eq!(cluster.committed(FAR).len(), usize::from(commits_again));
@@ -197,7 +193,7 @@ fn the_fence_lasts_through_a_restart_a_second_restore_and_a_move_to_a_new_node()
     let cluster = &mut Layout::OneShard.start();
     let mut old = Producer::start(cluster, Protocol::V1);
     old.send(cluster, FAR, "a");
-    let member = cluster.copy_beside(FAR);
+    let member = copy_beside(cluster, FAR);
     old.commit(cluster);
     cluster.kill(0);
     cluster.put_group_back(0, member);

@@ -2,12 +2,12 @@
 
 use kafka_protocol::messages::ProduceRequest;
 
-use crate::faults::{COORDINATOR, MEMBER};
-use crate::layouts::{FAR, LAYOUTS, Layout, NEAR, in_each};
-use crate::producer::{Producer, Protocol, produced, record};
-use crate::reader::{COMMIT, NOTHING};
-use crate::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::Cluster;
+use hutong_testkit::transactions::{
+    COMMIT, COORDINATOR, FAR, LAYOUTS, Layout, MEMBER, NEAR, NOTHING, Producer, Protocol, in_each,
+    produced, record,
+};
 
 #[test]
 fn trap_31_a_replayed_marker_is_not_taken_for_a_sequence_number() {
@@ -52,7 +52,7 @@ fn batches_keep_their_order_while_the_first_one_waits_for_the_coordinator() {
         let calls = [0, 1, 2, 3, 4].map(|sequence| {
             producer.sequences.insert(FAR, sequence);
             let request = producer.produce_request(cluster, &[FAR], &[record("a")]);
-            cluster.begin_call_on(node, connection, version, &request)
+            cluster.send_on(connection, version, &request)
         });
         assert_eq!(calls.map(|call| produced(&call.answer(cluster))), [0, 1, 2, 3, 4].map(Ok));
     });

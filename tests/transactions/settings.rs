@@ -4,17 +4,15 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    AlterConfigsRequest, ApiVersionsRequest, DescribeConfigsRequest, FindCoordinatorRequest,
-    UpdateFeaturesRequest,
+    AlterConfigsRequest, DescribeConfigsRequest, FindCoordinatorRequest, UpdateFeaturesRequest,
 };
 
-use crate::calls::{text, unless};
-use crate::layouts::{FAR, Layout, THIRD};
-use crate::producer::{Producer, Protocol};
-use crate::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::metadata::Catalog;
 use hutong::model::release::FeatureLevel;
+use hutong_testkit::requests::{api_versions, text};
+use hutong_testkit::transactions::{FAR, Layout, Producer, Protocol, THIRD};
+use hutong_testkit::{Cluster, unless};
 
 const VERSION: &str = "transaction.version";
 const TIMEOUT_MAX: &str = "transaction.max.timeout.ms";
@@ -29,9 +27,7 @@ const FIRST_EPOCH: i64 = FeatureLevel::NEWEST.0 as i64;
 /// The `transaction.version` and the epoch of the features, on which all nodes must agree.
 fn told(cluster: &mut Cluster) -> (i16, i64) {
     cluster.run_ms(500);
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(text("test"))
-        .with_client_software_version(text("1"));
+    let request = api_versions(4);
     let answer = cluster.call(0, 4, &request);
     (1..cluster.node_count()).for_each(|node| assert_eq!(cluster.call(node, 4, &request), answer));
     let feature = answer.finalized_features.iter().find(|it| it.name.as_str() == VERSION);

@@ -7,11 +7,10 @@ use hutong::model::ids::RaftGroupId;
 use hutong::shard::log::settled::Waits;
 use hutong::shard::output::Output;
 use hutong::shard::replication::RaftGroup;
-
-use crate::layouts::{FAR, Layout, NEAR};
-use crate::producer::{Producer, Protocol};
-use crate::reader::{ABORT, COMMIT, Isolation};
-use crate::rig::Cluster;
+use hutong_testkit::Cluster;
+use hutong_testkit::transactions::{
+    ABORT, COMMIT, FAR, Isolation, Layout, NEAR, Producer, Protocol,
+};
 
 /// Enough time for settling and a round of compaction.
 const ROUND_MS: u64 = 15_000;

@@ -1,15 +1,11 @@
 //! Tests what clients notice when a node of a cluster with transactions is stopped in order.
 
-use kafka_protocol::messages::MetadataRequest;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-
-use crate::calls::text;
-use crate::faults::{COORDINATOR, MEMBER};
-use crate::layouts::{FAR, Layout, NEAR};
-use crate::producer::{Producer, Protocol};
-use crate::reader::{ABORT, COMMIT};
-use crate::rig::Cluster;
 use hutong::shard::input::Input;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::metadata;
+use hutong_testkit::transactions::{
+    ABORT, COMMIT, COORDINATOR, FAR, Layout, MEMBER, NEAR, Producer, Protocol,
+};
 
 /// The version of EndTxn that kafkajs sends, and never sends again.
 const KAFKAJS: i16 = 1;
@@ -25,7 +21,7 @@ fn the_first_commit_over_an_old_connection_to_a_new_coordinator_succeeds() {
         // The second time, the first coordinator is back.
         let next = if first == COORDINATOR { 0 } else { COORDINATOR };
         cluster.hand_over(NEAR, next);
-        let commit = cluster.begin_call_on(next, old[next], KAFKAJS, &producer.end_request(true));
+        let commit = cluster.send_on(old[next], KAFKAJS, &producer.end_request(true));
         assert_eq!(commit.answer(cluster).error_code, 0);
         producer.added.clear();
     }
@@ -43,7 +39,7 @@ fn a_late_commit_with_a_close_behind_it_does_not_end_the_next_transaction() {
     producer.commit(cluster);
     producer.send(cluster, FAR, "b");
     cluster.hand_over(NEAR, COORDINATOR);
-    cluster.send_on(COORDINATOR, connection, KAFKAJS, &producer.end_request(true));
+    cluster.send_on(connection, KAFKAJS, &producer.end_request(true));
     cluster.run_ms(300);
     cluster.tell(COORDINATOR, Input::ConnectionClosed { connection });
     cluster.run_ms(1000);
@@ -53,8 +49,7 @@ fn a_late_commit_with_a_close_behind_it_does_not_end_the_next_transaction() {
 
 /// The brokers that node 0 names together with a topic.
 fn brokers(cluster: &mut Cluster) -> Vec<i32> {
-    let topic = MetadataRequestTopic::default().with_name(Some(text("t")));
-    let answer = cluster.call(0, 12, &MetadataRequest::default().with_topics(Some(vec![topic])));
+    let answer = cluster.call(0, 12, &metadata(&["t"]));
     answer.brokers.iter().map(|broker| broker.node_id.0).collect()
 }
 

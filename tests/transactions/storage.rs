@@ -1,17 +1,15 @@
 //! Tests transactions in checkpoints and snapshots, on full disks, and across a raise of the level.
 
-use kafka_protocol::messages::ApiVersionsRequest;
-
-use crate::faults::COORDINATOR;
-use crate::layouts::{ALL, FAR, Layout, NEAR, THIRD, in_each};
-use crate::producer::{Producer, Protocol, produced, record};
-use crate::reader::{ABORT, COMMIT, Isolation};
-use crate::rig::Cluster;
-use crate::rig::clients::Outcome;
 use hutong::kafka::error_code::ErrorCode;
 use hutong::model::release::FeatureLevel;
 use hutong::shard::input::Input;
 use hutong::shard::peers::visit::Visit;
+use hutong_testkit::requests::api_versions;
+use hutong_testkit::transactions::{
+    ABORT, ALL, COMMIT, COORDINATOR, FAR, Isolation, Layout, NEAR, Producer, Protocol, THIRD,
+    in_each, produced, record,
+};
+use hutong_testkit::{Cluster, Outcome};
 
 /// Stops all nodes cleanly, so that they start from checkpoints.
 fn restart_from_checkpoints(cluster: &mut Cluster) {
@@ -142,9 +140,7 @@ fn a_full_disk_can_be_emptied_however_often_producers_have_tried() {
 }
 
 fn offers_version_2(cluster: &mut Cluster, node: usize) -> bool {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name("test".into())
-        .with_client_software_version("1".into());
+    let request = api_versions(4);
     let features = cluster.call(node, 4, &request).finalized_features;
     features.iter().any(|it| &*it.name == "transaction.version" && it.max_version_level == 2)
 }

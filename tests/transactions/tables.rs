@@ -2,10 +2,11 @@
 
 use kafka_protocol::messages::AddPartitionsToTxnResponse;
 
-use crate::layouts::{FAR, Layout, NEAR, THIRD};
-use crate::producer::{Producer, Protocol, produced, record};
-use crate::rig::Cluster;
 use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::Cluster;
+use hutong_testkit::transactions::{
+    FAR, Layout, NEAR, Producer, Protocol, THIRD, produced, record,
+};
 
 /// By how much a request raises the epoch that the coordinator had, or its error.
 type Cell = Result<i16, ErrorCode>;

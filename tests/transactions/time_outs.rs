@@ -2,12 +2,11 @@
 
 use hutong::kafka::error_code::ErrorCode;
 use hutong::limits::TRANSACTIONAL_IDS_MAX;
-
-use crate::faults::{COORDINATOR, MEMBER};
-use crate::layouts::{ALL, FAR, LAYOUTS, Layout, NEAR, in_each};
-use crate::producer::{Producer, Protocol};
-use crate::reader::{ABORT, COMMIT};
-use crate::rig::Cluster;
+use hutong_testkit::Cluster;
+use hutong_testkit::transactions::{
+    ABORT, ALL, COMMIT, COORDINATOR, FAR, LAYOUTS, Layout, MEMBER, NEAR, Producer, Protocol,
+    in_each,
+};
 
 fn set_timeout(cluster: &mut Cluster, producer: &mut Producer, timeout_ms: i32) {
     producer.timeout_ms = timeout_ms;
@@ -151,7 +150,7 @@ fn trap_23_at_the_limit_the_new_id_is_refused_and_no_old_one_is_evicted() {
     for round in 0..TRANSACTIONAL_IDS_MAX / connections.len() {
         let calls = connections.map(|connection| {
             let producer = Producer::new(&format!("{round}-{connection}"), Protocol::V2);
-            cluster.begin_call_on(0, connection, 5, &producer.init_request())
+            cluster.send_on(connection, 5, &producer.init_request())
         });
         let codes = calls.map(|call| ErrorCode(call.answer(cluster).error_code));
         refused.extend(codes.into_iter().filter(|code| !code.is_none()));

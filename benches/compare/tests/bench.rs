@@ -1,8 +1,5 @@
 //! `hutong-bench` prints its table, says in a sentence what is wrong, and leaves nothing behind.
 
-#[path = "../../../tests/common/skip.rs"]
-mod skip;
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -24,7 +21,7 @@ fn a_bench_prints_a_row_for_each_load() {
     let programs = ["hutong", "hutong-load"].map(|name| Path::new(BENCH).with_file_name(name));
     let built = programs.iter().all(|it| it.exists()).then_some(&programs[0]);
     let why = "the broker isn't built: run 'cargo test --workspace'".to_owned();
-    let Some(broker) = skip::or_skip("a bench", built.ok_or(why)) else { return };
+    let Some(broker) = hutong_testkit::or_skip("a bench", built.ok_or(why)) else { return };
     let output = bench(broker, &["footprint"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let table = String::from_utf8(output.stdout).unwrap();

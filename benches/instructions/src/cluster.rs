@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
 use crate::measured_rounds;
-use crate::request_frame::request_frame;
 use crate::support::page::BenchPage;
 use crate::support::rig::{TURN_NANOS, at, done_by_disk, open};
 use hutong_core::journal::page::Page;
@@ -80,7 +79,12 @@ impl Cluster {
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_client_id(Some("bench-client-1".into()));
-        let frames = request_frame(&header, request).into();
+        let mut frame = vec![0; 4];
+        header.encode(&mut frame, R::header_version(version)).expect("the header fits");
+        request.encode(&mut frame, version).expect("the request fits its version");
+        let length = (frame.len() - 4) as u32;
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        let frames = frame.into();
         self.nodes[self.leader].inputs.push(Input::Frames { connection, frames });
     }
 

@@ -38,8 +38,6 @@ mod clients;
 mod cluster;
 mod consumer;
 mod producer;
-#[path = "../../../tests/common/request_frame.rs"]
-mod request_frame;
 mod transactions;
 #[path = "../../support"]
 mod support {

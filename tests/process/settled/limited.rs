@@ -11,8 +11,8 @@ use super::files::wait_until_trimmed;
 use super::stream::{COMPACTED, Client, PER_BATCH, Stream};
 use crate::broker::Broker;
 use crate::raw::{FETCH, RawClient, fetch, frame_of};
-use crate::skip::or_skip;
 use crate::waiting::wait_until;
+use hutong_testkit::or_skip;
 
 const TOPICS: [&str; 4] = ["a", "b", "c", "d"];
 

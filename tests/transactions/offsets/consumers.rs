@@ -1,28 +1,18 @@
 //! The requests of a consumer group that reads the topic "t".
 
-use hutong::kafka::error_code::ErrorCode;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, JoinGroupRequest, JoinGroupResponse,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
+    JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, TxnOffsetCommitRequest,
 };
 use kafka_protocol::protocol::Request;
-use uuid::Uuid;
 
-use crate::calls::{Call, text, unless};
-use crate::layouts::Partition;
-use crate::producer::Producer;
-use crate::rig::Cluster;
+use hutong::kafka::error_code::ErrorCode;
+use hutong_testkit::requests::{commit, delete_groups, delete_offsets, join, subscribe, text};
+use hutong_testkit::transactions::{Partition, Producer};
+use hutong_testkit::{Call, Cluster, unless};
 
 /// A consumer group, by its id.
 pub struct Consumers(pub String);
@@ -66,13 +56,8 @@ impl Consumers {
 
     /// Commits an offset without a transaction.
     pub fn commit(&self, cluster: &mut Cluster, of: Partition, offset: i64) {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(of.1)
-            .with_committed_offset(offset);
-        let topic = OffsetCommitRequestTopic::default().with_name(text(of.0));
-        let request = OffsetCommitRequest::default()
-            .with_group_id(text(&self.0))
-            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        let mut request = commit(&self.0, &[of.0], offset);
+        request.topics[0].partitions[0].partition_index = of.1;
         assert_eq!(self.call(cluster, 8, &request).topics[0].partitions[0].error_code, 0);
     }
 
@@ -109,32 +94,25 @@ impl Consumers {
 
     /// Deletes the offset of a partition.
     pub fn delete_offset(&self, cluster: &mut Cluster, of: Partition) {
-        let partition = OffsetDeleteRequestPartition::default().with_partition_index(of.1);
-        let topic = OffsetDeleteRequestTopic::default().with_name(text(of.0));
-        let request = OffsetDeleteRequest::default()
-            .with_group_id(text(&self.0))
-            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        let mut request = delete_offsets(&self.0, &[of.0]);
+        request.topics[0].partitions[0].partition_index = of.1;
         assert_eq!(self.call(cluster, 0, &request).topics[0].partitions[0].error_code, 0);
     }
 
     /// Deletes the group.
     pub fn delete(&self, cluster: &mut Cluster) -> Result<(), ErrorCode> {
-        let request = DeleteGroupsRequest::default().with_groups_names(vec![text(&self.0)]);
-        unless(self.call(cluster, 2, &request).results[0].error_code, ())
+        unless(self.call(cluster, 2, &delete_groups(&[&self.0])).results[0].error_code, ())
     }
 
     /// Lets a static member of the classic protocol join. A new one has an empty `id`.
     pub fn join(&self, cluster: &mut Cluster, instance: &str, id: &str) -> Call<JoinGroupRequest> {
-        let request = JoinGroupRequest::default()
-            .with_group_id(text(&self.0))
+        let request = join(&self.0)
             .with_member_id(text(id))
             .with_group_instance_id(Some(text(instance)))
             .with_session_timeout_ms(60_000)
-            .with_rebalance_timeout_ms(60_000)
-            .with_protocol_type(text("consumer"))
-            .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("range"))]);
+            .with_rebalance_timeout_ms(60_000);
         let node = cluster.coordinator_of(&self.0);
-        cluster.begin_call(node, 5, &request)
+        cluster.send(node, 5, &request)
     }
 
     /// Sends a heartbeat of the new protocol. Returns the member's epoch and partitions.
@@ -145,14 +123,10 @@ impl Consumers {
         epoch: i32,
         owned: &[i32],
     ) -> (i32, Vec<i32>) {
-        let topic = Uuid::from_bytes(cluster.catalog().topic(b"t").unwrap().id.0);
+        let topic = cluster.topic_id("t");
         let owned = TopicPartitions::default().with_topic_id(topic).with_partitions(owned.to_vec());
-        let request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(text(&self.0))
-            .with_member_id(text(id))
+        let request = subscribe(&self.0, id, &["t"])
             .with_member_epoch(epoch)
-            .with_rebalance_timeout_ms(60_000)
-            .with_subscribed_topic_names(Some(vec![text("t")]))
             .with_topic_partitions(Some(if epoch == 0 { Vec::new() } else { vec![owned] }));
         let answer = self.call(cluster, 1, &request);
         assert_eq!(answer.error_code, 0, "{answer:?}");

@@ -1,8 +1,6 @@
 //! Tests the executor through its tasks, on io_uring and on epoll.
 
 mod disk;
-#[path = "../../../../tests/common/skip.rs"]
-mod skip;
 mod waits;
 
 use std::cell::Cell;
@@ -19,12 +17,12 @@ use futures_lite::future::{or, poll_fn, yield_now};
 
 use super::*;
 use crate::os::socket::Stream;
+use hutong_testkit::or_skip;
 
 /// Both backends, unless this machine refuses io_uring.
 fn backends() -> Vec<Io> {
     static RING: OnceLock<Option<()>> = OnceLock::new();
-    let ring =
-        RING.get_or_init(|| skip::or_skip("io_uring", try_io_uring().map_err(|it| it.cause)));
+    let ring = RING.get_or_init(|| or_skip("io_uring", try_io_uring().map_err(|it| it.cause)));
     ring.map(|()| Io::IoUring).into_iter().chain([Io::Epoll]).collect()
 }
 

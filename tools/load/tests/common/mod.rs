@@ -1,8 +1,5 @@
 //! Processes that tests start and stop.
 
-#[path = "../../../../tests/common/skip.rs"]
-mod skip;
-
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -97,7 +94,7 @@ impl Drop for Server {
 pub fn broker_binary() -> Option<PathBuf> {
     let binary = Path::new(LOAD).with_file_name("hutong");
     let why = format!("{} isn't built: run 'cargo test --workspace'", binary.display());
-    skip::or_skip("load on a broker", binary.exists().then_some(binary).ok_or(why))
+    hutong_testkit::or_skip("load on a broker", binary.exists().then_some(binary).ok_or(why))
 }
 
 /// Runs the load generator until it ends.

@@ -1,0 +1,28 @@
+//! Drives shards in tests, in one thread and in simulated time.
+//!
+//! A [`Cluster`] gives its shards a [`Disk`] and a network, and a [`Node`] is a cluster of one.
+//! `requests` and `admin` build requests, [`frame`] encodes them, and [`errors()`] looks through a
+//! response. `sasl`, `fetch_session` and `transactions` are the client's side of those protocols.
+
+pub mod admin;
+mod cluster;
+mod dice;
+mod disk;
+mod errors;
+pub mod fetch_session;
+pub mod node;
+pub mod requests;
+pub mod sasl;
+mod skip;
+pub mod transactions;
+mod wire;
+
+pub use cluster::clients::{Call, Outcome, PATIENCE_MS};
+pub use cluster::mending::GroupCopy;
+pub use cluster::{Cluster, START_MS};
+pub use dice::Dice;
+pub use disk::Disk;
+pub use errors::{Errors, errors, unless};
+pub use node::Node;
+pub use skip::or_skip;
+pub use wire::{CORRELATION_ID, decode, frame, with_length};
