@@ -2,6 +2,7 @@
 
 use super::classic::{Answer, Caller, Context};
 use super::live::Coordinator;
+use super::modern::member::JOIN_EPOCH;
 use super::modern::{
     ConsumerGroup, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, ModernRecord, Outcome,
 };
@@ -10,9 +11,6 @@ use super::record::Record;
 use super::registry::LiveGroup;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::time::Time;
-
-/// The epoch that a new member sends to join.
-const JOIN_EPOCH: i32 = 0;
 
 impl Coordinator {
     /// A member of the new protocol joins, stays, or leaves. The answer waits until the resulting

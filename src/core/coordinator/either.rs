@@ -3,6 +3,7 @@
 use super::classic::{Answer, Caller, Context, Fault, Join, Joined, MemberRef, Sync, Synced};
 use super::live::Coordinator;
 use super::modern::{ClassicJoin, ConsumerGroup, Env, Outcome, embedded};
+use super::record::as_millis;
 use super::registry::LiveGroup;
 
 /// From this version on, OffsetCommit can answer that a group doesn't exist. In older versions the
@@ -128,26 +129,21 @@ impl Coordinator {
 
     fn join_mixed(&mut self, context: Context<'_>, env: &Env<'_>, join: &Join) {
         let (id, caller) = (join.group.as_str(), join.caller);
+        let refused = |fault| Answer::Join(Joined::refused(fault, join.member_id.clone()));
         let bounds = context.settings.session_timeout_min..=context.settings.session_timeout_max;
         if !bounds.contains(&join.session_timeout) {
-            let refused = Joined::refused(Fault::InvalidSessionTimeout, join.member_id.clone());
-            return self.outbox.answer(caller, Answer::Join(refused));
+            return self.outbox.answer(caller, refused(Fault::InvalidSessionTimeout));
         }
         if join.member_id.is_empty() && join.instance_id.is_none() && join.takes_id_first {
             let refused = Joined::refused(Fault::MemberIdRequired, join.new_member_id.clone());
             return self.outbox.answer(caller, Answer::Join(refused));
         }
         if !self.has_room_for(context, join) {
-            let refused = Joined::refused(Fault::GroupFull, join.member_id.clone());
-            return self.outbox.answer(caller, Answer::Join(refused));
+            return self.outbox.answer(caller, refused(Fault::GroupFull));
         }
         let Some(group) = self.mixed(id) else { return };
         let outcome = group.ask(id, env, |group| ask_to_join(group, join, env));
-        let answer = match outcome.answer {
-            Ok(joined) => joined,
-            Err(error) => Joined::refused(error.into(), join.member_id.clone()),
-        };
-        let answer = Answer::Join(answer);
+        let answer = outcome.answer.map_or_else(|error| refused(error.into()), Answer::Join);
         // The last member of the new protocol may have returned as a classic one.
         let changed = !outcome.records.is_empty();
         if !(changed && self.downgrade(context, env, id, Some((caller, answer.clone())))) {
@@ -178,8 +174,8 @@ fn ask_to_join(
         instance_id: join.instance_id.as_deref(),
         client_id: &join.client_id,
         client_host: &join.client_host,
-        session_timeout_ms: millis(join.session_timeout),
-        rebalance_timeout_ms: millis(join.rebalance_timeout),
+        session_timeout_ms: as_millis(join.session_timeout),
+        rebalance_timeout_ms: as_millis(join.rebalance_timeout),
         protocol_type: &join.protocol_type,
         protocols: protocols.collect(),
         owned: owned.partitions,
@@ -189,19 +185,12 @@ fn ask_to_join(
     };
     let Outcome { records, answer } = group.classic_join(&request, env);
     let answer = answer.map(|joined| Joined {
-        fault: None,
         member_id: joined.member_id.to_string(),
         generation: joined.generation,
         protocol_type: embedded::CONSUMER.to_owned(),
         protocol: Some(joined.protocol),
         // There is no leader among the members, since the coordinator assigns.
-        leader: String::new(),
-        skip_assignment: false,
-        members: Vec::new(),
+        ..Joined::default()
     });
     Outcome { records, answer }
-}
-
-fn millis(duration: std::time::Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

@@ -37,6 +37,9 @@ mod staging;
 pub mod store;
 mod switch;
 
+#[cfg(test)]
+mod tests;
+
 pub use hutong_protocol::model::codec::DecodeError;
 pub use live::Coordinator;
 pub use record::{ClassicMember, ClassicState, CommittedOffset, Record};

@@ -23,11 +23,13 @@
 //! Times are milliseconds since 1970, and timeouts are milliseconds. Later versions may add kinds
 //! of records, but must still read those drawn here.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::modern::record::{ModernRecord, decode_batch, encode_batch};
 use hutong_protocol::model::codec::{
-    DecodeError, Reader, put_bytes, put_count, put_option, put_text, read_all,
+    DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_all, read_list,
 };
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -197,16 +199,12 @@ impl Record {
                 put_offsets(out, offsets);
             }
             Record::OffsetsDeleted { partitions, .. } => {
-                put_count(out, partitions.len());
-                partitions.iter().for_each(|partition| out.extend(partition.0.to_le_bytes()));
+                put_list(out, partitions, |out, partition| out.extend(partition.0.to_le_bytes()));
             }
-            Record::OffsetsExpired { offsets, .. } => {
-                put_count(out, offsets.len());
-                for (partition, committed_at) in offsets {
-                    out.extend(partition.0.to_le_bytes());
-                    out.extend(committed_at.to_le_bytes());
-                }
-            }
+            Record::OffsetsExpired { offsets, .. } => put_list(out, offsets, |out, (key, at)| {
+                out.extend(key.0.to_le_bytes());
+                out.extend(at.to_le_bytes());
+            }),
             Record::Classic { state, .. } => state.encode(out),
             Record::GroupDeleted { .. } => {}
             Record::Modern { records, .. } => encode_batch(records, out),
@@ -231,19 +229,21 @@ impl Record {
         let kind = reader.u8()?;
         let group = string(&mut reader)?;
         let record = match kind {
-            1 => Record::OffsetsCommitted { group, offsets: read_offsets(&mut reader)? },
+            1 => Record::OffsetsCommitted {
+                group,
+                offsets: read_list(&mut reader, usize::MAX, read_offset)?,
+            },
             2 => {
-                let count = reader.count("items", usize::MAX)?;
-                let partitions = (0..count).map(|_| reader.u32().map(PartitionKey));
-                Record::OffsetsDeleted { group, partitions: partitions.collect::<Result<_, _>>()? }
+                let partitions =
+                    read_list(&mut reader, usize::MAX, |it| it.u32().map(PartitionKey))?;
+                Record::OffsetsDeleted { group, partitions }
             }
             3 => Record::Classic { group, state: ClassicState::decode(&mut reader)? },
             4 => Record::GroupDeleted { group },
             5 => {
-                let mut offsets = Vec::new();
-                for _ in 0..reader.count("items", usize::MAX)? {
-                    offsets.push((PartitionKey(reader.u32()?), reader.i64()?));
-                }
+                let offsets = read_list(&mut reader, usize::MAX, |it| {
+                    Ok((PartitionKey(it.u32()?), it.i64()?))
+                })?;
                 Record::OffsetsExpired { group, offsets }
             }
             6 => {
@@ -254,7 +254,7 @@ impl Record {
                 group,
                 producer_id: reader.i64()?,
                 number: reader.u64()?,
-                offsets: read_offsets(&mut reader)?,
+                offsets: read_list(&mut reader, usize::MAX, read_offset)?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "record", tag }),
         };
@@ -264,21 +264,16 @@ impl Record {
 }
 
 fn put_offsets(out: &mut Vec<u8>, offsets: &[(PartitionKey, CommittedOffset)]) {
-    put_count(out, offsets.len());
-    for (partition, offset) in offsets {
-        out.extend(partition.0.to_le_bytes());
-        offset.encode(out);
-    }
+    put_list(out, offsets, |out, (partition, offset)| put_offset(out, (partition, offset)));
 }
 
-fn read_offsets(
-    reader: &mut Reader<'_>,
-) -> Result<Vec<(PartitionKey, CommittedOffset)>, DecodeError> {
-    let mut offsets = Vec::new();
-    for _ in 0..reader.count("items", usize::MAX)? {
-        offsets.push((PartitionKey(reader.u32()?), CommittedOffset::decode(reader)?));
-    }
-    Ok(offsets)
+pub(super) fn put_offset(out: &mut Vec<u8>, (key, offset): (&PartitionKey, &CommittedOffset)) {
+    out.extend(key.0.to_le_bytes());
+    offset.encode(out);
+}
+
+fn read_offset(reader: &mut Reader<'_>) -> Result<(PartitionKey, CommittedOffset), DecodeError> {
+    Ok((PartitionKey(reader.u32()?), CommittedOffset::decode(reader)?))
 }
 
 /// Reads a string. Its limit was checked when the record was made.
@@ -318,8 +313,7 @@ impl ClassicState {
         put_option(out, self.protocol.as_deref(), put_text);
         put_option(out, self.leader.as_deref(), put_text);
         out.extend(self.changed_at.to_le_bytes());
-        put_count(out, self.members.len());
-        for member in &self.members {
+        put_list(out, &self.members, |out, member| {
             put_text(out, &member.id);
             put_option(out, member.instance_id.as_deref(), put_text);
             put_text(out, &member.client_id);
@@ -328,32 +322,40 @@ impl ClassicState {
             out.extend(member.rebalance_timeout_ms.to_le_bytes());
             put_bytes(out, &member.subscription);
             put_bytes(out, &member.assignment);
-        }
+        });
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ClassicState, DecodeError> {
-        let mut state = ClassicState {
+        Ok(ClassicState {
             generation: reader.i32()?,
             protocol_type: string(reader)?,
             protocol: reader.option(string)?,
             leader: reader.option(string)?,
             changed_at: reader.i64()?,
-            members: Vec::new(),
-        };
-        for _ in 0..reader.count("items", usize::MAX)? {
-            state.members.push(ClassicMember {
-                id: string(reader)?,
-                instance_id: reader.option(string)?,
-                client_id: string(reader)?,
-                client_host: string(reader)?,
-                session_timeout_ms: reader.i32()?,
-                rebalance_timeout_ms: reader.i32()?,
-                subscription: bytes(reader)?,
-                assignment: bytes(reader)?,
-            });
-        }
-        Ok(state)
+            members: read_list(reader, usize::MAX, |reader| {
+                Ok(ClassicMember {
+                    id: string(reader)?,
+                    instance_id: reader.option(string)?,
+                    client_id: string(reader)?,
+                    client_host: string(reader)?,
+                    session_timeout_ms: reader.i32()?,
+                    rebalance_timeout_ms: reader.i32()?,
+                    subscription: bytes(reader)?,
+                    assignment: bytes(reader)?,
+                })
+            })?,
+        })
     }
+}
+
+/// Converts milliseconds from a request. Negative values become zero.
+pub fn millis(ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+/// Converts a timeout to the milliseconds of a request or record.
+pub(crate) fn as_millis(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
 #[cfg(test)]

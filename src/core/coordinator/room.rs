@@ -6,7 +6,7 @@
 
 use super::classic::{Context, Join};
 use super::live::Coordinator;
-use super::modern::{ErrorKind, GroupError, Heartbeat, ModernState};
+use super::modern::{ErrorKind, GroupError, Heartbeat};
 
 /// Whether a member may join, or take more memory than before. New members get half of the room.
 pub(super) fn has_room(context: Context<'_>, is_new: bool) -> bool {
@@ -31,7 +31,7 @@ impl Coordinator {
         }
         let Some(said) = request.subscription() else { return Ok(()) };
         let state = self.groups.modern(group).map(|group| group.state());
-        let member = state.filter(|state| is_member(state, request.member_id, request.instance_id));
+        let member = state.filter(|state| state.knows(request.member_id, request.instance_id));
         // Equal subscriptions in a group are stored once.
         let is_kept = member.is_some_and(|state| state.subscription(&said).is_some());
         if is_kept || (member.is_some() && has_room(context, false)) {
@@ -50,7 +50,7 @@ impl Coordinator {
     pub(super) fn has_room_for(&self, context: Context<'_>, join: &Join) -> bool {
         let state = self.groups.modern(&join.group).map(|group| group.state());
         let instance = join.instance_id.as_deref();
-        let is_member = state.is_some_and(|state| is_member(state, &join.member_id, instance));
+        let is_member = state.is_some_and(|state| state.knows(&join.member_id, instance));
         let member = state.and_then(|state| state.members().get(join.member_id.as_str()));
         let said = member.and_then(|member| member.profile.classic.as_ref());
         let says_the_same = said.is_some_and(|said| {
@@ -59,9 +59,4 @@ impl Coordinator {
         });
         says_the_same || has_room(context, !is_member)
     }
-}
-
-fn is_member(state: &ModernState, id: &str, instance: Option<&str>) -> bool {
-    state.members().contains_key(id)
-        || instance.is_some_and(|instance| state.member_of_instance(instance).is_some())
 }

@@ -19,9 +19,9 @@ use std::ops::Bound;
 
 use super::modern::ModernState;
 use super::modern::record::{decode_batch, encode_batch};
-use super::record::{ClassicState, CommittedOffset, Record};
+use super::record::{ClassicState, CommittedOffset, Record, put_offset};
 use crate::replicated;
-use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count, put_list};
 use hutong_protocol::model::ids::PartitionKey;
 
 mod staged;
@@ -191,11 +191,7 @@ impl Store {
         put_count(out, self.groups.len());
         for (id, group) in &self.groups {
             put_bytes(out, id.as_bytes());
-            put_count(out, group.offsets.len());
-            for (partition, offset) in &group.offsets {
-                out.extend(partition.0.to_le_bytes());
-                offset.encode(out);
-            }
+            put_list(out, &group.offsets, put_offset);
             match &group.members {
                 Members::None => out.push(0),
                 Members::Classic(state) => {
@@ -278,13 +274,11 @@ fn decode_group(reader: &mut Reader<'_>) -> Result<StoredGroup, DecodeError> {
 }
 
 fn encode_modern(state: &ModernState, out: &mut Vec<u8>) {
-    let batches = state.snapshot();
-    put_count(out, batches.len());
-    for batch in batches {
+    put_list(out, state.snapshot(), |out, batch| {
         let mut bytes = Vec::new();
         encode_batch(&batch, &mut bytes);
         put_bytes(out, &bytes);
-    }
+    });
 }
 
 fn decode_modern(reader: &mut Reader<'_>) -> Result<ModernState, DecodeError> {

@@ -2,7 +2,6 @@
 //! keeps its partitions, and is told the new assignment in its own protocol.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -15,7 +14,7 @@ use super::modern::{
     Partitions, SwitchedGroup, SwitchedMember, embedded, fits, too_large,
 };
 use super::outbox::Then;
-use super::record::ClassicState;
+use super::record::{ClassicState, as_millis, millis};
 use super::registry::LiveGroup;
 use hutong_protocol::limits::CONSUMER_GROUP_BYTES_MAX;
 
@@ -132,8 +131,8 @@ fn to_switch(
             client_id: Rc::from(member.client_id.as_str()),
             client_host: Rc::from(member.client_host.as_str()),
             rack_id: said.rack_id.map(Rc::from),
-            session_timeout_ms: millis(member.session_timeout),
-            rebalance_timeout_ms: millis(member.rebalance_timeout),
+            session_timeout_ms: as_millis(member.session_timeout),
+            rebalance_timeout_ms: as_millis(member.rebalance_timeout),
             protocols: member.protocols.iter().map(|(n, m)| (n.clone(), m.to_vec())).collect(),
             topics: said.topics.into_iter().map(str::to_owned).collect(),
             assigned: assigned.partitions,
@@ -161,19 +160,17 @@ fn from_switch(
         let protocols = member.protocols.iter();
         let protocols: Vec<(String, Bytes)> =
             protocols.map(|(name, said)| (name.clone(), Bytes::copy_from_slice(said))).collect();
-        let session_timeout = classic::group::millis(member.session_timeout_ms);
+        let session_timeout = millis(member.session_timeout_ms);
         let own = classic::Member {
             instance_id: member.instance_id.as_deref().map(str::to_owned),
             client_id: member.client_id.to_string(),
             client_host: member.client_host.to_string(),
             session_timeout,
-            rebalance_timeout: classic::group::millis(member.rebalance_timeout_ms),
+            rebalance_timeout: millis(member.rebalance_timeout_ms),
             assignment: assignment(&protocols, &member.assigned, env),
             protocols,
-            joining: None,
-            syncing: None,
-            is_new: false,
             deadline: Some(context.now.time + session_timeout),
+            ..classic::Member::default()
         };
         group.insert(member.member_id.to_string(), own);
     }
@@ -183,8 +180,4 @@ fn from_switch(
 fn assignment(protocols: &[(String, Bytes)], assigned: &Partitions, env: &Env<'_>) -> Bytes {
     let said = protocols.first().and_then(|(_, said)| embedded::subscription(said));
     embedded::to_assignment(said.map_or(0, |said| said.version), assigned, env.topics)
-}
-
-fn millis(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

@@ -339,6 +339,6 @@ impl Catalog {
 fn groups_of(layout: &Layout, copies: usize, down: &Down) -> Vec<RaftGroupId> {
     match down {
         Some(down) => layout.groups_of(copies, down),
-        None => layout.first_groups_of(copies),
+        None => layout.groups_with(copies),
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
-    Setting, Tables, Value, change_settings, find,
+    Setting, Tables, Value, boolean, change_settings, find, int, text,
 };
 use super::topic_config::ForAllTopics;
 use super::topic_settings::{FOR_ALL_TOPICS, RETENTION_MS_DEFAULT, stands_for};
@@ -72,22 +72,13 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
 const PRODUCER_EXPIRATION_MS_DEFAULT: i64 = 24 * 3_600_000;
 
 /// Below level 3, these are accepted and not stored, so their defaults hold.
-const PRODUCER_SETTINGS: &[Setting] = &[Setting {
-    name: PRODUCER_EXPIRATION,
-    kind: ConfigKind::Int,
-    default: DefaultValue::Number(PRODUCER_EXPIRATION_MS_DEFAULT),
-    rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-    documentation: "How long a partition remembers an idempotent producer after its last batch.",
-}];
+const PRODUCER_SETTINGS: &[Setting] =
+    &[int(PRODUCER_EXPIRATION, PRODUCER_EXPIRATION_MS_DEFAULT, 1)
+        .about("How long a partition remembers an idempotent producer after its last batch.")];
 
 /// Below level 3, these are refused.
-const FETCH_SETTINGS: &[Setting] = &[Setting {
-    name: FETCH_SESSION_SLOTS,
-    kind: ConfigKind::Int,
-    default: DefaultValue::Number(FETCH_SESSIONS_DEFAULT as i64),
-    rule: Rule::Number { min: 0, max: i32::MAX as i64 },
-    documentation: "How many fetch sessions each broker keeps.",
-}];
+const FETCH_SETTINGS: &[Setting] = &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEFAULT as i64, 0)
+    .about("How many fetch sessions each broker keeps.")];
 
 /// The broker settings that every release knows, in the order in which they are described.
 pub(super) const BROKER_SETTINGS: &[Setting] = &[
@@ -98,13 +89,8 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         rule: Rule::Number { min: 1, max: TOPIC_PARTITIONS_MAX as i64 },
         documentation: "How many partitions a topic gets when its creator doesn't say.",
     },
-    Setting {
-        name: AUTO_CREATE,
-        kind: ConfigKind::Boolean,
-        default: DefaultValue::Text("true"),
-        rule: Rule::Boolean,
-        documentation: "Whether a topic is made when a client asks for one that isn't there.",
-    },
+    boolean(AUTO_CREATE, true)
+        .about("Whether a topic is made when a client asks for one that isn't there."),
     Setting {
         name: "log.retention.ms",
         kind: ConfigKind::Long,
@@ -119,56 +105,21 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         rule: PER_TOPIC,
         documentation: "The largest record batch of topics that don't set max.message.bytes.",
     },
-    Setting {
-        name: GROUP_DELAY,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(3_000),
-        rule: Rule::Number { min: 0, max: i32::MAX as i64 },
-        documentation: "How long a consumer group that was empty waits for more members.",
-    },
-    Setting {
-        name: GROUP_SESSION_MIN,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(6_000),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "The shortest session that a member of a consumer group may ask for.",
-    },
-    Setting {
-        name: GROUP_SESSION_MAX,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(1_800_000),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "The longest session that a member of a consumer group may ask for.",
-    },
-    Setting {
-        name: GROUP_SIZE_MAX,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(CONSUMER_GROUP_MEMBERS_MAX as i64),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "How many members a consumer group may have; never more than 10000.",
-    },
-    Setting {
-        name: CONSUMER_SESSION,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(45_000),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "How long a member of the consumer protocol may be silent.",
-    },
-    Setting {
-        name: CONSUMER_HEARTBEAT,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(5_000),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "How often members of the consumer protocol are to be heard of.",
-    },
-    Setting {
-        name: CONSUMER_SIZE_MAX,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(CONSUMER_GROUP_MEMBERS_MAX as i64),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "How many members a group of the consumer protocol may have; never more \
-                        than 10000.",
-    },
+    int(GROUP_DELAY, 3_000, 0)
+        .about("How long a consumer group that was empty waits for more members."),
+    int(GROUP_SESSION_MIN, 6_000, 1)
+        .about("The shortest session that a member of a consumer group may ask for."),
+    int(GROUP_SESSION_MAX, 1_800_000, 1)
+        .about("The longest session that a member of a consumer group may ask for."),
+    int(GROUP_SIZE_MAX, CONSUMER_GROUP_MEMBERS_MAX as i64, 1)
+        .about("How many members a consumer group may have; never more than 10000."),
+    int(CONSUMER_SESSION, 45_000, 1)
+        .about("How long a member of the consumer protocol may be silent."),
+    int(CONSUMER_HEARTBEAT, 5_000, 1)
+        .about("How often members of the consumer protocol are to be heard of."),
+    int(CONSUMER_SIZE_MAX, CONSUMER_GROUP_MEMBERS_MAX as i64, 1).about(
+        "How many members a group of the consumer protocol may have; never more than 10000.",
+    ),
     Setting {
         name: CONSUMER_ASSIGNORS,
         kind: ConfigKind::List,
@@ -176,28 +127,19 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         rule: Rule::OneOf(ASSIGNORS),
         documentation: "The assignors of the consumer protocol, the default first.",
     },
-    Setting {
-        name: CONSUMER_MIGRATION,
-        kind: ConfigKind::String,
-        default: DefaultValue::Text(MIGRATIONS[0]),
-        rule: Rule::OneOf(MIGRATIONS),
-        documentation: "Whether a group with members may go from the classic protocol to the \
-                        consumer protocol (upgrade), back (downgrade), or both.",
-    },
-    Setting {
-        name: OFFSETS_RETENTION,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(7 * 24 * 60),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "How long a consumer group without members keeps its offsets.",
-    },
+    text(CONSUMER_MIGRATION, MIGRATIONS[0], Rule::OneOf(MIGRATIONS)).about(
+        "Whether a group with members may go from the classic protocol to the consumer protocol \
+         (upgrade), back (downgrade), or both.",
+    ),
+    int(OFFSETS_RETENTION, 7 * 24 * 60, 1)
+        .about("How long a consumer group without members keeps its offsets."),
     fact(BROKER_ID, ConfigKind::Int, "The number of this broker: one shard of one node."),
     fact(LISTENERS, ConfigKind::String, "Where clients reach this broker."),
     fact(LOG_DIRS, ConfigKind::String, "The directory that holds the journals."),
 ];
 
 const fn fact(name: &'static str, kind: ConfigKind, documentation: &'static str) -> Setting {
-    Setting { name, kind, default: DefaultValue::Text(""), rule: AT_START, documentation }
+    Setting { kind, ..text(name, "", AT_START).about(documentation) }
 }
 
 /// The values with which a broker was started, for [`BrokerConfig::describe`].
@@ -366,20 +308,8 @@ impl BrokerConfig {
                     described.below.clear();
                 }
                 let started_with = facts.value(setting.name);
-                let Some(value) = started_with.filter(|value| *value != setting.default_text())
-                else {
-                    return described;
-                };
-                if described.default {
-                    let default = std::mem::replace(&mut described.value, value);
-                    described.default = false;
-                    described.source = ConfigSource::Static;
-                    // A fact about a single broker has no default.
-                    if !described.read_only {
-                        described.below.push((ConfigSource::Default, default));
-                    }
-                } else {
-                    described.below.insert(0, (ConfigSource::Static, value));
+                if let Some(value) = started_with.filter(|value| *value != setting.default_text()) {
+                    described.put_above_default(ConfigSource::Static, value);
                 }
                 described
             })

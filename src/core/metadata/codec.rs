@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 
 /// Reads settings. Their names must be in strictly ascending order, so that equal settings have
 /// equal bytes.
@@ -24,9 +24,8 @@ pub(super) fn read_settings(
 
 /// Appends settings and their values.
 pub(super) fn put_settings(out: &mut Vec<u8>, settings: &BTreeMap<String, String>) {
-    put_count(out, settings.len());
-    for (name, value) in settings {
+    put_list(out, settings, |out, (name, value)| {
         put_text(out, name);
         put_text(out, value);
-    }
+    });
 }

@@ -15,7 +15,7 @@ use super::codec::{put_settings, read_settings};
 use super::layout::Layout;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
 use hutong_protocol::limits::{NODES_MAX, TOPIC_NAME_BYTES_MAX};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 use hutong_protocol::model::ids::{NodeId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -213,8 +213,7 @@ impl Command {
 /// Commands of earlier releases have no such field. They have other tags.
 fn put_down(out: &mut Vec<u8>, down: &Down) {
     if let Some(down) = down {
-        put_count(out, down.len());
-        down.iter().for_each(|node| out.extend(node.0.to_le_bytes()));
+        put_list(out, down, |out, node| out.extend(node.0.to_le_bytes()));
     }
 }
 
@@ -228,8 +227,7 @@ fn read_down(is_there: bool, reader: &mut Reader<'_>) -> Result<Down, DecodeErro
 
 fn put_changes(out: &mut Vec<u8>, changes: &[(String, ConfigChange)], replace_all: bool) {
     out.push(u8::from(replace_all));
-    put_count(out, changes.len());
-    for (name, change) in changes {
+    put_list(out, changes, |out, (name, change)| {
         put_text(out, name);
         match change {
             ConfigChange::Set(value) => put_tagged(out, 0, value),
@@ -237,7 +235,7 @@ fn put_changes(out: &mut Vec<u8>, changes: &[(String, ConfigChange)], replace_al
             ConfigChange::Append(items) => put_tagged(out, 2, items),
             ConfigChange::Subtract(items) => put_tagged(out, 3, items),
         }
-    }
+    });
 }
 
 fn put_tagged(out: &mut Vec<u8>, tag: u8, text: &str) {

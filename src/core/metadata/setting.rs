@@ -80,6 +80,21 @@ pub struct DescribedConfig {
     pub below: Vec<(ConfigSource, String)>,
 }
 
+impl DescribedConfig {
+    /// Adds a value that applies in place of the default, unless a command has set another one.
+    pub(super) fn put_above_default(&mut self, source: ConfigSource, value: String) {
+        if !self.default {
+            return self.below.insert(0, (source, value));
+        }
+        let default = std::mem::replace(&mut self.value, value);
+        (self.default, self.source) = (false, source);
+        // A fact about a single broker has no default.
+        if !self.read_only {
+            self.below.push((ConfigSource::Default, default));
+        }
+    }
+}
+
 /// Why settings were refused. The text names the setting, the value and the allowed values.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -138,7 +153,35 @@ pub(super) struct Setting {
 /// The start of the documentation of settings that are accepted but have no effect.
 const WITHOUT_EFFECT: &str = "Accepted for compatibility, without effect";
 
+/// A setting whose default is a text. Like the next ones, it needs [`Setting::about`].
+pub(super) const fn text(name: &'static str, default: &'static str, rule: Rule) -> Setting {
+    let default = DefaultValue::Text(default);
+    Setting { name, kind: ConfigKind::String, default, rule, documentation: "" }
+}
+
+pub(super) const fn boolean(name: &'static str, default: bool) -> Setting {
+    let default = if default { "true" } else { "false" };
+    Setting { kind: ConfigKind::Boolean, ..text(name, default, Rule::Boolean) }
+}
+
+/// A number of 32 bits, from `min` up.
+pub(super) const fn int(name: &'static str, default: i64, min: i64) -> Setting {
+    let rule = Rule::Number { min, max: i32::MAX as i64 };
+    Setting { kind: ConfigKind::Int, rule, ..long(name, default, min) }
+}
+
+/// A number of 64 bits, from `min` up.
+pub(super) const fn long(name: &'static str, default: i64, min: i64) -> Setting {
+    let (default, rule) = (DefaultValue::Number(default), Rule::Number { min, max: i64::MAX });
+    Setting { name, kind: ConfigKind::Long, default, rule, documentation: "" }
+}
+
 impl Setting {
+    /// The setting with this documentation.
+    pub(super) const fn about(self, documentation: &'static str) -> Setting {
+        Setting { documentation, ..self }
+    }
+
     /// Whether the setting has any effect.
     pub(super) fn has_effect(&self) -> bool {
         !self.documentation.starts_with(WITHOUT_EFFECT)

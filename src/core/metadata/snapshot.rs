@@ -27,7 +27,7 @@ use super::name;
 use super::setting::ConfigError;
 use super::topic_config::{ForAllTopics, TopicConfig};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list, put_text};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -153,11 +153,10 @@ fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
     out.extend_from_slice(&topic.id.0);
     out.extend_from_slice(&topic.replication_factor.to_le_bytes());
     put_settings(out, &topic.config.raw);
-    put_count(out, topic.partitions.len());
-    for partition in &topic.partitions {
+    put_list(out, &topic.partitions, |out, partition| {
         out.extend_from_slice(&partition.key.0.to_le_bytes());
         out.extend_from_slice(&partition.group.0.to_le_bytes());
-    }
+    });
 }
 
 fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, DecodeError> {

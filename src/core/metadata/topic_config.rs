@@ -215,17 +215,7 @@ impl TopicConfig {
         let describe = |setting: &Setting| {
             let mut described = setting.describe(self.raw.get(setting.name));
             if let Some(value) = all.defaults.get(setting.name) {
-                match described.default {
-                    true => {
-                        let default = std::mem::replace(&mut described.value, value.clone());
-                        described.default = false;
-                        described.source = ConfigSource::ForAllTopics;
-                        described.below = vec![(ConfigSource::Default, default)];
-                    }
-                    false => {
-                        described.below.insert(0, (ConfigSource::ForAllTopics, value.clone()));
-                    }
-                }
+                described.put_above_default(ConfigSource::ForAllTopics, value.clone());
             }
             described
         };

@@ -3,7 +3,7 @@
 //! Some of Kafka's settings have no meaning here. They are checked like in Kafka and then ignored,
 //! so that tools which set them work. Their documentation says so.
 
-use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables};
+use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
 use super::without_effect::{ALL_KEPT_FROM, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
@@ -70,19 +70,13 @@ pub(super) const ONLY_DELETE: Rule = Rule::Only {
     why: "Compaction needs level 2 of the cluster: raise it with 'hutong cluster upgrade'",
 };
 
-const RETENTION_MS_SETTING: Setting = long(
-    RETENTION_MS,
-    RETENTION_MS_DEFAULT,
-    -1,
+const RETENTION_MS_SETTING: Setting = long(RETENTION_MS, RETENTION_MS_DEFAULT, -1).about(
     "How long records are kept, in milliseconds; -1 keeps them for ever. Records may be kept \
-         longer, since they are deleted many at a time.",
+     longer, since they are deleted many at a time.",
 );
-const RETENTION_BYTES_SETTING: Setting = long(
-    RETENTION_BYTES,
-    -1,
-    -1,
-    "How many bytes of records each partition keeps at least before old ones may go; -1 sets \
-         no bound.",
+const RETENTION_BYTES_SETTING: Setting = long(RETENTION_BYTES, -1, -1).about(
+    "How many bytes of records each partition keeps at least before old ones may go; -1 sets no \
+     bound.",
 );
 const CLEANUP_POLICY_SETTING: Setting = Setting {
     name: CLEANUP_POLICY,
@@ -101,40 +95,26 @@ const DIRTY_RATIO_SETTING: Setting = Setting {
     documentation: "A partition of a compacted topic is compacted when more than this share of its \
                     settled bytes is new since the last time.",
 };
-const DELETE_RETENTION_SETTING: Setting = long(
-    DELETE_RETENTION_MS,
-    Compaction::DEFAULT.delete_retention_ms,
-    0,
-    "How long a tombstone stays after all replicas have compacted it, in milliseconds. A consumer \
-     that reads from the start within this time misses no deletion.",
-);
-const MIN_LAG_SETTING: Setting = long(
-    MIN_LAG_MS,
-    Compaction::DEFAULT.min_lag_ms,
-    0,
-    "How old a record must be before compaction may remove it, in milliseconds.",
-);
-const MAX_LAG_SETTING: Setting = long(
-    MAX_LAG_MS,
-    Compaction::DEFAULT.max_lag_ms,
-    1,
+const DELETE_RETENTION_SETTING: Setting =
+    long(DELETE_RETENTION_MS, Compaction::DEFAULT.delete_retention_ms, 0).about(
+        "How long a tombstone stays after all replicas have compacted it, in milliseconds. A \
+         consumer that reads from the start within this time misses no deletion.",
+    );
+const MIN_LAG_SETTING: Setting = long(MIN_LAG_MS, Compaction::DEFAULT.min_lag_ms, 0)
+    .about("How old a record must be before compaction may remove it, in milliseconds.");
+const MAX_LAG_SETTING: Setting = long(MAX_LAG_MS, Compaction::DEFAULT.max_lag_ms, 1).about(
     "How long a record of a compacted topic may wait for compaction, in milliseconds, whatever \
      min.cleanable.dirty.ratio says.",
 );
-const SEGMENT_MS_SETTING: Setting = long(
-    SEGMENT_MS,
-    Compaction::DEFAULT.segment_ms,
-    1,
+const SEGMENT_MS_SETTING: Setting = long(SEGMENT_MS, Compaction::DEFAULT.segment_ms, 1).about(
     "After how many milliseconds records of a compacted topic are settled at the latest, so that \
      compaction can reach them. Other topics ignore it.",
 );
-const SEGMENT_BYTES_SETTING: Setting = int(
-    SEGMENT_BYTES,
-    Compaction::DEFAULT.segment_bytes as i64,
-    14,
-    "How many bytes a partition of a compacted topic may have in the journal before they are \
-     settled, so that compaction can reach them. Other topics ignore it.",
-);
+const SEGMENT_BYTES_SETTING: Setting =
+    int(SEGMENT_BYTES, Compaction::DEFAULT.segment_bytes as i64, 14).about(
+        "How many bytes a partition of a compacted topic may have in the journal before they are \
+         settled, so that compaction can reach them. Other topics ignore it.",
+    );
 const MAX_MESSAGE_BYTES_SETTING: Setting = Setting {
     name: MAX_MESSAGE_BYTES,
     kind: ConfigKind::Int,
@@ -142,28 +122,21 @@ const MAX_MESSAGE_BYTES_SETTING: Setting = Setting {
     rule: Rule::Number { min: 0, max: RECORD_BATCH_BYTES_MAX as i64 },
     documentation: "The largest record batch that is accepted, in bytes, after compression.",
 };
-const TIMESTAMP_TYPE_SETTING: Setting = text(
-    TIMESTAMP_TYPE,
-    "CreateTime",
-    Rule::OneOf(&["CreateTime", LOG_APPEND_TIME]),
-    "Whose clock gives records their timestamp: the producer's (CreateTime) or the broker's \
-         (LogAppendTime).",
+const TIMESTAMP_TYPE_SETTING: Setting =
+    text(TIMESTAMP_TYPE, "CreateTime", Rule::OneOf(&["CreateTime", LOG_APPEND_TIME])).about(
+        "Whose clock gives records their timestamp: the producer's (CreateTime) or the broker's \
+     (LogAppendTime).",
+    );
+const TIMESTAMP_BEFORE_SETTING: Setting = long(TIMESTAMP_BEFORE_MAX_MS, i64::MAX, 0).about(
+    "How far behind the broker's clock producers may date a record, in milliseconds. Older ones \
+     are refused. Without effect with LogAppendTime.",
 );
-const TIMESTAMP_BEFORE_SETTING: Setting = long(
-    TIMESTAMP_BEFORE_MAX_MS,
-    i64::MAX,
-    0,
-    "How far behind the broker's clock producers may date a record, in milliseconds. Older \
-         ones are refused. Without effect with LogAppendTime.",
-);
-const TIMESTAMP_AFTER_SETTING: Setting = long(
-    TIMESTAMP_AFTER_MAX_MS,
-    TIMESTAMP_AFTER_MAX_MS_DEFAULT,
-    0,
-    "How far ahead of the broker's clock producers may date a record, in milliseconds. Later \
+const TIMESTAMP_AFTER_SETTING: Setting =
+    long(TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, 0).about(
+        "How far ahead of the broker's clock producers may date a record, in milliseconds. Later \
          ones are refused: they would be kept until their time has come, and all that shares their \
          disk space with them. Without effect with LogAppendTime.",
-);
+    );
 
 /// Broker settings that are the defaults of topic settings.
 pub(super) const FOR_ALL_TOPICS: &[Setting] = &[
@@ -220,30 +193,20 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
     TIMESTAMP_TYPE_SETTING,
     TIMESTAMP_BEFORE_SETTING,
     TIMESTAMP_AFTER_SETTING,
-    text(
-        ACKS_ONE,
-        "flushed",
-        Rule::OneOf(LEVELS),
+    text(ACKS_ONE, "flushed", Rule::OneOf(LEVELS)).about(
         "What acks=1 means: received (in the leader's memory), flushed (on the leader's disk), \
          replicated (in the memory of a majority) or durable (on the disks of a majority).",
     ),
-    text(
-        ACKS_ALL,
-        "durable",
-        Rule::OneOf(LEVELS),
+    text(ACKS_ALL, "durable", Rule::OneOf(LEVELS)).about(
         "What acks=-1 (all) means: received, flushed, replicated or durable, as for \
          hutong.acks.one.",
     ),
-    Setting {
-        name: CHECK_COMPRESSED,
-        kind: ConfigKind::Boolean,
-        default: DefaultValue::Text("true"),
-        rule: Rule::Boolean,
-        documentation: "Whether compressed batches are decompressed on their way in, to see that \
-                        their records are as many as they say, as Kafka does. false saves that \
-                        CPU time and believes the producers; one that lies can move the offsets \
-                        of its partition. Batches for a compacted topic are always decompressed.",
-    },
+    boolean(CHECK_COMPRESSED, true).about(
+        "Whether compressed batches are decompressed on their way in, to see that their records \
+         are as many as they say, as Kafka does. false saves that CPU time and believes the \
+         producers; one that lies can move the offsets of its partition. Batches for a compacted \
+         topic are always decompressed.",
+    ),
     Setting {
         rule: ONLY_DELETE,
         documentation: "What happens to old records. Only delete: compact needs level 2 of the \
@@ -257,38 +220,33 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
             value: "producer",
             why: "Hutong keeps batches exactly as their producer compressed them",
         },
+    )
+    .about(
         "How records are compressed. Only producer: batches are kept as their producer sent them.",
     ),
-    int(
-        "min.insync.replicas",
-        1,
-        1,
-        "Accepted for compatibility, without effect: a majority of the replicas always holds what \
-         was acknowledged as durable.",
+    int("min.insync.replicas", 1, 1).about(
+        "Accepted for compatibility, without effect: a majority of the replicas always holds \
+         what was acknowledged as durable.",
     ),
-    boolean(
-        "unclean.leader.election.enable",
+    boolean("unclean.leader.election.enable", false).about(
         "Accepted for compatibility, without effect: only a replica that holds all committed \
          records can become leader.",
     ),
-    Setting { documentation: SEGMENTS_ARE_SHARED, ..SEGMENT_BYTES_SETTING },
-    Setting { documentation: SEGMENTS_ARE_SHARED, ..SEGMENT_MS_SETTING },
-    long("segment.jitter.ms", 0, 0, SEGMENTS_ARE_SHARED),
-    int("segment.index.bytes", 10 << 20, 4, INDEX_IN_MEMORY),
-    int("index.interval.bytes", 4096, 0, INDEX_IN_MEMORY),
-    boolean("preallocate", SEGMENTS_ARE_SHARED),
-    long("file.delete.delay.ms", 60_000, 0, SEGMENTS_ARE_SHARED),
-    long("flush.messages", i64::MAX, 1, ALWAYS_FLUSHED),
-    long("flush.ms", i64::MAX, 0, ALWAYS_FLUSHED),
-    long("message.timestamp.difference.max.ms", i64::MAX, 0, DIFFERENCE_UNCHECKED),
-    Setting { documentation: NOT_COMPACTED, ..DELETE_RETENTION_SETTING },
-    Setting { documentation: NOT_COMPACTED, ..MIN_LAG_SETTING },
-    Setting { documentation: NOT_COMPACTED, ..MAX_LAG_SETTING },
-    Setting { documentation: NOT_COMPACTED, ..DIRTY_RATIO_SETTING },
-    text(
-        "message.format.version",
-        "3.0-IV1",
-        Rule::KafkaVersion,
+    SEGMENT_BYTES_SETTING.about(SEGMENTS_ARE_SHARED),
+    SEGMENT_MS_SETTING.about(SEGMENTS_ARE_SHARED),
+    long("segment.jitter.ms", 0, 0).about(SEGMENTS_ARE_SHARED),
+    int("segment.index.bytes", 10 << 20, 4).about(INDEX_IN_MEMORY),
+    int("index.interval.bytes", 4096, 0).about(INDEX_IN_MEMORY),
+    boolean("preallocate", false).about(SEGMENTS_ARE_SHARED),
+    long("file.delete.delay.ms", 60_000, 0).about(SEGMENTS_ARE_SHARED),
+    long("flush.messages", i64::MAX, 1).about(ALWAYS_FLUSHED),
+    long("flush.ms", i64::MAX, 0).about(ALWAYS_FLUSHED),
+    long("message.timestamp.difference.max.ms", i64::MAX, 0).about(DIFFERENCE_UNCHECKED),
+    DELETE_RETENTION_SETTING.about(NOT_COMPACTED),
+    MIN_LAG_SETTING.about(NOT_COMPACTED),
+    MAX_LAG_SETTING.about(NOT_COMPACTED),
+    DIRTY_RATIO_SETTING.about(NOT_COMPACTED),
+    text("message.format.version", "3.0-IV1", Rule::KafkaVersion).about(
         "Accepted for compatibility, without effect, as in Kafka since 3.0: records have format 2.",
     ),
 ];
@@ -303,30 +261,3 @@ const DIFFERENCE_UNCHECKED: &str = "Accepted for compatibility, without effect, 
      4.0: set message.timestamp.before.max.ms and message.timestamp.after.max.ms.";
 const NOT_COMPACTED: &str =
     "Accepted for compatibility, without effect: compaction needs level 2 of the cluster.";
-
-const fn text(
-    name: &'static str,
-    default: &'static str,
-    rule: Rule,
-    documentation: &'static str,
-) -> Setting {
-    let default = DefaultValue::Text(default);
-    Setting { name, kind: ConfigKind::String, default, rule, documentation }
-}
-
-const fn boolean(name: &'static str, documentation: &'static str) -> Setting {
-    let default = DefaultValue::Text("false");
-    Setting { name, kind: ConfigKind::Boolean, default, rule: Rule::Boolean, documentation }
-}
-
-const fn int(name: &'static str, default: i64, min: i64, documentation: &'static str) -> Setting {
-    let rule = Rule::Number { min, max: i32::MAX as i64 };
-    let default = DefaultValue::Number(default);
-    Setting { name, kind: ConfigKind::Int, default, rule, documentation }
-}
-
-const fn long(name: &'static str, default: i64, min: i64, documentation: &'static str) -> Setting {
-    let rule = Rule::Number { min, max: i64::MAX };
-    let default = DefaultValue::Number(default);
-    Setting { name, kind: ConfigKind::Long, default, rule, documentation }
-}

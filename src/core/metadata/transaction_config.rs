@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::catalog::Catalog;
 use super::error::CatalogError;
-use super::setting::{ConfigKind, DefaultValue, Rule, Setting};
+use super::setting::{Setting, int};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The first level of a cluster that has transactions.
@@ -21,20 +21,10 @@ const VERSIONS: RangeInclusive<i16> = 1..=2;
 
 /// The broker settings of a cluster that has transactions.
 pub(super) const TRANSACTION_SETTINGS: &[Setting] = &[
-    Setting {
-        name: TIMEOUT_MAX,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(TIMEOUT_MS_MAX_DEFAULT),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "The longest transaction.timeout.ms that a producer may ask for.",
-    },
-    Setting {
-        name: ID_EXPIRATION,
-        kind: ConfigKind::Int,
-        default: DefaultValue::Number(ID_EXPIRATION_MS_DEFAULT),
-        rule: Rule::Number { min: 1, max: i32::MAX as i64 },
-        documentation: "How long a transactional id is kept after its last transaction.",
-    },
+    int(TIMEOUT_MAX, TIMEOUT_MS_MAX_DEFAULT, 1)
+        .about("The longest transaction.timeout.ms that a producer may ask for."),
+    int(ID_EXPIRATION, ID_EXPIRATION_MS_DEFAULT, 1)
+        .about("How long a transactional id is kept after its last transaction."),
 ];
 
 /// The settings of transactions, with Kafka's names and units.

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use hutong_protocol::kafka::varint::{put_signed, put_unsigned, take_signed, take_unsigned};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list};
 use hutong_protocol::model::position::Offset;
 
 /// A block of this size is full. A fetch unpacks whole blocks, so they are small.
@@ -92,11 +92,10 @@ impl AbortedList {
 
     /// Appends the blocks to a checkpoint.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        put_count(out, self.blocks.len());
-        for block in &self.blocks {
+        put_list(out, &self.blocks, |out, block| {
             out.extend(block.later_from.0.to_le_bytes());
             put_bytes(out, &block.packed);
-        }
+        });
     }
 
     /// Reads the blocks of a partition that ends at `end`.

@@ -313,11 +313,10 @@ impl Index {
     ) -> Index {
         Index {
             landmarks: landmarks.into(),
-            recent: VecDeque::new(),
             bytes_appended,
-            recent_bytes: 0,
             max_timestamp,
             evicted_max_timestamp: max_timestamp,
+            ..Index::default()
         }
     }
 }

@@ -49,6 +49,13 @@ impl Model {
         self.runs.push(run);
     }
 
+    /// Tells the index that the first runs have left the cache.
+    fn evict(&mut self, runs: usize) {
+        if let Some(last) = self.runs.iter().take(runs).next_back() {
+            self.partition.index.evict_before(Position(last.entry.0 + 1));
+        }
+    }
+
     fn check_locate(&self, offset: Offset) {
         let run = self.runs.iter().position(|run| run.last_offset >= offset);
         let cached_from = self.runs.get(self.evicted).map_or(Position(u64::MAX), |run| run.entry);
@@ -67,6 +74,12 @@ impl Model {
     }
 }
 
+fn encoded(partition: &Partition, uncommitted: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    partition.encode(uncommitted, &mut bytes);
+    bytes
+}
+
 proptest! {
     #[test]
     fn every_offset_is_found_from_where_the_index_points(
@@ -81,23 +94,18 @@ proptest! {
         }
         model.evicted = evict.min(model.runs.len());
         // A partition may hear late that runs have left the cache.
-        if let Some(last) = model.runs[..told.min(model.evicted)].last() {
-            model.partition.index.evict_before(Position(last.entry.0 + 1));
-        }
+        model.evict(told.min(model.evicted));
         let end = model.partition.log_end();
         for offset in asked {
             model.check_locate(Offset(offset % end.0));
         }
-        let mut bytes = Vec::new();
-        model.partition.encode(0, &mut bytes);
+        let bytes = encoded(&model.partition, 0);
         let decoded = Partition::decode(&mut bytes.as_slice()).unwrap();
-        let mut again = Vec::new();
-        decoded.encode(0, &mut again);
+        let again = encoded(&decoded, 0);
         prop_assert_eq!(&bytes, &again);
         // The checkpoint has recent runs in the form that they take once they have left the cache.
         model.partition.index.evict_before(Position(u64::MAX));
-        let mut evicted = Vec::new();
-        model.partition.encode(0, &mut evicted);
+        let evicted = encoded(&model.partition, 0);
         prop_assert_eq!(&bytes, &evicted);
     }
 
@@ -124,17 +132,13 @@ proptest! {
             model.partition.producers.appended(&batch, base);
         }
         // Runs that a start recovers have left the cache, committed or not.
-        if let Some(last) = model.runs[..evict.min(runs.len())].last() {
-            model.partition.index.evict_before(Position(last.entry.0 + 1));
-        }
+        model.evict(evict);
         let behind = &model.runs[committed..];
         let uncommitted = behind.iter().map(|run| u64::from(run.bytes)).sum();
-        let mut bytes = Vec::new();
-        model.partition.encode(uncommitted, &mut bytes);
+        let bytes = encoded(&model.partition, uncommitted);
         let log_end = model.partition.log_end();
         model.partition.truncate(behind[0].entry, end, uncommitted);
-        let mut cut = Vec::new();
-        model.partition.encode(0, &mut cut);
+        let cut = encoded(&model.partition, 0);
         prop_assert_eq!(&bytes, &cut);
         let decoded = Partition::decode(&mut bytes.as_slice()).unwrap();
         prop_assert_eq!((decoded.log_end(), decoded.high_watermark()), (end, end));
@@ -157,10 +161,7 @@ proptest! {
         for (bytes, at) in runs {
             model.append(1, bytes, 0, at);
         }
-        let evicted = evict.min(model.runs.len());
-        if let Some(last) = model.runs[..evicted].last() {
-            model.partition.index.evict_before(Position(last.entry.0 + 1));
-        }
+        model.evict(evict);
         let first = model.runs.iter().find(|run| run.max_timestamp >= timestamp);
         let found = model.partition.index.offset_for_timestamp(timestamp);
         prop_assert_eq!(found.is_some(), first.is_some());
@@ -179,10 +180,7 @@ proptest! {
         for (bytes, at) in runs {
             model.append(1, bytes, 0, at);
         }
-        let evicted = evict.min(model.runs.len());
-        if let Some(last) = model.runs[..evicted].last() {
-            model.partition.index.evict_before(Position(last.entry.0 + 1));
-        }
+        model.evict(evict);
         let end = model.partition.high_watermark();
         let by_bytes = Retention { timestamp: None, bytes: Some(keep) };
         if let Some(start) = model.partition.index.retained_from(&by_bytes, end) {
@@ -282,20 +280,10 @@ fn whoever_was_silent_for_longest_is_forgotten() {
 
 /// A committed partition with ten records for each of these terms.
 fn of_terms(terms: &[u64]) -> Partition {
-    let mut partition = Partition::new(PartitionKey(1));
-    for (base, term) in (0..).step_by(10).zip(terms) {
-        let run = RunPlace {
-            base_offset: Offset(base),
-            last_offset: Offset(base + 9),
-            entry: Position(4096 * (1 + base as u64)),
-            at: 120,
-            bytes: 100,
-            max_timestamp: 0,
-        };
-        partition.append(Term(*term), run);
-    }
-    partition.commit(partition.log_end());
-    partition
+    let mut model = Model::new();
+    terms.iter().for_each(|term| model.append_uncommitted(Term(*term), 10, 100, 9, 0));
+    model.partition.commit(model.partition.log_end());
+    model.partition
 }
 
 #[test]
@@ -319,8 +307,7 @@ fn epochs_end_where_an_empty_partition_begins() {
     assert_eq!(never_written.end_of_epoch(Term(1), Term(2)), Some((Term(1), Offset(0))));
     let mut emptied = of_terms(&[1, 2]);
     assert!(emptied.trim(Offset(20)));
-    let mut bytes = Vec::new();
-    emptied.encode(0, &mut bytes);
+    let bytes = encoded(&emptied, 0);
     let restarted = Partition::decode(&mut bytes.as_slice()).expect("it was encoded");
     for partition in [emptied, restarted] {
         assert_eq!(partition.first_epoch(), None);

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use crate::partition::Partition;
 use crate::partition::aborted::AbortedList;
 use crate::partition::producers::Sequence;
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::position::Offset;
 
 pub use crate::partition::aborted::Aborted;
@@ -160,11 +160,10 @@ impl Partition {
         let all = self.transactions.as_deref().unwrap_or(&none);
         out.extend(self.records_end().0.to_le_bytes());
         out.extend(self.forgotten().0.to_le_bytes());
-        put_count(out, all.by_age.len());
-        for (first, producer_id) in &all.by_age {
+        put_list(out, &all.by_age, |out, (first, producer_id)| {
             out.extend(producer_id.to_le_bytes());
             out.extend(first.0.to_le_bytes());
-        }
+        });
         all.aborted.encode(out);
     }
 

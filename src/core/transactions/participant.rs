@@ -77,6 +77,12 @@ struct Question {
     until: Time,
 }
 
+impl Question {
+    fn send(&self, outbox: &mut Outbox) {
+        outbox.send(self.coordinator, &self.id, self.producer, self.message.clone());
+    }
+}
+
 /// The highest term in which a coordinator was heard. Its leaders of lower terms may lack
 /// decisions.
 #[derive(Clone, Copy, Debug)]
@@ -158,9 +164,7 @@ impl Participant {
     /// Repeats the open questions, and reminds coordinators of overdue transactions.
     pub(super) fn look(&mut self, now: Time, outbox: &mut Outbox) {
         self.questions.retain(|_, question| question.until > now);
-        for it in self.questions.values() {
-            outbox.send(it.coordinator, &it.id, it.producer, it.message.clone());
-        }
+        self.questions.values().for_each(|question| question.send(outbox));
         for open in self.open.values_mut().filter(|open| open.remind_at <= now) {
             open.remind_at = now.after_ms(REMIND_MS);
             let Opened { ref id, coordinator, producer, number, .. } = open.opened;
@@ -212,11 +216,8 @@ impl Leader {
             Ok(live) => {
                 let (id, since) = (live.id.clone(), now.wallclock);
                 let (number, timeout_ms) = (live.state.number, live.state.timeout_ms);
-                self.open(
-                    Opened { id, coordinator, producer, number, since, timeout_ms },
-                    parts,
-                    now,
-                );
+                let opened = Opened { id, coordinator, producer, number, since, timeout_ms };
+                self.open(opened, parts, now);
                 true
             }
             Err(fault) => {
@@ -227,12 +228,7 @@ impl Leader {
     }
 
     fn ask(&mut self, caller: Caller, question: Question, now: Time) {
-        self.outbox.send(
-            question.coordinator,
-            &question.id,
-            question.producer,
-            question.message.clone(),
-        );
+        question.send(&mut self.outbox);
         self.participant.questions.insert((question.producer.id, caller), question);
         self.participant.next_look.get_or_insert(now.after_ms(REPEAT_MS));
     }

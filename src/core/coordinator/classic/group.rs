@@ -8,13 +8,14 @@ use bytes::Bytes;
 
 use crate::coordinator::classic::Caller;
 use crate::coordinator::modern::ModernState;
-use crate::coordinator::record::{ClassicMember, ClassicState};
+use crate::coordinator::record::{ClassicMember, ClassicState, millis};
 use hutong_protocol::model::time::Time;
 
 /// The state of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
     /// The group has no members.
+    #[default]
     Empty,
     /// Members are asked to join again. Those that don't join in time are removed.
     PreparingRebalance,
@@ -37,7 +38,7 @@ impl State {
 }
 
 /// A member of a group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Member {
     /// The id that the user gave it, if it is a static member.
     pub instance_id: Option<String>,
@@ -91,7 +92,7 @@ pub(crate) fn said_bytes(names: [&str; 4], protocols: &[(String, Bytes)]) -> usi
 }
 
 /// A group with its members.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ClassicGroup {
     pub state: State,
     /// Counts rebalances.
@@ -136,26 +137,10 @@ impl ClassicGroup {
     /// A group without members, as recorded in the journal, or a new one.
     pub fn empty(stored: Option<&ClassicState>) -> ClassicGroup {
         ClassicGroup {
-            state: State::Empty,
             generation: stored.map_or(0, |state| state.generation),
             protocol_type: stored.map(|state| state.protocol_type.clone()).unwrap_or_default(),
-            protocol: None,
-            leader: None,
-            members: BTreeMap::new(),
-            instances: BTreeMap::new(),
-            pending: BTreeMap::new(),
-            unsynced: BTreeSet::new(),
-            support: BTreeMap::new(),
-            joining: 0,
-            said_bytes: 0,
-            assignment_bytes: 0,
-            join_deadline: None,
-            first_wait_left: None,
-            newcomers: false,
-            sync_deadline: None,
-            storing: false,
             changed_at: stored.map_or(0, |state| state.changed_at),
-            past: None,
+            ..ClassicGroup::default()
         }
     }
 
@@ -180,10 +165,8 @@ impl ClassicGroup {
                 rebalance_timeout: millis(member.rebalance_timeout_ms),
                 protocols: vec![(protocol.clone(), member.subscription.clone())],
                 assignment: member.assignment.clone(),
-                joining: None,
-                syncing: None,
-                is_new: false,
                 deadline: Some(now + session_timeout),
+                ..Member::default()
             };
             group.insert(member.id.clone(), recovered);
         }
@@ -433,9 +416,4 @@ impl ClassicGroup {
         let group = [self.join_deadline, self.sync_deadline];
         members.chain(pending).chain(group.into_iter().flatten()).min()
     }
-}
-
-/// Converts milliseconds from a request. Negative values become zero.
-pub fn millis(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }

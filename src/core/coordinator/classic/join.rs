@@ -146,11 +146,10 @@ impl Classic<'_> {
             session_timeout: join.session_timeout,
             rebalance_timeout: join.rebalance_timeout,
             protocols: join.protocols,
-            assignment: bytes::Bytes::new(),
             joining: Some(join.caller),
-            syncing: None,
             is_new: true,
             deadline: Some(patience),
+            ..Member::default()
         };
         group.insert(member_id, member);
         self.groups.wake_at(id, patience);

@@ -129,7 +129,6 @@ impl Classic<'_> {
         if let Some(stored) = context.store.group(id).and_then(|stored| stored.classic()) {
             group.share(stored);
         }
-        let mut answers = Vec::new();
         let waiting: Vec<String> = group
             .members()
             .iter()
@@ -141,11 +140,8 @@ impl Classic<'_> {
             let member = group.member_mut(&member_id).expect("it was just seen");
             member.deadline = Some(now + member.session_timeout);
             if let Some(caller) = member.syncing.take() {
-                answers.push((caller, Answer::Sync(Ok(synced))));
+                self.outbox.answer(caller, Answer::Sync(Ok(synced)));
             }
-        }
-        for (caller, answer) in answers {
-            self.outbox.answer(caller, answer);
         }
         self.groups.schedule(id);
     }

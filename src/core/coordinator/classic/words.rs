@@ -128,7 +128,7 @@ pub struct MemberRef {
 }
 
 /// The answer to a member that joins.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Joined {
     /// Why the member was refused. Then only the member id is valid besides this.
     pub fault: Option<Fault>,
@@ -154,16 +154,7 @@ pub struct JoinedMember {
 impl Joined {
     /// The answer to a member that was refused.
     pub fn refused(fault: Fault, member_id: String) -> Joined {
-        Joined {
-            fault: Some(fault),
-            member_id,
-            generation: -1,
-            protocol_type: String::new(),
-            protocol: None,
-            leader: String::new(),
-            skip_assignment: false,
-            members: Vec::new(),
-        }
+        Joined { fault: Some(fault), member_id, generation: -1, ..Joined::default() }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::partitions::{Partitions, TopicPartition};
 use hutong_protocol::limits::PARTITIONS_MAX;
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list};
 
 /// Reads topics with their partitions, both in strictly ascending order.
 pub(super) fn read_partitions(reader: &mut Reader<'_>) -> Result<Partitions, DecodeError> {
@@ -24,9 +24,6 @@ pub(super) fn put_partitions(out: &mut Vec<u8>, partitions: &Partitions) {
     put_count(out, partitions.by_topic().count());
     for (topic, run) in partitions.by_topic() {
         out.extend_from_slice(&topic.0);
-        put_count(out, run.len());
-        for partition in run {
-            out.extend(partition.partition.to_le_bytes());
-        }
+        put_list(out, run, |out, partition| out.extend(partition.partition.to_le_bytes()));
     }
 }

@@ -171,11 +171,7 @@ impl ConsumerGroup {
     }
 
     fn protocol_of_all(&self) -> Option<String> {
-        let mut all = self.state.members().values().filter_map(|m| m.profile.classic.as_ref());
-        let first = all.next()?;
-        let rest: Vec<&ClassicMember> = all.collect();
-        let common = |name: &&String| rest.iter().all(|member| super::mixed::offers(member, name));
-        first.protocols.iter().map(|(name, _)| name).find(common).cloned()
+        self.common_protocol(self.state.members().values().find(|member| member.is_classic())?)
     }
 }
 

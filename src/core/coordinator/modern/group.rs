@@ -14,6 +14,7 @@ use super::request::{Env, ErrorKind, GroupError, Outcome};
 use super::state::ModernState;
 use super::timers::{Fenced, Timers};
 use super::topics::Resolution;
+use crate::coordinator::record::millis;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_REGEXES_MAX, CONSUMER_GROUP_SUBSCRIPTION_BYTES_MAX,
 };
@@ -135,10 +136,7 @@ impl ConsumerGroup {
         env: &Env<'_>,
     ) -> Result<(), GroupError> {
         let max = env.settings.max_size.min(CONSUMER_GROUP_MEMBERS_MAX);
-        let members = self.state.members();
-        let is_known = members.contains_key(id)
-            || instance.is_some_and(|instance| self.state.member_of_instance(instance).is_some());
-        if members.len() < max || is_known {
+        if self.state.members().len() < max || self.state.knows(id, instance) {
             return Ok(());
         }
         let message =
@@ -295,11 +293,6 @@ impl ConsumerGroup {
         let current = Current { epoch: 0, previous_epoch: 0, ..member.current };
         self.emit(records, ModernRecord::Current { id: new.clone(), current });
     }
-}
-
-/// Converts milliseconds from a request. Negative values become zero.
-pub(super) fn millis(millis: i32) -> Duration {
-    Duration::from_millis(millis.max(0) as u64)
 }
 
 pub(super) fn session_timeout(member: &Member, env: &Env<'_>) -> Duration {

@@ -35,10 +35,7 @@ impl ConsumerGroup {
     }
 
     fn leave(&mut self, request: &Heartbeat<'_>, env: &Env<'_>, records: &mut Records) -> Answer {
-        let id = match request.instance_id {
-            None => self.known(request.member_id)?,
-            Some(instance) => self.known_instance(instance, request.member_id)?,
-        };
+        let id = self.identify(request.member_id, request.instance_id)?;
         if request.member_epoch == LEAVE_STATIC_EPOCH {
             // A static member keeps its partitions until it returns or its session expires.
             let current = self.state.members()[&id].current.clone();
@@ -134,7 +131,7 @@ impl ConsumerGroup {
 
     fn static_place(&self, request: &Heartbeat<'_>, instance: &str) -> Result<Place, GroupError> {
         if request.member_epoch != JOIN_EPOCH {
-            let id = self.known_instance(instance, request.member_id)?;
+            let id = self.identify(request.member_id, Some(instance))?;
             check_epoch(&self.state.members()[&id].current, request)?;
             return Ok(Place::Member);
         }
@@ -157,12 +154,12 @@ impl ConsumerGroup {
         Ok(Place::InsteadOf(old.clone()))
     }
 
-    pub(super) fn known(&self, id: &str) -> Result<Rc<str>, GroupError> {
-        let found = self.state.members().get_key_value(id);
-        found.map(|(id, _)| id.clone()).ok_or_else(|| GroupError::unknown(id))
-    }
-
-    pub(super) fn known_instance(&self, instance: &str, id: &str) -> Result<Rc<str>, GroupError> {
+    /// The shared id of the member that a request names. An instance id must belong to it.
+    pub(super) fn identify(&self, id: &str, instance: Option<&str>) -> Result<Rc<str>, GroupError> {
+        let Some(instance) = instance else {
+            let found = self.state.members().get_key_value(id);
+            return found.map(|(id, _)| id.clone()).ok_or_else(|| GroupError::unknown(id));
+        };
         let owner = self.state.member_of_instance(instance).ok_or_else(|| {
             let message = format!("Instance id {instance} is unknown.");
             GroupError::new(ErrorKind::UnknownMemberId, message)

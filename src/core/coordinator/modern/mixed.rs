@@ -8,11 +8,12 @@
 
 use std::rc::Rc;
 
-use super::group::{ConsumerGroup, millis};
+use super::group::ConsumerGroup;
 use super::heartbeat::cut;
 use super::member::{ClassicMember, Member, MemberState, Profile, Subscription};
 use super::partitions::Partitions;
 use super::request::{Env, ErrorKind, GroupError, Outcome};
+use crate::coordinator::record::millis;
 use hutong_protocol::limits::{
     CLASSIC_PROTOCOL_BYTES_MAX, CLASSIC_PROTOCOLS_MAX, MEMBER_STRING_BYTES_MAX,
 };
@@ -86,8 +87,8 @@ impl ConsumerGroup {
             self.timers.rebalance(&id, None);
             self.timers.joined(&id, rebalance);
             let member = &self.state.members()[&id];
-            let (generation, protocol) = (member.current.epoch, self.common_protocol(member));
-            ClassicJoinAnswer { generation, protocol, member_id: id }
+            let protocol = self.common_protocol(member).unwrap_or_default();
+            ClassicJoinAnswer { generation: member.current.epoch, protocol, member_id: id }
         });
         Outcome { records, answer }
     }
@@ -151,12 +152,11 @@ impl ConsumerGroup {
         let mut answer = Vec::new();
         for (id, instance) in leaving {
             let found = match instance {
-                None => self.known(id),
                 Some(instance) if id.is_empty() => {
                     let owner = self.state.member_of_instance(instance);
                     owner.cloned().ok_or_else(|| GroupError::unknown(id))
                 }
-                Some(instance) => self.known_instance(instance, id),
+                _ => self.identify(id, *instance),
             };
             let found = found.and_then(|id| match gone.contains(&id) {
                 false => Ok(id),
@@ -178,23 +178,16 @@ impl ConsumerGroup {
     ) -> Result<(Option<Rc<str>>, Profile), GroupError> {
         check_strings(request)?;
         self.check_room(request.member_id, request.instance_id, env)?;
-        let others: Vec<&ClassicMember> = self
-            .state
-            .members()
-            .values()
-            .filter_map(|member| member.profile.classic.as_ref())
-            .collect();
-        let offered = |name: &str| others.iter().all(|other| offers(other, name));
         if request.protocol_type != PROTOCOL_TYPE
-            || !request.protocols.iter().any(|(name, _)| offered(name))
+            || !request.protocols.iter().any(|(name, _)| self.all_offer(name))
         {
             let message = format!("Member {}'s protocols are not supported.", request.member_id);
             return Err(GroupError::new(ErrorKind::InconsistentGroupProtocol, message));
         }
         let old = match request.instance_id {
-            None => self.known(request.member_id).ok(),
+            None => self.identify(request.member_id, None).ok(),
             Some(instance) if request.has_no_id => self.state.member_of_instance(instance).cloned(),
-            Some(instance) => Some(self.known_instance(instance, request.member_id)?),
+            instance => Some(self.identify(request.member_id, instance)?),
         };
         let has_some = !request.owned.is_empty() || request.names_unknown;
         if old.is_none() && !request.has_no_id && has_some {
@@ -240,10 +233,7 @@ impl ConsumerGroup {
         instance: Option<&str>,
         generation: i32,
     ) -> Result<Rc<str>, GroupError> {
-        let id = match instance {
-            None => self.known(id)?,
-            Some(instance) => self.known_instance(instance, id)?,
-        };
+        let id = self.identify(id, instance)?;
         let member = &self.state.members()[&id];
         if !member.is_classic() {
             let message = format!("Member {id} does not use the classic protocol.");
@@ -274,22 +264,16 @@ impl ConsumerGroup {
         lacking.any(|partition| self.state.owner(partition).is_some())
     }
 
-    fn common_protocol(&self, member: &Member) -> String {
-        let all: Vec<&ClassicMember> = self
-            .state
-            .members()
-            .values()
-            .filter_map(|other| other.profile.classic.as_ref())
-            .collect();
+    /// The first of a member's protocols that all classic members offer.
+    pub(super) fn common_protocol(&self, member: &Member) -> Option<String> {
         let own = member.profile.classic.iter().flat_map(|classic| &classic.protocols);
-        let mut names = own.map(|(name, _)| name);
-        let common = names.find(|name| all.iter().all(|other| offers(other, name)));
-        common.cloned().unwrap_or_default()
+        own.map(|(name, _)| name).find(|name| self.all_offer(name)).cloned()
     }
-}
 
-pub(super) fn offers(member: &ClassicMember, protocol: &str) -> bool {
-    member.protocols.iter().any(|(name, _)| name == protocol)
+    fn all_offer(&self, protocol: &str) -> bool {
+        let mut all = self.state.members().values().filter_map(|it| it.profile.classic.as_ref());
+        all.all(|classic| classic.protocols.iter().any(|(name, _)| name == protocol))
+    }
 }
 
 fn check_strings(request: &ClassicJoin<'_>) -> Result<(), GroupError> {

@@ -22,7 +22,7 @@ use hutong_protocol::limits::{
     MEMBER_STRING_BYTES_MAX, SMALL_FRAME_BYTES_MAX, TOPIC_REGEX_BYTES_MAX,
 };
 use hutong_protocol::model::codec::{
-    DecodeError, Reader, put_bytes, put_count, put_option, put_text,
+    DecodeError, Reader, put_bytes, put_list, put_option, put_text,
 };
 
 const FORMAT_VERSION: u8 = 1;
@@ -74,10 +74,7 @@ pub enum ModernRecord {
 /// Appends the records of one call. There must be at least one.
 pub(crate) fn encode_batch(records: &[ModernRecord], out: &mut Vec<u8>) {
     out.push(FORMAT_VERSION);
-    put_count(out, records.len());
-    for record in records {
-        record.encode(out);
-    }
+    put_list(out, records, |out, record| record.encode(out));
 }
 
 /// Reads the records in `bytes`, which must contain nothing else.
@@ -150,20 +147,16 @@ fn put_profile(out: &mut Vec<u8>, profile: &Profile) {
     put_option(out, profile.rack_id.as_deref(), put_text);
     put_text(out, &profile.client_id);
     put_text(out, &profile.client_host);
-    put_count(out, profile.subscription.names.len());
-    for name in &profile.subscription.names {
-        put_text(out, name);
-    }
+    put_list(out, &profile.subscription.names, |out, name| put_text(out, name));
     put_option(out, profile.subscription.regex.as_deref(), put_text);
     put_option(out, profile.server_assignor.as_deref(), put_text);
     out.extend(profile.rebalance_timeout_ms.to_le_bytes());
     put_option(out, profile.classic.as_ref(), |out, classic| {
         out.extend(classic.session_timeout_ms.to_le_bytes());
-        put_count(out, classic.protocols.len());
-        for (name, metadata) in &classic.protocols {
+        put_list(out, &classic.protocols, |out, (name, metadata)| {
             put_text(out, name);
             put_bytes(out, metadata);
-        }
+        });
     });
 }
 

@@ -41,7 +41,7 @@ impl GroupState {
 static NOTHING: Partitions = Partitions::EMPTY;
 
 /// The state of a group, as its records describe it. Equal records make equal states.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ModernState {
     epoch: i32,
     topics_hash: u64,
@@ -63,21 +63,6 @@ pub struct ModernState {
 const HELD_PARTITION_BYTES: usize =
     size_of::<TopicPartition>() + size_of::<(TopicPartition, Rc<str>)>();
 
-impl Eq for ModernState {}
-
-/// The other fields follow from these.
-impl PartialEq for ModernState {
-    fn eq(&self, other: &Self) -> bool {
-        (self.epoch, self.topics_hash, self.assignment_epoch)
-            == (other.epoch, other.topics_hash, other.assignment_epoch)
-            && self.members == other.members
-            && self.targets == other.targets
-            && self.instances == other.instances
-            && self.subscriptions == other.subscriptions
-            && self.owners == other.owners
-    }
-}
-
 impl ModernState {
     /// The group's epoch, or 0 if nobody has joined yet.
     pub fn epoch(&self) -> i32 {
@@ -97,6 +82,11 @@ impl ModernState {
     /// All members by id.
     pub fn members(&self) -> &BTreeMap<Rc<str>, Member> {
         &self.members
+    }
+
+    /// Whether there is a member with this id, or one with this instance id.
+    pub(crate) fn knows(&self, id: &str, instance: Option<&str>) -> bool {
+        self.members.contains_key(id) || instance.is_some_and(|it| self.instances.contains_key(it))
     }
 
     /// The member id of a static member.

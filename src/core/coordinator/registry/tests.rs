@@ -9,57 +9,16 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::coordinator::classic::{
-    Answer, Caller, Context, Fault, GroupSettings, Join, MemberRef, Sync,
-};
+use crate::coordinator::classic::{Answer, Caller, Context, Fault, Join};
 use crate::coordinator::live::Coordinator;
-use crate::coordinator::modern::{
-    Env, ErrorKind, Heartbeat, ModernState, Partitions, Settings, Topics,
-};
+use crate::coordinator::modern::{Env, ErrorKind, Heartbeat, ModernState, Partitions};
 use crate::coordinator::record::Record;
-use crate::replicated::Batch;
-use hutong_protocol::limits::MemorySizes;
-use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::time::{Now, Wallclock};
-
-const GROUP: &str = "g";
+use crate::coordinator::tests::{
+    Callers, GROUP, Host, apply, joining, member_of, subscribing, syncing,
+};
 
 /// A subscription to topic "a", as a consumer of the classic protocol states it.
 const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b'a'];
-
-const SETTINGS: GroupSettings = GroupSettings {
-    initial_rebalance_delay: Duration::ZERO,
-    session_timeout_min: Duration::ZERO,
-    session_timeout_max: Duration::from_secs(60),
-    members_max: 100,
-    held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
-    staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
-};
-
-/// A catalog with one topic, "a", which has four partitions.
-struct OneTopic;
-
-impl Topics for OneTopic {
-    fn version(&self) -> u64 {
-        1
-    }
-
-    fn partitions(&self) -> usize {
-        4
-    }
-
-    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        (name == "a").then_some((TopicId([1; 16]), 4))
-    }
-
-    fn name(&self, id: &TopicId) -> Option<String> {
-        (*id == TopicId([1; 16])).then(|| "a".to_owned())
-    }
-
-    fn each_name(&self, see: &mut dyn FnMut(&str)) {
-        see("a");
-    }
-}
 
 /// A member, as it knows itself. Its epoch is the generation if it uses the classic protocol.
 #[derive(Clone, Debug, Default)]
@@ -71,46 +30,36 @@ struct Member {
 /// A coordinator with one group. Records wait until [`Rig::apply`] is called.
 #[derive(Default)]
 struct Rig {
-    coordinator: Coordinator,
-    store: Store,
-    unapplied: Vec<(u64, Vec<u8>)>,
-    now: Time,
+    host: Host,
     members: BTreeMap<&'static str, Member>,
-    callers: BTreeMap<Caller, &'static str>,
-    next_caller: u64,
+    callers: Callers<&'static str>,
     /// The last errors, by member.
     refused: BTreeMap<&'static str, String>,
 }
 
 impl Rig {
+    /// The catalog has one topic, "a", with four partitions.
+    fn new() -> Rig {
+        let mut rig = Rig::default();
+        rig.host.catalog.set("a", 1, 4);
+        rig
+    }
+
     fn ask(
         &mut self,
         name: &'static str,
         ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>, Caller),
     ) {
-        self.next_caller += 1;
-        let caller = Caller(self.next_caller);
-        self.callers.insert(caller, name);
+        let caller = self.callers.add(name);
         self.refused.remove(name);
-        self.with(|coordinator, context, env| ask(coordinator, context, env, caller));
+        self.host.with(|coordinator, context, env| ask(coordinator, context, env, caller));
         self.take();
     }
 
-    fn with(&mut self, ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>)) {
-        let now = Now { time: self.now, wallclock: Wallclock(self.now.0 as i64 / 1_000_000) };
-        let held_bytes = self.coordinator.held_bytes();
-        let context = Context { now, settings: &SETTINGS, store: &self.store, held_bytes };
-        let env = Env { now: now.time, topics: &OneTopic, settings: &Settings::default() };
-        ask(&mut self.coordinator, context, &env);
-    }
-
     fn take(&mut self) {
-        while let Some(Batch { number, records, .. }) = self.coordinator.take_batch() {
-            let batch = (number, records);
-            self.unapplied.push(batch);
-        }
-        for (caller, answer) in self.coordinator.take_answers() {
-            let name = self.callers.remove(&caller).expect("nobody is answered twice");
+        self.host.take_batches();
+        for (caller, answer) in self.host.coordinator.take_answers() {
+            let name = self.callers.waiting.remove(&caller).expect("nobody is answered twice");
             self.told(name, answer);
         }
     }
@@ -139,37 +88,27 @@ impl Rig {
 
     /// Applies this many of the batches that wait.
     fn apply(&mut self, batches: usize) {
-        let count = batches.min(self.unapplied.len());
-        for (batch, data) in self.unapplied.drain(..count).collect::<Vec<_>>() {
-            apply(&mut self.store, &data);
-            self.with(|coordinator, context, _| coordinator.applied(context, batch));
+        let count = batches.min(self.host.unapplied.len());
+        for batch in self.host.unapplied.drain(..count).collect::<Vec<_>>() {
+            self.host.apply(&batch);
             self.take();
         }
     }
 
     fn apply_all(&mut self) {
-        while !self.unapplied.is_empty() {
+        while !self.host.unapplied.is_empty() {
             self.apply(1);
         }
     }
 
     fn wait(&mut self, seconds: u64) {
-        self.now = self.now + Duration::from_secs(seconds);
-        self.with(|coordinator, context, env| coordinator.expire(context, env));
+        self.host.advance_to(self.host.now + Duration::from_secs(seconds));
         self.take();
     }
 
     /// A member of the new protocol joins, stays, or leaves.
     fn beat(&mut self, name: &'static str, epoch: i32) {
-        let request = Heartbeat {
-            member_id: name,
-            member_epoch: epoch,
-            rebalance_timeout_ms: Some(60_000),
-            subscribed_topic_names: Some(vec!["a"]),
-            owned: Some(Partitions::EMPTY),
-            ..Heartbeat::default()
-        };
-        self.send(name, &request);
+        self.send(name, &subscribing(name, epoch, "a"));
     }
 
     fn send(&mut self, name: &'static str, request: &Heartbeat<'_>) {
@@ -181,39 +120,24 @@ impl Rig {
     /// A member of the classic protocol joins. If it has no id, it may have to ask for one first.
     fn join(&mut self, name: &'static str, takes_id_first: bool) {
         let member_id = self.members.entry(name).or_default().id.clone();
-        let new_member_id = format!("{name}-{}", self.next_caller);
+        let new_member_id = format!("{name}-{}", self.callers.count);
         self.ask(name, |coordinator, context, env, caller| {
             let join = Join {
-                caller,
-                group: GROUP.to_owned(),
-                member_id,
-                instance_id: None,
-                client_id: String::new(),
-                client_host: String::new(),
                 session_timeout: Duration::from_secs(10),
                 rebalance_timeout: Duration::from_secs(20),
-                protocol_type: "consumer".to_owned(),
-                protocols: vec![("range".to_owned(), Bytes::from_static(SUBSCRIPTION))],
                 takes_id_first,
-                skips_assignment: false,
                 new_member_id,
+                ..joining(caller, &member_id, Bytes::from_static(SUBSCRIPTION))
             };
             coordinator.join(context, env, join);
         });
     }
 
     fn sync(&mut self, name: &'static str) {
-        let member = self.members.entry(name).or_default().clone();
-        let member = MemberRef {
-            group: GROUP.to_owned(),
-            generation: member.epoch,
-            member_id: member.id,
-            instance_id: None,
-        };
+        let member = self.members.entry(name).or_default();
+        let member = member_of(GROUP, &member.id, member.epoch);
         self.ask(name, |coordinator, context, env, caller| {
-            let (protocol_type, protocol, assignments) = (None, None, Vec::new());
-            let sync = Sync { caller, member, protocol_type, protocol, assignments };
-            coordinator.sync(context, env, sync);
+            coordinator.sync(context, env, syncing(caller, member, Vec::new()));
         });
     }
 
@@ -232,17 +156,17 @@ impl Rig {
     }
 
     fn live(&self) -> Option<&LiveGroup> {
-        self.coordinator.groups.get(GROUP)
+        self.host.coordinator.groups.get(GROUP)
     }
 
     fn modern(&self) -> &ModernState {
-        self.coordinator.groups.modern(GROUP).expect("it uses the new protocol").state()
+        self.host.coordinator.groups.modern(GROUP).expect("it uses the new protocol").state()
     }
 
     /// The store, once all records so far are applied.
     fn future(&self) -> Store {
-        let mut store = self.store.clone();
-        self.unapplied.iter().for_each(|(_, data)| apply(&mut store, data));
+        let mut store = self.host.store.clone();
+        self.host.unapplied.iter().for_each(|batch| apply(&mut store, batch));
         store
     }
 
@@ -263,14 +187,14 @@ impl Rig {
                 }
             }
             None => {
-                let now = self.store.group(GROUP).map(|group| &group.members);
+                let now = self.host.store.group(GROUP).map(|group| &group.members);
                 assert_eq!(now, future.map(|group| &group.members), "nothing is on its way");
             }
         }
     }
 
     fn assert_forgotten(&self) {
-        let groups = &self.coordinator.groups;
+        let groups = &self.host.coordinator.groups;
         assert!(self.live().is_none(), "{groups:?}");
         assert!(groups.groups.is_empty() && groups.ids.is_empty(), "{groups:?}");
         assert!(groups.timers.is_empty() && groups.emptied.is_empty(), "{groups:?}");
@@ -282,20 +206,17 @@ fn debug(what: impl std::fmt::Debug) -> String {
     format!("{what:?}")
 }
 
-fn apply(store: &mut Store, data: &[u8]) {
-    for record in Record::decode_all(data) {
-        store.apply(record.expect("we have just encoded it"));
-    }
-}
-
 /// A group whose only member of the new protocol has left in epoch 2. That is applied.
 fn left() -> Rig {
-    let mut rig = Rig::default();
+    let mut rig = Rig::new();
     rig.beat("new", 0);
     rig.beat("new", -1);
     rig.apply_all();
     rig.assert_forgotten();
-    assert_eq!(rig.store.group(GROUP).and_then(|g| g.modern()).map(ModernState::epoch), Some(2));
+    assert_eq!(
+        rig.host.store.group(GROUP).and_then(|g| g.modern()).map(ModernState::epoch),
+        Some(2)
+    );
     rig
 }
 
@@ -323,7 +244,7 @@ fn after_a_classic_group_the_epochs_begin_anew() {
 
 #[test]
 fn members_that_have_left_both_protocols_do_not_return() {
-    let mut rig = Rig::default();
+    let mut rig = Rig::new();
     rig.beat("new", 0);
     rig.join("old", false);
     rig.apply_all();
@@ -351,13 +272,13 @@ fn a_deleted_group_begins_anew_at_once() {
     rig.delete();
     rig.apply_all();
     rig.assert_forgotten();
-    assert!(rig.store.is_empty());
+    assert!(rig.host.store.is_empty());
 }
 
 #[test]
 fn who_only_asks_for_a_classic_id_changes_nothing() {
     for applied in [0, 1, 2] {
-        let mut rig = Rig::default();
+        let mut rig = Rig::new();
         rig.beat("new", 0);
         rig.beat("new", -1);
         rig.apply(applied);
@@ -379,7 +300,7 @@ fn who_only_asks_for_a_classic_id_changes_nothing() {
 
 #[test]
 fn a_member_that_is_refused_changes_nothing() {
-    let mut rig = Rig::default();
+    let mut rig = Rig::new();
     rig.join("old", false);
     rig.leave("old");
     let regex = Some("(");
@@ -446,11 +367,11 @@ impl Rig {
             Step::Leave(name) => self.leave(name),
             Step::Delete => self.delete(),
             Step::Expire => {
-                let is_unused = self.store.group(GROUP).is_some_and(|group| group.is_unused());
-                if is_unused && self.coordinator.group(GROUP).is_none() {
+                let is_unused = self.host.store.group(GROUP).is_some_and(|group| group.is_unused());
+                if is_unused && self.host.coordinator.group(GROUP).is_none() {
                     let record =
                         Record::OffsetsExpired { group: GROUP.to_owned(), offsets: Vec::new() };
-                    self.coordinator.expire_offsets(record);
+                    self.host.coordinator.expire_offsets(record);
                     self.take();
                     // Until this is applied, a group without members may have its old state.
                     self.apply_all();
@@ -466,7 +387,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1024))]
     #[test]
     fn the_leader_has_what_the_store_will_have(steps in prop::collection::vec(step(), 1..60)) {
-        let mut rig = Rig::default();
+        let mut rig = Rig::new();
         for step in steps {
             rig.step(step);
             rig.check();

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Store, StoredGroup};
 use crate::coordinator::record::CommittedOffset;
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::ids::PartitionKey;
 
 /// About how much memory a staged offset takes without its metadata.
@@ -86,15 +86,13 @@ impl Index {
 
 /// Appends the staged offsets of a group.
 pub(super) fn encode(group: &StoredGroup, out: &mut Vec<u8>) {
-    put_count(out, group.staged.len());
-    for (key, list) in &group.staged {
+    put_list(out, &group.staged, |out, (key, list)| {
         out.extend(key.0.to_le_bytes());
-        put_count(out, list.len());
-        for (producer_id, offset) in list {
+        put_list(out, list, |out, (producer_id, offset)| {
             out.extend(producer_id.to_le_bytes());
             offset.encode(out);
-        }
-    }
+        });
+    });
 }
 
 impl Store {

@@ -7,29 +7,15 @@ use std::collections::BTreeSet;
 
 use super::{Access, AccessChange};
 use crate::metadata::setting::{
-    ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
-    Setting, Value,
+    ConfigChange, ConfigError, ConfigSource, DescribedConfig, Rule, Setting, Value, boolean, text,
 };
 
-const AUTHORIZER: Setting = Setting {
-    name: "hutong.authorizer",
-    kind: ConfigKind::Boolean,
-    default: DefaultValue::Text("false"),
-    rule: Rule::Boolean,
-    documentation: "Whether ACLs count. If not, every client may do everything.",
-};
-const OPEN_WITHOUT_ACL: Setting = Setting {
-    name: "allow.everyone.if.no.acl.found",
-    documentation: "Whether every client may do everything with a resource that has no ACL.",
-    ..AUTHORIZER
-};
-const SUPER_USERS: Setting = Setting {
-    name: "super.users",
-    kind: ConfigKind::String,
-    default: DefaultValue::Text(""),
-    rule: Rule::Any,
-    documentation: "Principals that may do everything, with semicolons between them.",
-};
+const AUTHORIZER: Setting = boolean("hutong.authorizer", false)
+    .about("Whether ACLs count. If not, every client may do everything.");
+const OPEN_WITHOUT_ACL: Setting = boolean("allow.everyone.if.no.acl.found", false)
+    .about("Whether every client may do everything with a resource that has no ACL.");
+const SUPER_USERS: Setting = text("super.users", "", Rule::Any)
+    .about("Principals that may do everything, with semicolons between them.");
 const NODE_SUPER_USERS: Setting = Setting {
     name: "hutong.node.super.users",
     rule: Rule::ReadOnly { why: "It is set with --super-users when the node is started" },

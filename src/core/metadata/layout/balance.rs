@@ -14,7 +14,7 @@ use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 /// The level from which the layout has each node's number of shards.
 pub(crate) const SHARDS_FROM: FeatureLevel = FeatureLevel(3);

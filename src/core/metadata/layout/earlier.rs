@@ -22,10 +22,6 @@ impl Layout {
         }
     }
 
-    pub(in crate::metadata) fn first_groups_of(&self, copies: usize) -> Vec<RaftGroupId> {
-        self.groups_with(copies)
-    }
-
     pub(in crate::metadata) fn first_with_groups_of(
         &self,
         copies: usize,

@@ -141,7 +141,7 @@ impl Layout {
     }
 
     /// All groups with this many replicas.
-    pub(super) fn groups_with(&self, copies: usize) -> Vec<RaftGroupId> {
+    pub(in crate::metadata) fn groups_with(&self, copies: usize) -> Vec<RaftGroupId> {
         let all = (0..).map(RaftGroupId).zip(&self.groups);
         all.filter(|(_, place)| place.nodes.len() == copies).map(|(group, _)| group).collect()
     }
@@ -168,15 +168,8 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
+    use super::super::balance::tests::{add, formed};
     use super::*;
-
-    fn formed(groups: u32, nodes: u32) -> Layout {
-        Layout::formed(groups, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
-    }
-
-    fn add(layout: &Layout, node: u32) -> Layout {
-        layout.with_node(NodeId(node), "h", 9092).unwrap()
-    }
 
     /// The leaders of the groups for partitions with this many replicas.
     fn leaders(layout: &Layout, copies: usize) -> Vec<u32> {

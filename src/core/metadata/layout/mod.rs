@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::placement;
 use hutong_protocol::limits::{GROUPS_MAX, HOST_BYTES_MAX, NODES_FORGOTTEN_MAX, NODES_MAX};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_text};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list, put_text};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 pub mod balance;
@@ -216,14 +216,12 @@ impl Layout {
             out.extend(id.0.to_le_bytes());
             out.push(FORGOTTEN);
         }
-        put_count(out, self.groups.len());
-        for place in &self.groups {
+        put_list(out, &self.groups, |out, place| {
             out.extend(place.copies.to_le_bytes());
             for nodes in [&place.born, &place.nodes] {
-                put_count(out, nodes.len());
-                nodes.iter().for_each(|node| out.extend(node.0.to_le_bytes()));
+                put_list(out, nodes, |out, node| out.extend(node.0.to_le_bytes()));
             }
-        }
+        });
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Layout, DecodeError> {

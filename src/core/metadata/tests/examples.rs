@@ -14,6 +14,12 @@ fn refusal(catalog: &mut Catalog, command: &Command) -> CatalogError {
     error
 }
 
+fn with_factor(factor: i16, mut command: Command) -> Command {
+    let Command::CreateTopic { replication_factor, .. } = &mut command else { unreachable!() };
+    *replication_factor = factor;
+    command
+}
+
 #[test]
 fn a_topic_lives_and_dies() {
     let mut catalog = Catalog::new(2, &[NodeId(0)], FeatureLevel::FIRST);
@@ -83,9 +89,7 @@ fn creation_is_refused_for_what_is_wrong() {
         assert!(matches!(error, CatalogError::InvalidPartitions(_)));
     }
     for factor in [0, 2, -2, i16::MIN] {
-        let mut command = create("c", 2, 1);
-        let Command::CreateTopic { replication_factor, .. } = &mut command else { unreachable!() };
-        *replication_factor = factor;
+        let command = with_factor(factor, create("c", 2, 1));
         assert!(matches!(refused(&command), CatalogError::InvalidReplicationFactor(_)));
     }
     let mut command = create("c", 2, 1);
@@ -106,9 +110,7 @@ fn of_the_first(mut command: Command) -> Command {
 #[test]
 fn an_old_journal_puts_partitions_where_they_were() {
     let nodes = [1, 2, 3, 4, 5].map(NodeId);
-    let mut wide = create("wide", 1, 5);
-    let Command::CreateTopic { replication_factor, .. } = &mut wide else { unreachable!() };
-    *replication_factor = 5;
+    let wide = with_factor(5, create("wide", 1, 5));
     let groups = |catalog: &Catalog| {
         let topic = catalog.topic(b"wide").unwrap();
         topic.partitions.iter().map(|partition| partition.group.0).collect::<Vec<_>>()
@@ -143,9 +145,7 @@ fn an_old_journal_puts_partitions_where_they_were() {
 #[test]
 fn a_group_in_which_there_are_partitions_is_not_given_up() {
     let mut catalog = Catalog::new(3, &[1, 2, 3].map(NodeId), FeatureLevel::FIRST);
-    let mut single = create("single", 1, 3);
-    let Command::CreateTopic { replication_factor, .. } = &mut single else { unreachable!() };
-    *replication_factor = 1;
+    let single = with_factor(1, create("single", 1, 3));
     apply(&mut catalog, &single).unwrap();
     assert_eq!(catalog.topics_in(RaftGroupId(5)).count(), 1);
     let is_up = |node| node != NodeId(3);

@@ -71,11 +71,8 @@ fn changes_build_on_what_is_set() {
     assert_eq!(before.changed(&changes, false, ForAllTopics::NOTHING).unwrap().raw.len(), 2);
     let replaced = before.changed(&changes, true, ForAllTopics::NOTHING).unwrap();
     assert_eq!((replaced.raw.len(), replaced.retention_ms), (1, Some(6)));
-    let reset = before.changed(
-        &[("retention.ms".to_owned(), ConfigChange::Delete)],
-        false,
-        ForAllTopics::NOTHING,
-    );
+    let deleted = [("retention.ms".to_owned(), ConfigChange::Delete)];
+    let reset = before.changed(&deleted, false, ForAllTopics::NOTHING);
     assert_eq!(reset.unwrap().retention_ms, Some(RETENTION_MS_DEFAULT));
     let append = |item: &str| ("cleanup.policy".to_owned(), ConfigChange::Append(item.to_owned()));
     assert!(before.changed(&[append("delete")], false, ForAllTopics::NOTHING).is_ok());

@@ -9,12 +9,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::super::*;
-use crate::coordinator::live::Coordinator;
-use crate::coordinator::record::CommittedOffset;
-use crate::replicated::Batch;
-use hutong_protocol::limits::MemorySizes;
+use crate::coordinator::tests::{Callers, GROUP, Host, committed, joining, member_of, syncing};
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::time::{Time, Wallclock};
 
 const CLIENTS: usize = 4;
 const PARTITIONS: u8 = 5;
@@ -65,14 +61,11 @@ enum Phase {
     Stable,
 }
 
+#[derive(Default)]
 struct World {
-    coordinator: Coordinator,
-    store: Store,
-    unapplied: Vec<(u64, Vec<u8>)>,
-    now: Time,
+    host: Host,
     clients: Vec<Client>,
-    callers: BTreeMap<Caller, usize>,
-    next: u64,
+    callers: Callers<usize>,
     /// All assignments that were ever told, by generation and partition.
     owners: BTreeMap<(u64, i32, u8), String>,
     /// How many leaders there have been. A new leader may use a generation again that it doesn't
@@ -80,54 +73,17 @@ struct World {
     leaders: u64,
 }
 
-const SETTINGS: GroupSettings = GroupSettings {
-    initial_rebalance_delay: Duration::ZERO,
-    session_timeout_min: Duration::ZERO,
-    session_timeout_max: Duration::from_secs(60),
-    members_max: 100,
-    held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
-    staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
-};
-
 impl World {
     fn new() -> World {
-        let store = Store::default();
         let mut clients = vec![Client::default(); CLIENTS];
         clients[0].instance_id = Some("static".to_owned());
-        World {
-            coordinator: Coordinator::default(),
-            store,
-            unapplied: Vec::new(),
-            now: Time(0),
-            clients,
-            callers: BTreeMap::new(),
-            next: 0,
-            owners: BTreeMap::new(),
-            leaders: 0,
-        }
-    }
-
-    fn with<T>(&mut self, decide: impl FnOnce(&mut Coordinator, Context<'_>) -> T) -> T {
-        let now = Now { time: self.now, wallclock: Wallclock(self.now.0 as i64 / 1_000_000) };
-        let held_bytes = self.coordinator.held_bytes();
-        let context = Context { now, settings: &SETTINGS, store: &self.store, held_bytes };
-        decide(&mut self.coordinator, context)
-    }
-
-    fn caller(&mut self, client: usize) -> Caller {
-        self.next += 1;
-        self.callers.insert(Caller(self.next), client);
-        Caller(self.next)
+        World { clients, ..World::default() }
     }
 
     fn member(&self, client: usize) -> MemberRef {
         let client = &self.clients[client];
-        MemberRef {
-            group: "g".to_owned(),
-            generation: client.generation,
-            member_id: client.member_id.clone(),
-            instance_id: client.instance_id.clone(),
-        }
+        let member = member_of(GROUP, &client.member_id, client.generation);
+        MemberRef { instance_id: client.instance_id.clone(), ..member }
     }
 
     fn step(&mut self, step: Step) {
@@ -135,35 +91,33 @@ impl World {
             Step::Act(client) => self.act(client),
             Step::Leave(client) => {
                 let id = self.clients[client].member_id.clone();
-                let _ = self.with(|c, context| c.classic().leave(context, "g", &id, None));
+                let _ =
+                    self.host.with(|c, context, _| c.classic().leave(context, GROUP, &id, None));
                 self.reset(client);
             }
             Step::Die(client) => self.reset(client),
-            Step::Wait(ms) => {
-                self.now = self.now + Duration::from_millis(ms);
-                self.with(super::script::expire);
-            }
+            Step::Wait(ms) => self.host.advance_to(self.host.now + Duration::from_millis(ms)),
             Step::Apply => self.apply(),
             Step::Lead => {
-                self.unapplied.clear();
                 self.leaders += 1;
-                self.coordinator = super::script::recover(&self.store, self.now);
-                for client in std::mem::take(&mut self.callers).into_values() {
+                self.host.fail_over();
+                for client in std::mem::take(&mut self.callers.waiting).into_values() {
                     self.clients[client].phase = Phase::Out;
                 }
             }
         }
         self.converge();
-        let each = self.coordinator.classic_groups().map(|(_, group)| group.held_bytes());
-        assert_eq!(self.coordinator.held_bytes(), each.sum::<usize>());
+        let each = self.host.coordinator.classic_groups().map(|(_, group)| group.held_bytes());
+        assert_eq!(self.host.coordinator.held_bytes(), each.sum::<usize>());
         // The timer is never too late.
-        let deadlines = self.coordinator.classic_groups().filter_map(|(_, g)| g.next_deadline());
-        let (next, timer) = (deadlines.min(), self.coordinator.next_deadline());
+        let deadlines =
+            self.host.coordinator.classic_groups().filter_map(|(_, g)| g.next_deadline());
+        let (next, timer) = (deadlines.min(), self.host.coordinator.next_deadline());
         assert!(next.is_none_or(|next| timer.is_some_and(|timer| timer <= next)));
     }
 
     fn reset(&mut self, client: usize) {
-        self.callers.retain(|_, waits| *waits != client);
+        self.callers.waiting.retain(|_, waits| *waits != client);
         let instance_id = self.clients[client].instance_id.clone();
         self.clients[client] = Client { instance_id, ..Client::default() };
     }
@@ -178,29 +132,21 @@ impl World {
     }
 
     fn join(&mut self, client: usize) {
-        let caller = self.caller(client);
+        let caller = self.callers.add(client);
         self.clients[client].phase = Phase::Asked;
         let member = self.member(client);
         let join = Join {
-            caller,
-            group: member.group,
-            member_id: member.member_id,
             instance_id: member.instance_id,
-            client_id: String::new(),
-            client_host: String::new(),
-            session_timeout: Duration::from_secs(3),
-            rebalance_timeout: Duration::from_secs(4),
-            protocol_type: "consumer".to_owned(),
-            protocols: vec![("range".to_owned(), Bytes::new())],
             takes_id_first: client.is_multiple_of(2),
             skips_assignment: client < 2,
-            new_member_id: format!("{client}-{}", self.next),
+            new_member_id: format!("{client}-{}", self.callers.count),
+            ..joining(caller, &member.member_id, Bytes::new())
         };
-        self.with(|c, context| c.classic().join(context, join));
+        self.host.with(|c, context, _| c.classic().join(context, join));
     }
 
     fn sync(&mut self, client: usize) {
-        let caller = self.caller(client);
+        let caller = self.callers.add(client);
         self.clients[client].phase = Phase::Asked;
         let members = self.clients[client].members.clone();
         let mut assignments: Vec<(String, Vec<u8>)> =
@@ -211,67 +157,51 @@ impl World {
                 assignments[usize::from(partition) % count].1.push(partition);
             }
         }
-        let sync = Sync {
-            caller,
-            member: self.member(client),
-            protocol_type: None,
-            protocol: None,
-            assignments: assignments.into_iter().map(|(id, a)| (id, a.into())).collect(),
-        };
-        self.with(|c, context| c.classic().sync(context, sync));
+        let assignments = assignments.into_iter().map(|(id, a)| (id, a.into())).collect();
+        let sync = syncing(caller, self.member(client), assignments);
+        self.host.with(|c, context, _| c.classic().sync(context, sync));
     }
 
     /// Commits the next offset of a partition that the client owns, and sends a heartbeat.
     fn work(&mut self, client: usize) {
         let member = self.member(client);
         if let Some(partition) = self.clients[client].owns.first().copied()
-            && self.unapplied.is_empty()
-            && self.with(|c, context| c.may_commit(context, &member, 8)).is_ok()
+            && self.host.unapplied.is_empty()
+            && self.host.with(|c, context, _| c.may_commit(context, &member, 8)).is_ok()
         {
             let key = PartitionKey(partition.into());
-            let offsets = self.store.group("g").map(|stored| &stored.offsets);
+            let offsets = self.host.store.group(GROUP).map(|stored| &stored.offsets);
             let known = offsets.and_then(|offsets| offsets.get(&key)).map_or(0, |o| o.offset);
-            let offset = CommittedOffset {
-                offset: known + 1,
-                leader_epoch: -1,
-                metadata: String::new(),
-                committed_at: 0,
-                expires_at: None,
-            };
+            let offsets = vec![(key, committed(known + 1))];
             let caller = Caller(u64::MAX);
-            self.with(|c, context| c.commit(context, caller, "g".to_owned(), vec![(key, offset)]))
+            self.host
+                .with(|c, context, _| c.commit(context, caller, GROUP.to_owned(), offsets))
                 .expect("there is room");
         }
-        if self.with(|c, context| super::script::beat(c, context, &member)).is_err() {
+        if self.host.with(|c, context, env| c.heartbeat(context, env, &member)).is_err() {
             self.clients[client].phase = Phase::Out;
         }
     }
 
     fn converge(&mut self) {
-        while let Some(Batch { number, records, .. }) = self.coordinator.take_batch() {
-            let batch = (number, records);
-            self.unapplied.push(batch);
-        }
-        for (caller, answer) in self.coordinator.take_answers() {
-            let Some(client) = self.callers.remove(&caller) else { continue };
+        self.host.take_batches();
+        for (caller, answer) in self.host.coordinator.take_answers() {
+            let Some(client) = self.callers.waiting.remove(&caller) else { continue };
             self.told(client, answer);
         }
     }
 
     fn apply(&mut self) {
-        for (batch, data) in std::mem::take(&mut self.unapplied) {
+        for batch in std::mem::take(&mut self.host.unapplied) {
             let offsets = |store: &Store| {
-                store.group("g").map(|stored| stored.offsets.clone()).unwrap_or_default()
+                store.group(GROUP).map(|stored| stored.offsets.clone()).unwrap_or_default()
             };
-            let before = offsets(&self.store);
-            for record in Record::decode_all(&data) {
-                self.store.apply(record.expect("we have just encoded it"));
-            }
-            let after = offsets(&self.store);
+            let before = offsets(&self.host.store);
+            self.host.apply(&batch);
+            let after = offsets(&self.host.store);
             for (key, offset) in before {
                 assert!(after[&key].offset >= offset.offset, "an offset went back");
             }
-            self.with(|c, context| c.applied(context, batch));
         }
     }
 
@@ -345,9 +275,10 @@ proptest! {
             world.clients.iter().flat_map(|client| client.owns.iter().copied()).collect();
         owned.sort_unstable();
         prop_assert_eq!(owned, (0..PARTITIONS).collect::<Vec<u8>>());
-        let group = world.coordinator.groups.classic("g").expect("it has members");
+        let group = world.host.coordinator.groups.classic(GROUP).expect("it has members");
         prop_assert_eq!(group.members().len(), CLIENTS);
-        let next = super::script::recover(&world.store, world.now);
-        prop_assert_eq!(next.held_bytes(), world.coordinator.held_bytes(), "counted anew");
+        let held_bytes = world.host.coordinator.held_bytes();
+        world.host.fail_over();
+        prop_assert_eq!(world.host.coordinator.held_bytes(), held_bytes, "counted anew");
     }
 }

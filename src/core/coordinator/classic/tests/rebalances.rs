@@ -1,6 +1,6 @@
 //! Tests rebalances: members join, assign and leave, and the group passes through its states.
 
-use super::script::{check, check_with};
+use super::script::{TWO_TOLD, check, check_after, check_with};
 
 /// Two members with a complete assignment, with which most cases begin.
 const TWO: &str = "
@@ -9,13 +9,6 @@ const TWO: &str = "
     join a
     sync a a=1 b=2
     sync b
-";
-const TWO_TOLD: &str = "
-    a: generation 1 of range, leads [a]
-    a: generation 2 of range, leads [a b]
-    b: generation 2 of range, a leads
-    a: got 1
-    b: got 2
 ";
 
 #[test]
@@ -52,49 +45,42 @@ fn an_assignment_is_told_when_it_is_recorded() {
 
 #[test]
 fn who_comes_has_all_join_again() {
-    check(
-        &format!(
-            "{TWO}
-             join c old
-             beat a
-             sync a
-             join a
-             join b
-             beat b
-             sync b
-             sync c
-             sync a a=1 b=2 c=3
-             beat a"
-        ),
-        &format!(
-            "{TWO_TOLD}
-             a: RebalanceInProgress
-             a: RebalanceInProgress
-             a: generation 3 of range, leads [a b c]
-             b: generation 3 of range, a leads
-             c: generation 3 of range, a leads
-             b: alive
-             a: got 1
-             b: got 2
-             c: got 3
-             a: alive"
-        ),
+    check_after(
+        TWO,
+        "join c old
+         beat a
+         sync a
+         join a
+         join b
+         beat b
+         sync b
+         sync c
+         sync a a=1 b=2 c=3
+         beat a",
+        "a: RebalanceInProgress
+         a: RebalanceInProgress
+         a: generation 3 of range, leads [a b c]
+         b: generation 3 of range, a leads
+         c: generation 3 of range, a leads
+         b: alive
+         a: got 1
+         b: got 2
+         c: got 3
+         a: alive",
     );
 }
 
 #[test]
 fn who_goes_leaves_its_share_to_the_others() {
-    check(
-        &format!("{TWO} leave a\n beat b\n join b\n sync b b=12\n leave b\n state"),
-        &format!(
-            "{TWO_TOLD}
-             a: left
-             b: RebalanceInProgress
-             b: generation 3 of range, leads [b]
-             b: got 12
-             b: left
-             stored, generation Some(4), offset None"
-        ),
+    check_after(
+        TWO,
+        "leave a\n beat b\n join b\n sync b b=12\n leave b\n state",
+        "a: left
+         b: RebalanceInProgress
+         b: generation 3 of range, leads [b]
+         b: got 12
+         b: left
+         stored, generation Some(4), offset None",
     );
 }
 
@@ -111,16 +97,14 @@ fn generations_go_on_when_a_group_was_empty() {
 
 #[test]
 fn a_follower_that_joins_again_unchanged_changes_nothing_and_the_leader_does() {
-    check(
-        &format!("{TWO} join b\n state\n join a\n state\n join b"),
-        &format!(
-            "{TWO_TOLD}
-             b: generation 2 of range, a leads
-             Stable, members [a b]
-             PreparingRebalance, members [a b]
-             a: generation 3 of range, leads [a b]
-             b: generation 3 of range, a leads"
-        ),
+    check_after(
+        TWO,
+        "join b\n state\n join a\n state\n join b",
+        "b: generation 2 of range, a leads
+         Stable, members [a b]
+         PreparingRebalance, members [a b]
+         a: generation 3 of range, leads [a b]
+         b: generation 3 of range, a leads",
     );
 }
 

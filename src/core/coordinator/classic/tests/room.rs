@@ -1,81 +1,41 @@
 //! Tests what happens when all groups together take as much memory as they may. The members share
 //! their metadata here, so that the test itself needs little.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 
 use super::super::*;
-use super::script::NoTopics;
 use crate::coordinator::live::Coordinator;
-use crate::coordinator::modern::{Env, ErrorKind, Heartbeat, Partitions, Settings};
-use crate::replicated::Batch;
+use crate::coordinator::modern::{Env, ErrorKind, Heartbeat};
+use crate::coordinator::tests::{Host, joining, member_of, subscribing, syncing};
 use hutong_protocol::limits::{
-    CONSUMER_GROUPS_BYTES_MAX, CONSUMER_GROUPS_MAX, GIVEN_MEMBER_IDS_MAX, MemorySizes,
+    CONSUMER_GROUPS_BYTES_MAX, CONSUMER_GROUPS_MAX, GIVEN_MEMBER_IDS_MAX,
 };
-use hutong_protocol::model::time::{Time, Wallclock};
 
 const NEW_MEMBERS_BYTES_MAX: usize = CONSUMER_GROUPS_BYTES_MAX / 2;
-const SETTINGS: GroupSettings = GroupSettings {
-    initial_rebalance_delay: Duration::ZERO,
-    session_timeout_min: Duration::ZERO,
-    session_timeout_max: Duration::from_secs(60),
-    members_max: 100,
-    held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
-    staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
-};
 
-fn joining(group: &str, member_id: &str, metadata: &Bytes) -> Join {
-    Join {
-        caller: Caller(0),
-        group: group.to_owned(),
-        member_id: member_id.to_owned(),
-        instance_id: None,
-        client_id: String::new(),
-        client_host: String::new(),
-        session_timeout: Duration::from_secs(3),
-        rebalance_timeout: Duration::from_secs(4),
-        protocol_type: "consumer".to_owned(),
-        protocols: vec![("range".to_owned(), metadata.clone())],
-        takes_id_first: false,
-        skips_assignment: false,
-        new_member_id: "member".to_owned(),
-    }
+fn joining_to(group: &str, member_id: &str, metadata: &Bytes) -> Join {
+    Join { group: group.to_owned(), ..joining(Caller(0), member_id, metadata.clone()) }
 }
 
 /// Groups with one member each, which is called `member`.
 #[derive(Default)]
 struct Rig {
-    coordinator: Coordinator,
-    store: Store,
-    /// The amount of memory to pretend, if it isn't to be counted.
-    held_bytes: Option<usize>,
+    host: Host,
 }
 
 impl Rig {
     /// Sends a request, applies the resulting records, and returns the answer.
     fn ask(&mut self, ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>)) -> Answer {
-        self.with(ask);
-        while let Some(Batch { number: batch, records: data, .. }) = self.coordinator.take_batch() {
-            for record in Record::decode_all(&data) {
-                self.store.apply(record.expect("we have just encoded it"));
-            }
-            self.with(|coordinator, context, _| coordinator.applied(context, batch));
+        self.host.with(ask);
+        while let Some(batch) = self.host.coordinator.take_batch() {
+            self.host.apply(&batch);
         }
-        let (_, answer) = self.coordinator.take_answers().pop().expect("an answer");
+        let (_, answer) = self.host.coordinator.take_answers().pop().expect("an answer");
         answer
     }
 
-    fn with(&mut self, ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>)) {
-        let now = Now { time: Time(0), wallclock: Wallclock(0) };
-        let held_bytes = self.held_bytes.unwrap_or(self.coordinator.held_bytes());
-        let context = Context { now, settings: &SETTINGS, store: &self.store, held_bytes };
-        let env = Env { now: now.time, topics: &NoTopics, settings: &Settings::default() };
-        ask(&mut self.coordinator, context, &env);
-    }
-
     fn join(&mut self, group: &str, member_id: &str, metadata: &Bytes) -> Option<Fault> {
-        self.join_as(joining(group, member_id, metadata))
+        self.join_as(joining_to(group, member_id, metadata))
     }
 
     fn join_as(&mut self, join: Join) -> Option<Fault> {
@@ -87,19 +47,10 @@ impl Rig {
 
     /// The only member of a group assigns itself this many bytes.
     fn sync(&mut self, group: &str, assignment: Bytes) -> Result<Bytes, Fault> {
-        let generation = self.coordinator.groups.classic(group).expect("it has joined").generation;
-        let sync = Sync {
-            caller: Caller(0),
-            member: MemberRef {
-                group: group.to_owned(),
-                generation,
-                member_id: "member".to_owned(),
-                instance_id: None,
-            },
-            protocol_type: None,
-            protocol: None,
-            assignments: vec![("member".to_owned(), assignment)],
-        };
+        let generation =
+            self.host.coordinator.groups.classic(group).expect("it has joined").generation;
+        let member = member_of(group, "member", generation);
+        let sync = syncing(Caller(0), member, vec![("member".to_owned(), assignment)]);
         match self.ask(|coordinator, context, env| coordinator.sync(context, env, sync)) {
             Answer::Sync(synced) => synced.map(|synced| synced.assignment),
             answer => panic!("{answer:?}"),
@@ -115,14 +66,7 @@ impl Rig {
 
     /// A member of the new protocol joins, or changes its subscription.
     fn subscribe(&mut self, id: &str, epoch: i32, topic: &str) -> Result<i32, ErrorKind> {
-        self.beat(Heartbeat {
-            member_id: id,
-            member_epoch: epoch,
-            rebalance_timeout_ms: Some(1000),
-            subscribed_topic_names: Some(vec![topic]),
-            owned: Some(Partitions::EMPTY),
-            ..Heartbeat::default()
-        })
+        self.beat(subscribing(id, epoch, topic))
     }
 
     fn beat(&mut self, request: Heartbeat<'_>) -> Result<i32, ErrorKind> {
@@ -140,7 +84,7 @@ fn when_all_groups_say_too_much_nobody_is_added_and_those_there_go_on() {
     let metadata = Bytes::from(vec![7; 4 << 20]);
     let refused = (0..).find(|number| rig.join(&number.to_string(), "", &metadata).is_some());
     let full = NEW_MEMBERS_BYTES_MAX..NEW_MEMBERS_BYTES_MAX + (5 << 20);
-    assert!(full.contains(&rig.coordinator.held_bytes()), "{refused:?}");
+    assert!(full.contains(&rig.host.coordinator.held_bytes()), "{refused:?}");
     assert_eq!(rig.join("another", "", &Bytes::new()), Some(Fault::GroupFull));
     assert_eq!(rig.subscribe("one", 0, "a"), Err(ErrorKind::GroupMaxSizeReached));
 
@@ -160,11 +104,11 @@ fn who_is_there_may_say_more_and_be_given_more_up_to_a_bound() {
     let [less, more] = [&b"less"[..], b"more than before"].map(Bytes::from_static);
     assert_eq!(rig.join("g", "", &less), None);
     assert_eq!(rig.sync("g", less.clone()), Ok(less.clone()));
-    rig.held_bytes = Some(CONSUMER_GROUPS_BYTES_MAX);
+    rig.host.held_bytes = Some(CONSUMER_GROUPS_BYTES_MAX);
     assert_eq!(rig.join("g", "member", &more), Some(Fault::GroupFull));
     assert_eq!(rig.join("g", "member", &less), None);
     assert_eq!(rig.sync("g", more.clone()), Err(Fault::AssignmentTooLarge));
-    rig.held_bytes = Some(NEW_MEMBERS_BYTES_MAX);
+    rig.host.held_bytes = Some(NEW_MEMBERS_BYTES_MAX);
     assert_eq!(rig.join("g", "member", &more), None);
     assert_eq!(rig.sync("g", more.clone()), Ok(more));
 }
@@ -173,17 +117,17 @@ fn who_is_there_may_say_more_and_be_given_more_up_to_a_bound() {
 fn members_of_the_new_protocol_go_on_when_there_is_too_much() {
     let mut rig = Rig::default();
     assert_eq!(rig.subscribe("one", 0, "a"), Ok(1));
-    rig.held_bytes = Some(NEW_MEMBERS_BYTES_MAX);
+    rig.host.held_bytes = Some(NEW_MEMBERS_BYTES_MAX);
     assert_eq!(rig.subscribe("two", 0, "a"), Err(ErrorKind::GroupMaxSizeReached));
     assert_eq!(rig.subscribe("one", 1, "b"), Ok(2));
-    rig.held_bytes = Some(CONSUMER_GROUPS_BYTES_MAX);
+    rig.host.held_bytes = Some(CONSUMER_GROUPS_BYTES_MAX);
     assert_eq!(rig.subscribe("one", 2, "a"), Err(ErrorKind::GroupMaxSizeReached));
     assert_eq!(rig.subscribe("one", 2, "b"), Ok(2));
     let says_nothing = Heartbeat { member_id: "one", member_epoch: 2, ..Heartbeat::default() };
     assert_eq!(rig.beat(says_nothing), Ok(2));
     let leaves = Heartbeat { member_id: "one", member_epoch: -1, ..Heartbeat::default() };
     assert_eq!(rig.beat(leaves), Ok(-1));
-    assert_eq!(rig.coordinator.held_bytes(), 0);
+    assert_eq!(rig.host.coordinator.held_bytes(), 0);
 }
 
 #[test]
@@ -192,8 +136,10 @@ fn what_is_held_is_one_with_the_store() {
     let said = Bytes::from(vec![7; 1000]);
     assert_eq!(rig.join("g", "", &said), None);
     assert_eq!(rig.sync("g", Bytes::from(vec![8; 1000])).map(|given| given.len()), Ok(1000));
-    let live = &rig.coordinator.groups.classic("g").expect("it has a member").members()["member"];
-    let stored = rig.store.group("g").and_then(|stored| stored.classic()).expect("it was synced");
+    let live =
+        &rig.host.coordinator.groups.classic("g").expect("it has a member").members()["member"];
+    let stored =
+        rig.host.store.group("g").and_then(|stored| stored.classic()).expect("it was synced");
     assert_eq!(live.assignment.as_ptr(), stored.members[0].assignment.as_ptr());
     assert_eq!(live.protocols[0].1.as_ptr(), stored.members[0].subscription.as_ptr());
 }
@@ -203,10 +149,10 @@ fn who_asks_for_ids_and_never_joins_keeps_nobody_out() {
     let mut rig = Rig::default();
     let nothing = Bytes::new();
     for number in 0..CONSUMER_GROUPS_MAX + GIVEN_MEMBER_IDS_MAX {
-        let join = Join { takes_id_first: true, ..joining(&format!("g{number}"), "", &nothing) };
+        let join = Join { takes_id_first: true, ..joining_to(&format!("g{number}"), "", &nothing) };
         assert_eq!(rig.join_as(join), Some(Fault::MemberIdRequired));
     }
-    assert_eq!(rig.coordinator.classic_groups().count(), GIVEN_MEMBER_IDS_MAX);
+    assert_eq!(rig.host.coordinator.classic_groups().count(), GIVEN_MEMBER_IDS_MAX);
     let last = format!("g{}", CONSUMER_GROUPS_MAX + GIVEN_MEMBER_IDS_MAX - 1);
     assert_eq!(rig.join(&last, "member", &nothing), None);
     assert_eq!(rig.join("g0", "member", &nothing), Some(Fault::UnknownMember), "it asks again");

@@ -21,15 +21,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::super::*;
-use crate::coordinator::live::Coordinator;
-use crate::coordinator::modern::{Env, Settings, Topics};
-use crate::coordinator::record::CommittedOffset;
-use crate::replicated::Batch;
-use hutong_protocol::limits::MemorySizes;
-use hutong_protocol::model::ids::{PartitionKey, TopicId};
-use hutong_protocol::model::time::{Time, Wallclock};
-
-const GROUP: &str = "g";
+use crate::coordinator::tests::{Callers, GROUP, Host, committed, syncing};
+use hutong_protocol::model::ids::PartitionKey;
 
 /// Runs a script and compares the answers.
 pub fn check(script: &str, expected: &str) {
@@ -38,7 +31,10 @@ pub fn check(script: &str, expected: &str) {
 
 /// The same, but an empty group waits this many milliseconds for more members.
 pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
-    let mut rig = Rig::new(delay_ms);
+    let mut rig = Rig::default();
+    rig.host.settings.initial_rebalance_delay = Duration::from_millis(delay_ms);
+    rig.host.settings.session_timeout_min = Duration::from_millis(10);
+    rig.host.settings.members_max = 3;
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         rig.lines.push(format!("> {line}"));
         rig.command(line);
@@ -51,57 +47,26 @@ pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
     assert_eq!(said, wanted, "the whole run:\n{}", rig.lines.join("\n"));
 }
 
-/// The topics, which don't matter to classic groups.
-pub struct NoTopics;
+/// What the members are told while a group of two forms.
+pub const TWO_TOLD: &str = "
+    a: generation 1 of range, leads [a]
+    a: generation 2 of range, leads [a b]
+    b: generation 2 of range, a leads
+    a: got 1
+    b: got 2
+";
 
-impl Topics for NoTopics {
-    fn version(&self) -> u64 {
-        0
-    }
-
-    fn partitions(&self) -> usize {
-        0
-    }
-
-    fn topic(&self, _: &str) -> Option<(TopicId, i32)> {
-        None
-    }
-
-    fn name(&self, _: &TopicId) -> Option<String> {
-        None
-    }
-
-    fn each_name(&self, _: &mut dyn FnMut(&str)) {}
+/// The same as [`check`], after a script `two` that gives members a and b their assignments.
+pub fn check_after(two: &str, script: &str, expected: &str) {
+    check(&format!("{two}\n{script}"), &format!("{TWO_TOLD}\n{expected}"));
 }
 
-/// Lets a new leader start.
-pub fn recover(store: &Store, now: Time) -> Coordinator {
-    let settings = Settings::default();
-    Coordinator::recover(store, &Env { now, topics: &NoTopics, settings: &settings })
-}
-
-/// Lets a classic member send a heartbeat.
-pub fn beat(c: &mut Coordinator, context: Context<'_>, member: &MemberRef) -> Result<(), Fault> {
-    let settings = Settings::default();
-    let env = Env { now: context.now.time, topics: &NoTopics, settings: &settings };
-    c.heartbeat(context, &env, member)
-}
-
-/// Lets the coordinator do what is due.
-pub fn expire(c: &mut Coordinator, context: Context<'_>) {
-    let settings = Settings::default();
-    let env = Env { now: context.now.time, topics: &NoTopics, settings: &settings };
-    c.expire(context, &env);
-}
-
+#[derive(Default)]
 struct Rig {
-    coordinator: Coordinator,
-    store: Store,
-    settings: GroupSettings,
-    now: Now,
-    held: Option<Vec<(u64, Vec<u8>)>>,
-    callers: BTreeMap<Caller, String>,
-    next_caller: u64,
+    host: Host,
+    /// Whether records wait for `apply`.
+    holds: bool,
+    callers: Callers<String>,
     /// Id and generation of each member, by its name.
     known: BTreeMap<String, (String, i32)>,
     lines: Vec<String>,
@@ -124,41 +89,6 @@ impl<'a> Words<'a> {
 }
 
 impl Rig {
-    fn new(delay_ms: u64) -> Rig {
-        let store = Store::default();
-        Rig {
-            coordinator: Coordinator::default(),
-            store,
-            settings: GroupSettings {
-                initial_rebalance_delay: Duration::from_millis(delay_ms),
-                session_timeout_min: Duration::from_millis(10),
-                session_timeout_max: Duration::from_secs(60),
-                members_max: 3,
-                held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
-                staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
-            },
-            now: Now { time: Time(0), wallclock: Wallclock(0) },
-            held: None,
-            callers: BTreeMap::new(),
-            next_caller: 0,
-            known: BTreeMap::new(),
-            lines: Vec::new(),
-        }
-    }
-
-    fn with<T>(&mut self, decide: impl FnOnce(&mut Coordinator, Context<'_>) -> T) -> T {
-        let held_bytes = self.coordinator.held_bytes();
-        let context =
-            Context { now: self.now, settings: &self.settings, store: &self.store, held_bytes };
-        decide(&mut self.coordinator, context)
-    }
-
-    fn caller(&mut self, name: &str) -> Caller {
-        self.next_caller += 1;
-        self.callers.insert(Caller(self.next_caller), name.to_owned());
-        Caller(self.next_caller)
-    }
-
     fn command(&mut self, line: &str) {
         let words = Words(line.split_whitespace().collect());
         let name = words.0.get(1).copied().unwrap_or_default();
@@ -168,7 +98,7 @@ impl Rig {
             "sync" => self.sync(name, &words),
             "beat" => {
                 let member = self.member(name, &words);
-                let told = self.with(|c, context| beat(c, context, &member));
+                let told = self.host.with(|c, context, env| c.heartbeat(context, env, &member));
                 self.tell(name, "alive", told);
             }
             "leave" => {
@@ -176,28 +106,32 @@ impl Rig {
                     Some(instance) => (String::new(), Some(instance)),
                     None => (self.member(name, &words).member_id, None),
                 };
-                let told = self.with(|c, context| c.classic().leave(context, GROUP, &id, instance));
+                let told = self
+                    .host
+                    .with(|c, context, _| c.classic().leave(context, GROUP, &id, instance));
                 self.tell(name, "left", told);
             }
             "commit" => self.commit(name, &words),
             "delete" => {
-                let caller = self.caller("delete");
-                let told = self.with(|c, context| c.delete_group(context, caller, GROUP.into()));
+                let caller = self.callers.add("delete".to_owned());
+                let told =
+                    self.host.with(|c, context, _| c.delete_group(context, caller, GROUP.into()));
                 if let Err(fault) = told {
                     self.lines.push(format!("delete: {fault:?}"));
                 }
             }
             "wait" => self.wait(name.parse().expect("milliseconds")),
-            "hold" => self.held = Some(Vec::new()),
+            "hold" => self.holds = true,
             "apply" => {
-                for (batch, data) in self.held.take().expect("hold comes before") {
-                    self.apply(batch, &data);
+                assert!(std::mem::take(&mut self.holds), "hold comes before");
+                for batch in std::mem::take(&mut self.host.unapplied) {
+                    self.host.apply(&batch);
                 }
             }
             "lead" => {
-                self.held = None;
-                self.callers.clear();
-                self.coordinator = recover(&self.store, self.now.time);
+                self.holds = false;
+                self.callers.waiting.clear();
+                self.host.fail_over();
             }
             "state" => self.state(),
             other => panic!("{other} is no command"),
@@ -205,11 +139,11 @@ impl Rig {
     }
 
     fn join(&mut self, name: &str, words: &Words<'_>, fresh: bool) {
-        let caller = self.caller(name);
+        let caller = self.callers.add(name.to_owned());
         let known = self.known.get(name).filter(|_| !fresh);
         let knows = words.value("knows").unwrap_or("range").split(',');
         let instance_id = words.value("static").map(str::to_owned);
-        let number = self.next_caller;
+        let number = self.callers.count;
         let join = Join {
             caller,
             group: GROUP.to_owned(),
@@ -231,7 +165,7 @@ impl Rig {
             takes_id_first: !words.has("old"),
             skips_assignment: words.has("new"),
         };
-        self.with(|c, context| c.classic().join(context, join));
+        self.host.with(|c, context, _| c.classic().join(context, join));
     }
 
     fn member(&self, name: &str, words: &Words<'_>) -> MemberRef {
@@ -252,14 +186,10 @@ impl Rig {
                 (self.known[to].0.clone(), Bytes::copy_from_slice(assignment.as_bytes()))
             })
             .collect();
-        let sync = Sync {
-            caller: self.caller(name),
-            member: self.member(name, words),
-            protocol_type: None,
-            protocol: words.value("protocol").map(str::to_owned),
-            assignments,
-        };
-        self.with(|c, context| c.classic().sync(context, sync));
+        let sync =
+            syncing(self.callers.add(name.to_owned()), self.member(name, words), assignments);
+        let sync = Sync { protocol: words.value("protocol").map(str::to_owned), ..sync };
+        self.host.with(|c, context, _| c.classic().sync(context, sync));
     }
 
     fn commit(&mut self, name: &str, words: &Words<'_>) {
@@ -267,30 +197,24 @@ impl Rig {
         if name == "nobody" {
             member.generation = words.number("generation", -1) as i32;
         }
-        if let Err(fault) = self.with(|c, context| c.may_commit(context, &member, 8)) {
+        if let Err(fault) = self.host.with(|c, context, _| c.may_commit(context, &member, 8)) {
             return self.lines.push(format!("{name}: {fault:?}"));
         }
-        let caller = self.caller(name);
-        let offset = CommittedOffset {
-            offset: words.0[2].parse().expect("an offset"),
-            leader_epoch: -1,
-            metadata: String::new(),
-            committed_at: self.now.wallclock.0,
-            expires_at: None,
-        };
+        let caller = self.callers.add(name.to_owned());
+        let offset = committed(words.0[2].parse().expect("an offset"));
         let offsets = vec![(PartitionKey(1), offset)];
-        self.with(|c, context| c.commit(context, caller, GROUP.into(), offsets))
+        self.host
+            .with(|c, context, _| c.commit(context, caller, GROUP.into(), offsets))
             .expect("there is room for a group");
     }
 
     fn wait(&mut self, ms: u64) {
-        let end = self.now.time + Duration::from_millis(ms);
-        while let Some(next) = self.coordinator.next_deadline().filter(|at| *at <= end) {
-            self.now.time = self.now.time.max(next);
-            self.with(expire);
+        let end = self.host.now + Duration::from_millis(ms);
+        while let Some(next) = self.host.coordinator.next_deadline().filter(|at| *at <= end) {
+            self.host.advance_to(self.host.now.max(next));
             self.converge();
         }
-        self.now.time = end;
+        self.host.now = end;
     }
 
     fn tell(&mut self, name: &str, well: &str, told: Result<(), Fault>) {
@@ -299,8 +223,8 @@ impl Rig {
     }
 
     fn state(&mut self) {
-        let line = match self.coordinator.groups.classic(GROUP) {
-            None => match self.store.group(GROUP) {
+        let line = match self.host.coordinator.groups.classic(GROUP) {
+            None => match self.host.store.group(GROUP) {
                 None => "none".to_owned(),
                 Some(stored) => {
                     let offset = stored.offsets.get(&PartitionKey(1)).map(|o| o.offset);
@@ -319,27 +243,17 @@ impl Rig {
     /// Applies all waiting records, and those that follow from them.
     fn converge(&mut self) {
         loop {
-            for (caller, answer) in self.coordinator.take_answers() {
-                let name = self.callers.remove(&caller).expect("nobody is answered twice");
+            for (caller, answer) in self.host.coordinator.take_answers() {
+                let name = self.callers.waiting.remove(&caller).expect("nobody is answered twice");
                 let line = self.told(&name, answer);
                 self.lines.push(format!("{name}: {line}"));
             }
-            let Some(Batch { number: batch, records: data, .. }) = self.coordinator.take_batch()
-            else {
-                return;
-            };
-            match &mut self.held {
-                Some(held) => held.push((batch, data)),
-                None => self.apply(batch, &data),
+            match self.host.coordinator.take_batch() {
+                Some(batch) if self.holds => self.host.unapplied.push(batch),
+                Some(batch) => self.host.apply(&batch),
+                None => return,
             }
         }
-    }
-
-    fn apply(&mut self, batch: u64, data: &[u8]) {
-        for record in Record::decode_all(data) {
-            self.store.apply(record.expect("we have just encoded it"));
-        }
-        self.with(|c, context| c.applied(context, batch));
     }
 
     fn told(&mut self, name: &str, answer: Answer) -> String {

@@ -1,6 +1,6 @@
 //! Tests static members (KIP-345), which take their place again when they return.
 
-use super::script::check;
+use super::script::check_after;
 
 const TWO: &str = "
     join a old static=A session=9000
@@ -9,107 +9,85 @@ const TWO: &str = "
     sync a a=1 b=2
     sync b
 ";
-const TWO_TOLD: &str = "
-    a: generation 1 of range, leads [a]
-    a: generation 2 of range, leads [a b]
-    b: generation 2 of range, a leads
-    a: got 1
-    b: got 2
-";
 
 #[test]
 fn who_comes_back_has_its_assignment_and_nobody_notices() {
-    check(
-        &format!("{TWO} fresh b static=B\n sync b\n beat a"),
-        &format!("{TWO_TOLD} b: generation 2 of range, a leads\n b: got 2\n a: alive"),
+    check_after(
+        TWO,
+        "fresh b static=B\n sync b\n beat a",
+        "b: generation 2 of range, a leads\n b: got 2\n a: alive",
     );
 }
 
 #[test]
 fn a_leader_that_comes_back_does_not_assign() {
     // A new client is told that it needn't assign. An old client is told that its former id leads.
-    check(
-        &format!("{TWO} fresh a static=A new\n sync a\n beat b"),
-        &format!(
-            "{TWO_TOLD}
-             a: generation 2 of range, leads [a#6 b], need not assign
-             a: got 1
-             b: alive"
-        ),
+    check_after(
+        TWO,
+        "fresh a static=A new\n sync a\n beat b",
+        "a: generation 2 of range, leads [a#6 b], need not assign
+         a: got 1
+         b: alive",
     );
-    check(
-        &format!("{TWO} fresh a static=A\n sync a"),
-        &format!("{TWO_TOLD} a: generation 2 of range, a leads\n a: got 1"),
-    );
+    check_after(TWO, "fresh a static=A\n sync a", "a: generation 2 of range, a leads\n a: got 1");
 }
 
 #[test]
 fn whoever_had_its_place_is_fenced() {
-    check(
-        &format!(
-            "{TWO}
-             fresh b static=B
-             beat b id=b static=B
-             sync b id=b static=B
-             commit b 7 id=b static=B
-             beat b id=b
-             beat b static=B"
-        ),
-        &format!(
-            "{TWO_TOLD}
-             b: generation 2 of range, a leads
-             b: FencedInstance
-             b: FencedInstance
-             b: FencedInstance
-             b: UnknownMember
-             b: alive"
-        ),
+    check_after(
+        TWO,
+        "fresh b static=B
+         beat b id=b static=B
+         sync b id=b static=B
+         commit b 7 id=b static=B
+         beat b id=b
+         beat b static=B",
+        "b: generation 2 of range, a leads
+         b: FencedInstance
+         b: FencedInstance
+         b: FencedInstance
+         b: UnknownMember
+         b: alive",
     );
 }
 
 #[test]
 fn two_that_join_under_one_name_fence_each_other() {
-    check(
-        &format!("{TWO} join c old\n fresh b static=B\n fresh b static=B"),
-        &format!("{TWO_TOLD} b: FencedInstance"),
-    );
+    check_after(TWO, "join c old\n fresh b static=B\n fresh b static=B", "b: FencedInstance");
 }
 
 #[test]
 fn it_takes_its_place_with_what_it_knows_now() {
-    check(
-        &format!("{TWO} fresh b static=B knows=other,range\n fresh b static=B knows=other"),
-        &format!("{TWO_TOLD} b: generation 2 of range, a leads\n b: InconsistentProtocol"),
+    check_after(
+        TWO,
+        "fresh b static=B knows=other,range\n fresh b static=B knows=other",
+        "b: generation 2 of range, a leads\n b: InconsistentProtocol",
     );
 }
 
 #[test]
 fn it_stays_through_rebalances_that_it_misses() {
-    check(
-        &format!(
-            "{TWO}
-             join c old session=9000
-             join a static=A session=9000
-             wait 5000
-             beat b static=B generation=3
-             sync a a=1 b=2 c=3
-             sync c"
-        ),
-        &format!(
-            "{TWO_TOLD}
-             a: generation 3 of range, leads [a b c]
-             c: generation 3 of range, a leads
-             b: alive
-             a: got 1
-             c: got 3"
-        ),
+    check_after(
+        TWO,
+        "join c old session=9000
+         join a static=A session=9000
+         wait 5000
+         beat b static=B generation=3
+         sync a a=1 b=2 c=3
+         sync c",
+        "a: generation 3 of range, leads [a b c]
+         c: generation 3 of range, a leads
+         b: alive
+         a: got 1
+         c: got 3",
     );
 }
 
 #[test]
 fn an_administrator_lets_it_go_by_its_name() {
-    check(
-        &format!("{TWO} leave x static=B\n leave x static=B\n beat a"),
-        &format!("{TWO_TOLD} x: left\n x: UnknownMember\n a: RebalanceInProgress"),
+    check_after(
+        TWO,
+        "leave x static=B\n leave x static=B\n beat a",
+        "x: left\n x: UnknownMember\n a: RebalanceInProgress",
     );
 }

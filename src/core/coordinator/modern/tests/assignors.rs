@@ -99,17 +99,14 @@ fn most_members_choose_the_assignor() {
         server_assignor: Some(assignor),
         ..joining(member, &["a", "b"])
     };
+    let chosen = |rig: &Rig, default| rig.group.state().describe(default).assignor;
     rig.beat(with("one", "range")).expect("it may join");
-    assert_eq!(rig.group.state().describe(Assignor::Uniform).assignor, "range");
+    assert_eq!(chosen(&rig, Assignor::Uniform), "range");
     rig.beat(with("two", "uniform")).expect("it may join");
-    assert_eq!(
-        rig.group.state().describe(Assignor::Uniform).assignor,
-        "uniform",
-        "of equals the default"
-    );
-    assert_eq!(rig.group.state().describe(Assignor::Range).assignor, "range");
+    assert_eq!(chosen(&rig, Assignor::Uniform), "uniform", "of equals the default");
+    assert_eq!(chosen(&rig, Assignor::Range), "range");
     rig.beat(with("three", "range")).expect("it may join");
-    assert_eq!(rig.group.state().describe(Assignor::Uniform).assignor, "range");
+    assert_eq!(chosen(&rig, Assignor::Uniform), "range");
     assert_eq!(rig.group.state().target("one"), &parts("1:0-1 2:0-1"));
 }
 

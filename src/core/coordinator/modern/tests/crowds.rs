@@ -75,16 +75,11 @@ fn a_member_of_the_classic_protocol_waits_for_targets_as_well() {
         topics: vec!["a"],
         ..ClassicJoin::default()
     };
-    let joined = rig.call(|group, env| group.classic_join(&join, env)).expect("it may join");
+    let joined = rig.classic_join(join).expect("it may join");
     let generation = joined.generation;
     // The member isn't told to hurry until there is something for it.
-    let sync =
-        |rig: &mut Rig| rig.call(|group, env| group.classic_sync("old", None, generation, env));
-    assert_eq!(sync(&mut rig), Ok(Partitions::EMPTY));
-    let beat = |rig: &mut Rig| {
-        rig.call(|group, env| group.classic_heartbeat("old", None, generation, env))
-    };
-    assert_eq!(beat(&mut rig), Ok(()));
+    assert_eq!(rig.classic_sync("old", generation), Ok(Partitions::EMPTY));
+    assert_eq!(rig.classic_beat("old", generation), Ok(()));
     rig.after(1);
-    assert_eq!(beat(&mut rig).expect_err("there is").kind, ErrorKind::RebalanceInProgress);
+    assert_eq!(rig.classic_beat("old", generation), Err(ErrorKind::RebalanceInProgress));
 }

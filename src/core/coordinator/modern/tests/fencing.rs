@@ -87,14 +87,9 @@ fn offsets_are_for_members_in_their_epoch() {
     assert_eq!(commit(&rig, "one", 1, None), Ok(()));
     assert_eq!(commit(&rig, "one", 0, Some(9)), Err(ErrorKind::StaleMemberEpoch));
     assert_eq!(commit(&rig, "one", 2, Some(10)), Err(ErrorKind::StaleMemberEpoch));
-    assert_eq!(kind(rig.group.state().check_fetch(None, -1)), Ok(()));
-    assert_eq!(kind(rig.group.state().check_fetch(Some("one"), 1)), Ok(()));
-    assert_eq!(
-        kind(rig.group.state().check_fetch(Some("one"), 2)),
-        Err(ErrorKind::StaleMemberEpoch)
-    );
-    assert_eq!(
-        kind(rig.group.state().check_fetch(Some("two"), 2)),
-        Err(ErrorKind::UnknownMemberId)
-    );
+    let fetch = |member, epoch| kind(rig.group.state().check_fetch(member, epoch));
+    assert_eq!(fetch(None, -1), Ok(()));
+    assert_eq!(fetch(Some("one"), 1), Ok(()));
+    assert_eq!(fetch(Some("one"), 2), Err(ErrorKind::StaleMemberEpoch));
+    assert_eq!(fetch(Some("two"), 2), Err(ErrorKind::UnknownMemberId));
 }

@@ -19,36 +19,9 @@ use std::time::Duration;
 
 use super::record::{decode_batch, encode_batch};
 use super::*;
+use crate::coordinator::tests::Catalog;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::Time;
-
-#[derive(Debug, Default)]
-struct Catalog {
-    version: u64,
-    topics: BTreeMap<String, (TopicId, i32)>,
-}
-
-impl Topics for Catalog {
-    fn version(&self) -> u64 {
-        self.version
-    }
-
-    fn partitions(&self) -> usize {
-        self.topics.values().map(|(_, partitions)| *partitions as usize).sum()
-    }
-
-    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        self.topics.get(name).copied()
-    }
-
-    fn name(&self, id: &TopicId) -> Option<String> {
-        self.topics.iter().find(|(_, topic)| topic.0 == *id).map(|(name, _)| name.clone())
-    }
-
-    fn each_name(&self, see: &mut dyn FnMut(&str)) {
-        self.topics.keys().for_each(|name| see(name));
-    }
-}
 
 struct Rig {
     group: ConsumerGroup,
@@ -71,19 +44,9 @@ impl Rig {
             batches: 0,
         };
         for (number, (name, partitions)) in (1..).zip(topics) {
-            rig.set_topic(name, number, *partitions);
+            rig.catalog.set(name, number, *partitions);
         }
         rig
-    }
-
-    fn set_topic(&mut self, name: &str, id: u8, partitions: i32) {
-        self.catalog.version += 1;
-        self.catalog.topics.insert(name.to_owned(), (TopicId([id; 16]), partitions));
-    }
-
-    fn delete_topic(&mut self, name: &str) {
-        self.catalog.version += 1;
-        self.catalog.topics.remove(name);
     }
 
     fn call<T>(&mut self, call: impl FnOnce(&mut ConsumerGroup, &Env<'_>) -> Outcome<T>) -> T {
@@ -97,9 +60,7 @@ impl Rig {
     fn replicate(&mut self, records: &[ModernRecord]) {
         if !records.is_empty() {
             self.batches += 1;
-            let mut bytes = Vec::new();
-            encode_batch(records, &mut bytes);
-            for record in decode_batch(&bytes).expect("what was written can be read") {
+            for record in decode_batch(&encoded(records)).expect("what was written can be read") {
                 self.replica.apply(&record);
             }
         }
@@ -130,6 +91,20 @@ impl Rig {
         self.beat(request).expect_err("it is refused").kind
     }
 
+    fn classic_join(&mut self, request: ClassicJoin<'_>) -> Result<ClassicJoinAnswer, ErrorKind> {
+        self.call(|group, env| group.classic_join(&request, env)).map_err(|error| error.kind)
+    }
+
+    fn classic_sync(&mut self, id: &str, generation: i32) -> Result<Partitions, ErrorKind> {
+        let answer = self.call(|group, env| group.classic_sync(id, None, generation, env));
+        answer.map_err(|error| error.kind)
+    }
+
+    fn classic_beat(&mut self, id: &str, generation: i32) -> Result<(), ErrorKind> {
+        let answer = self.call(|group, env| group.classic_heartbeat(id, None, generation, env));
+        answer.map_err(|error| error.kind)
+    }
+
     fn after(&mut self, seconds: u64) -> Vec<(String, Fenced)> {
         self.now = self.now + Duration::from_secs(seconds);
         let gone = self.call(|group, env| group.expire(env));
@@ -147,15 +122,18 @@ impl Rig {
     }
 }
 
+fn encoded(records: &[ModernRecord]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_batch(records, &mut bytes);
+    bytes
+}
+
 fn joining<'a>(member: &'a str, topics: &[&'a str]) -> Heartbeat<'a> {
     Heartbeat {
-        member_id: member,
         rebalance_timeout_ms: Some(60_000),
         subscribed_topic_names: Some(topics.to_vec()),
         owned: Some(Partitions::EMPTY),
-        client_id: "client",
-        client_host: "/127.0.0.1",
-        ..Heartbeat::default()
+        ..staying(member, 0)
     }
 }
 

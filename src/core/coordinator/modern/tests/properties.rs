@@ -108,15 +108,15 @@ impl World {
             }
             Step::Grow => {
                 self.partitions += 1;
-                self.rig.set_topic("a", 1, self.partitions);
+                self.rig.catalog.set("a", 1, self.partitions);
             }
             Step::DeleteOrMake if self.has_b => {
                 self.has_b = false;
-                self.rig.delete_topic("b");
+                self.rig.catalog.delete("b");
             }
             Step::DeleteOrMake => {
                 (self.has_b, self.topic_id) = (true, self.topic_id + 1);
-                self.rig.set_topic("b", self.topic_id, 4);
+                self.rig.catalog.set("b", self.topic_id, 4);
             }
             Step::FailOver => self.rig.fail_over(),
         }

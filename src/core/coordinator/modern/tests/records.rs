@@ -39,12 +39,6 @@ fn every_record() -> Vec<ModernRecord> {
     ]
 }
 
-fn encoded(records: &[ModernRecord]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    encode_batch(records, &mut bytes);
-    bytes
-}
-
 #[test]
 fn every_record_round_trips() {
     assert_eq!(decode_batch(&encoded(&every_record())), Ok(every_record()));

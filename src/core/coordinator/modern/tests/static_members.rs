@@ -34,7 +34,7 @@ fn back_before_its_session_is_over_it_has_what_it_had() {
 #[test]
 fn back_with_other_topics_it_begins_an_epoch() {
     let mut rig = two_members();
-    rig.set_topic("b", 2, 1);
+    rig.catalog.set("b", 2, 1);
     rig.beat(of("i", staying("one", -2))).expect("it may leave");
     let back = rig.beat(of("i", joining("three", &["b"]))).expect("it may come back");
     assert_eq!((back.member_epoch, back.assignment), (3, Some(parts("2:0"))));

@@ -29,7 +29,7 @@ fn other_topics_begin_an_epoch() {
 fn a_topic_grows() {
     let mut rig = Rig::new(&[("a", 2)]);
     rig.join("one", &["a"]);
-    rig.set_topic("a", 1, 3);
+    rig.catalog.set("a", 1, 3);
     let one = rig.stays("one", 1);
     assert_eq!((one.member_epoch, one.assignment), (2, Some(parts("1:0-2"))));
 }
@@ -38,12 +38,12 @@ fn a_topic_grows() {
 fn a_topic_comes_late_goes_and_comes_back() {
     let mut rig = Rig::new(&[]);
     assert_eq!(rig.join("one", &["a"]).assignment, Some(parts("")));
-    rig.set_topic("a", 1, 2);
+    rig.catalog.set("a", 1, 2);
     assert_eq!(rig.stays("one", 1).assignment, Some(parts("1:0-1")));
-    rig.delete_topic("a");
+    rig.catalog.delete("a");
     let one = rig.stays("one", 2);
     assert_eq!((one.member_epoch, one.assignment), (2, Some(parts(""))), "it is to give them up");
-    rig.set_topic("a", 9, 1);
+    rig.catalog.set("a", 9, 1);
     let one = rig.has("one", 2, "");
     assert_eq!((one.member_epoch, one.assignment), (4, Some(parts("9:0"))), "another topic");
 }
@@ -53,7 +53,7 @@ fn a_topic_nobody_wants_disturbs_nobody() {
     let mut rig = Rig::new(&[("a", 1)]);
     rig.join("one", &["a"]);
     let batches = rig.batches;
-    rig.set_topic("b", 2, 1);
+    rig.catalog.set("b", 2, 1);
     assert_eq!(rig.stays("one", 1).member_epoch, 1);
     assert_eq!(rig.batches, batches);
 }
@@ -79,15 +79,15 @@ fn an_expression_means_whole_names() {
 fn an_expression_finds_new_topics_after_a_while() {
     let mut rig = Rig::new(&[("a1", 1)]);
     rig.beat(matching("one", "a.*")).expect("it may join");
-    rig.set_topic("a2", 2, 1);
+    rig.catalog.set("a2", 2, 1);
     assert_eq!(rig.stays("one", 1).assignment, None, "not at each change of the catalog");
     rig.after(10);
     assert_eq!(rig.stays("one", 1).assignment, Some(parts("1:0 2:0")));
     // A topic that the group already knows grows, which is noticed at once.
-    rig.set_topic("a2", 2, 2);
+    rig.catalog.set("a2", 2, 2);
     assert_eq!(rig.stays("one", 2).assignment, Some(parts("1:0 2:0-1")));
     // A new expression is matched at once, whatever the other members do.
-    rig.set_topic("b", 3, 1);
+    rig.catalog.set("b", 3, 1);
     let two = rig.beat(matching("two", "b|c")).expect("it may join");
     assert_eq!(two.assignment, Some(parts("3:0")));
 }
@@ -117,7 +117,7 @@ fn expressions_that_are_none_or_explode_are_refused() {
     assert_eq!(error, "SubscribedTopicRegex `(a` is not a valid expression: unclosed group.");
     assert_eq!(rig.state(), GroupState::Empty);
     // An engine that backtracks would never finish this one.
-    rig.set_topic(&"a".repeat(249), 2, 1);
+    rig.catalog.set(&"a".repeat(249), 2, 1);
     let one = rig.beat(matching("one", "(a*)*(a|aa)+$b?")).expect("it is harmless here");
     assert_eq!(one.assignment, Some(parts("1:0 2:0")));
 }

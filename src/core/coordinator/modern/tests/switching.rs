@@ -54,22 +54,6 @@ fn upgraded() -> (Rig, SwitchedGroup) {
     (rig, classic)
 }
 
-impl Rig {
-    fn classic_join(&mut self, request: ClassicJoin<'_>) -> Result<ClassicJoinAnswer, ErrorKind> {
-        self.call(|group, env| group.classic_join(&request, env)).map_err(|error| error.kind)
-    }
-
-    fn classic_sync(&mut self, id: &str, generation: i32) -> Result<Partitions, ErrorKind> {
-        let answer = self.call(|group, env| group.classic_sync(id, None, generation, env));
-        answer.map_err(|error| error.kind)
-    }
-
-    fn classic_beat(&mut self, id: &str, generation: i32) -> Result<(), ErrorKind> {
-        let answer = self.call(|group, env| group.classic_heartbeat(id, None, generation, env));
-        answer.map_err(|error| error.kind)
-    }
-}
-
 #[test]
 fn nobody_notices_the_switch() {
     let (mut rig, classic) = upgraded();
@@ -237,12 +221,12 @@ fn a_group_whose_members_have_what_is_not_known_is_not_switched() {
 fn what_a_member_has_of_a_topic_that_is_not_known_nobody_else_gets_before_it_gives_it_up() {
     let (mut rig, _) = upgraded();
     // Another node now coordinates the group, and its catalog is outdated.
-    rig.delete_topic("a");
+    rig.catalog.delete("a");
     rig.join("new", &["a"]);
     let unknown = ClassicJoin { names_unknown: true, ..classic_join("two", "") };
     assert_eq!(rig.classic_join(unknown).expect("it may").generation, 5);
     assert_eq!(rig.classic_sync("two", 5), Ok(parts("")));
-    rig.set_topic("a", 1, 4);
+    rig.catalog.set("a", 1, 4);
     let new = rig.stays("new", 6);
     assert_eq!((new.member_epoch, new.assignment), (7, None), "nothing is free");
     // The member now knows that it must release the partition.

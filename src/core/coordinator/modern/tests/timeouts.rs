@@ -2,6 +2,16 @@
 
 use super::*;
 
+/// Member "one" was just told to release one of two partitions, and has 10 seconds for that.
+fn told_to_give_up() -> Rig {
+    let mut rig = Rig::new(&[("a", 2)]);
+    let request = Heartbeat { rebalance_timeout_ms: Some(10_000), ..joining("one", &["a"]) };
+    rig.beat(request).expect("it may join");
+    rig.join("two", &["a"]);
+    rig.stays("one", 1);
+    rig
+}
+
 #[test]
 fn who_is_silent_for_a_session_is_removed() {
     let mut rig = Rig::new(&[("a", 2)]);
@@ -17,11 +27,7 @@ fn who_is_silent_for_a_session_is_removed() {
 
 #[test]
 fn who_does_not_give_up_in_time_is_removed() {
-    let mut rig = Rig::new(&[("a", 2)]);
-    let request = Heartbeat { rebalance_timeout_ms: Some(10_000), ..joining("one", &["a"]) };
-    rig.beat(request).expect("it may join");
-    rig.join("two", &["a"]);
-    rig.stays("one", 1);
+    let mut rig = told_to_give_up();
     for _ in 0..3 {
         assert_eq!(rig.after(3), []);
         // The member is alive, but doesn't release its partitions.
@@ -34,11 +40,7 @@ fn who_does_not_give_up_in_time_is_removed() {
 
 #[test]
 fn who_gives_up_in_time_is_not() {
-    let mut rig = Rig::new(&[("a", 2)]);
-    let request = Heartbeat { rebalance_timeout_ms: Some(10_000), ..joining("one", &["a"]) };
-    rig.beat(request).expect("it may join");
-    rig.join("two", &["a"]);
-    rig.stays("one", 1);
+    let mut rig = told_to_give_up();
     rig.after(9);
     rig.has("one", 1, "1:0");
     assert_eq!(rig.after(30), []);
@@ -81,11 +83,7 @@ fn a_new_leader_goes_on_where_the_old_one_was() {
 
 #[test]
 fn a_new_leader_gives_up_who_does_not_give_up() {
-    let mut rig = Rig::new(&[("a", 2)]);
-    let request = Heartbeat { rebalance_timeout_ms: Some(10_000), ..joining("one", &["a"]) };
-    rig.beat(request).expect("it may join");
-    rig.join("two", &["a"]);
-    rig.stays("one", 1);
+    let mut rig = told_to_give_up();
     rig.fail_over();
     assert_eq!(rig.after(9), []);
     assert_eq!(rig.after(1), [("one".to_owned(), Fenced::Rebalance)]);
@@ -96,11 +94,11 @@ fn a_topic_that_changed_during_the_fail_over_is_noticed() {
     let mut rig = Rig::new(&[("a", 1), ("b", 1)]);
     rig.join("one", &["a"]);
     rig.fail_over();
-    rig.set_topic("b", 2, 5);
+    rig.catalog.set("b", 2, 5);
     let batches = rig.batches;
     assert_eq!(rig.stays("one", 1).member_epoch, 1, "it isn't subscribed to");
     assert_eq!(rig.batches, batches);
-    rig.set_topic("a", 1, 2);
+    rig.catalog.set("a", 1, 2);
     rig.fail_over();
     let one = rig.stays("one", 1);
     assert_eq!((one.member_epoch, one.assignment), (2, Some(parts("1:0-1"))));

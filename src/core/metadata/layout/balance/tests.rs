@@ -6,7 +6,7 @@ use super::*;
 use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
 
 /// A layout without numbers of shards. Its nodes are numbered from 1.
-fn formed(groups: u32, nodes: u32) -> Layout {
+pub fn formed(groups: u32, nodes: u32) -> Layout {
     Layout::formed(groups, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
 }
 
@@ -16,7 +16,7 @@ fn seen(shards: &[u16], is_formed_so: bool) -> Layout {
     layout.with_shards(|node| Some(shards[node.0 as usize - 1]), is_formed_so).unwrap()
 }
 
-fn add(layout: &Layout, node: u32) -> Layout {
+pub fn add(layout: &Layout, node: u32) -> Layout {
     layout.with_node(NodeId(node), "h", 9092).unwrap()
 }
 
